@@ -1,4 +1,4 @@
-"""What `check` and `describe` say about every database, from its engine's guarantees; where a restore begins."""
+"""Rules that all database engines share: findings and notes derived from their guarantees, and the restore order."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -12,29 +12,33 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, Finding, Layer, Problem, Spec
 
 
-def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], own: Rules) -> Rules:
-    """Return an engine's own rules, and with them all that follows from its guarantees."""
+def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules: Rules) -> Rules:
+    """Return an engine's rules, extended by the checks, weaknesses and notes that follow from its guarantees."""
 
     def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-        given = guarantees(spec, layer)
-        found = (*_weaknesses(spec, given), *_trusted(spec, layer, given), *own.weaknesses(spec, layer))
+        provided = guarantees(spec, layer)
+        findings = (
+            *_weaknesses(spec, provided),
+            *_trusted(spec, layer, provided),
+            *engine_rules.weaknesses(spec, layer),
+        )
         if not spec.of_kind("backup"):
-            what = "the database is in no backup: what somebody deletes is gone on all of its servers"
-            found += (Finding(what, f"layers.{layer.name}", "add backup: {} under layers"),)
-        which = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
-        return tuple(replace(each, what=which + each.what) for each in found)
+            message = "the database is in no backup: what somebody deletes is gone on all of its servers"
+            findings += (Finding(message, f"layers.{layer.name}", "add backup: {} under layers"),)
+        prefix = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
+        return tuple(replace(finding, what=prefix + finding.what) for finding in findings)
 
     def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-        given = guarantees(spec, layer)
+        provided = guarantees(spec, layer)
         return (
-            *own.check(spec, layer),
-            *_too_slow(spec, given),
-            *_unguarded(spec, layer, given),
-            *_exposed(spec, layer, given),
+            *engine_rules.check(spec, layer),
+            *_too_slow(spec, provided),
+            *_unguarded(spec, layer, provided),
+            *_exposed(spec, layer, provided),
         )
 
     return replace(
-        own,
+        engine_rules,
         check=check,
         weaknesses=weaknesses,
         notes=lambda spec, layer: _notes(spec, guarantees(spec, layer)),
@@ -42,72 +46,75 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], own: Rules) 
     )
 
 
-def _too_slow(spec: Spec, given: Guarantees) -> Iterator[Problem]:
-    takes_s, promised_s = given.failover_s, spec.promises.rto_s
-    if len(given.copies) > 1 and promised_s < takes_s:
-        message = f"rto is {promised_s:g} s, but writes stop for up to {takes_s:g} s when the leader's host dies"
-        yield Problem(("promises", "rto"), message, f"promise {takes_s:g}s or more{given.sooner}")
+def _too_slow(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
+    failover_s, promised_s = provided.failover_s, spec.promises.rto_s
+    if len(provided.copies) > 1 and promised_s < failover_s:
+        message = f"rto is {promised_s:g} s, but writes stop for up to {failover_s:g} s when the leader's host dies"
+        yield Problem(("promises", "rto"), message, f"promise {failover_s:g}s or more{provided.sooner}")
 
 
-def _unguarded(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Problem]:
-    """Yield the limits that applications set for their migrations, where nothing would keep them."""
-    for layer in _applications(spec, database) if Feature.MIGRATION_GUARD in given.lacks else ():
+def _unguarded(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
+    """Yield a problem for each application that sets ``longest_lock`` although the engine cannot enforce it."""
+    for layer in _applications(spec, database) if Feature.MIGRATION_GUARD in provided.lacks else ():
         if "longest_lock" in layer.options.model_fields_set:
-            message = f"longest_lock has no effect. {given.lacks[Feature.MIGRATION_GUARD]}".removesuffix(".")
+            message = f"longest_lock has no effect. {provided.lacks[Feature.MIGRATION_GUARD]}".removesuffix(".")
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
 
 
 def _applications(spec: Spec, database: Layer) -> list[Layer]:
-    return [each for each in spec.of_kind("app") if getattr(each.options, "database", "") in ("", database.name)]
+    return [app for app in spec.of_kind("app") if getattr(app.options, "database", "") in ("", database.name)]
 
 
-def _not_isolated(spec: Spec, database: Layer, given: Guarantees) -> str:
-    """Say which applications share a database that cannot keep them apart; "" if none do."""
-    names, why = [each.name for each in _applications(spec, database)], given.lacks.get(Feature.ISOLATION)
-    who = f"{len(names)} applications" if names[3:] else " and ".join(names)
-    return f"{who} share {database.name}. {why}".removesuffix(".") if why and names[1:] else ""
+def _not_isolated(spec: Spec, database: Layer, provided: Guarantees) -> str:
+    """Return a message naming the applications that share a database without isolation, or "" if none do."""
+    names, reason = (
+        [app.name for app in _applications(spec, database)],
+        provided.lacks.get(Feature.ISOLATION),
+    )
+    subject = f"{len(names)} applications" if names[3:] else " and ".join(names)
+    return f"{subject} share {database.name}. {reason}".removesuffix(".") if reason and names[1:] else ""
 
 
-def _exposed(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Problem]:
-    if (what := _not_isolated(spec, database, given)) and not getattr(database.options, "mutual_trust", False):
+def _exposed(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
+    if (message := _not_isolated(spec, database, provided)) and not getattr(database.options, "mutual_trust", False):
         hint = "write mutual_trust: true to accept that, or give all but one another database (or database: none)"
-        yield Problem(("layers", database.name), what, hint, on_key=True)
+        yield Problem(("layers", database.name), message, hint, on_key=True)
 
 
-def _trusted(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Finding]:
-    if what := _not_isolated(spec, database, given):
-        yield Finding(what, f"layers.{database.name}", "give sites of different owners a cluster each")
+def _trusted(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Finding]:
+    if message := _not_isolated(spec, database, provided):
+        yield Finding(message, f"layers.{database.name}", "give sites of different owners a cluster each")
 
 
-def _weaknesses(spec: Spec, given: Guarantees) -> Iterator[Finding]:
-    zones = {spec.host(name).zone for name in given.copies}
-    if len(given.copies) == 1:
-        (host,) = given.copies
-        what = f"the database runs on {host} only: losing it stops all reads and writes and may lose the data"
-        yield Finding(what, host, "give the database three hosts")
+def _weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Finding]:
+    zones = {spec.host(name).zone for name in provided.copies}
+    if len(provided.copies) == 1:
+        (host,) = provided.copies
+        message = f"the database runs on {host} only: losing it stops all reads and writes and may lose the data"
+        yield Finding(message, host, "give the database three hosts")
     elif len(zones) == 1:
         zone = zones.pop()
         yield Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone")
-    if spec.promises.durability is not Durability.AVAILABILITY and Feature.DURABILITY_MODES in given.lacks:
-        what = f"durability {spec.promises.durability} has no effect. {given.lacks[Feature.DURABILITY_MODES]}"
-        yield Finding(what.removesuffix("."), "promises", "choose durability availability, or another engine")
+    if spec.promises.durability is not Durability.AVAILABILITY and Feature.DURABILITY_MODES in provided.lacks:
+        message = f"durability {spec.promises.durability} has no effect. {provided.lacks[Feature.DURABILITY_MODES]}"
+        yield Finding(message.removesuffix("."), "promises", "choose durability availability, or another engine")
 
 
-def _notes(spec: Spec, given: Guarantees) -> Iterator[Note]:
-    replicated, backups = len(given.copies) > 1, spec.of_kind("backup")
-    alone = Note(Topic.ARCHITECTURE, f"{given.engine} runs on one server, without a replica.")
-    yield from given.notes if replicated else (alone,)
-    for matters, topic, *features in (
+def _notes(spec: Spec, provided: Guarantees) -> Iterator[Note]:
+    replicated, backups = len(provided.copies) > 1, spec.of_kind("backup")
+    single_server_note = Note(Topic.ARCHITECTURE, f"{provided.engine} runs on one server, without a replica.")
+    yield from provided.notes if replicated else (single_server_note,)
+    for is_relevant, topic, *features in (
         (spec.promises.durability is not Durability.AVAILABILITY, Topic.RISKS, Feature.DURABILITY_MODES),
         (replicated, Topic.RISKS, Feature.LARGE_CHANGES, Feature.SESSION_DRAIN),
         (backups, Topic.BACKUPS, Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK),
         (spec.sources, Topic.RISKS, Feature.MIGRATION_GUARD),
         (spec.sites, Topic.RISKS, Feature.STANDBY_REWIND, Feature.COUNTED_LOSS),
     ):
-        yield from (Note(topic, text) for text in given.limits(*features) if matters)
+        yield from (Note(topic, text) for text in provided.limits(*features) if is_relevant)
 
 
 def restored_first(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:
-    """Return the host that is restored first: one that does not lead and is healthy, if possible."""
-    sick = {each.host.name: readings[each.member].state is not State.OK for each in contexts}
-    return min(sick, key=lambda host: (host == leader, sick[host], host))
+    """Return the host to restore first: preferably not the leader, and preferably healthy."""
+    is_unhealthy = {context.host.name: readings[context.member].state is not State.OK for context in contexts}
+    return min(is_unhealthy, key=lambda host: (host == leader, is_unhealthy[host], host))

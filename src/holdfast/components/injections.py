@@ -1,6 +1,6 @@
-"""Injections over SSH that any engine can be given: a unit killed, hung, kept away; a file swapped; packets dropped.
+"""Fault injections for any engine, run over SSH: kill, hang or stop a unit, swap a file, drop packets.
 
-Nothing here does anything: each function returns the commands. Undoing is safe at any time, more than once too.
+The functions only return commands. Healing is safe at any time, and can be repeated.
 """
 
 import json
@@ -12,7 +12,7 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
 Injections = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
-# systemd tells of an end a moment after it; what is older is another drill's.
+# systemd logs an exit a moment after it happens; older entries belong to another drill.
 _RECENT = "--since=-20s"
 _STATES = """
 group=$(systemctl show --property=ControlGroup --value "$1")
@@ -40,7 +40,7 @@ set -eu
 cat "$1.before-drill" > "$1"
 rm "$1.before-drill"
 """
-# The same names and the same key, but signed by nobody but itself: the cluster's own CA is not on its servers.
+# Same names and key, but self-signed: the cluster's CA is not on its servers.
 _EXPIRE = """
 set -eu
 fresh=$(openssl x509 -in "$1.before-drill" -signkey "$2" -not_before 20240101000000Z -not_after 20240102000000Z)
@@ -56,7 +56,7 @@ _FLOOD_UNIT, _FLOOD_OUTPUT, _BALLAST = (
     "/run/holdfast-flood",
     "/var/lib/holdfast-ballast",
 )
-# A flood begins so far below its limit. Beside a drill's clients, a whole per cent can take longer than the drill.
+# A flood starts this far below its limit. Under a drill's load, filling a whole percent can outlast the drill.
 HEADROOM_PERCENT = 0.2
 _ADD_BALLAST = """
 set -eu
@@ -69,7 +69,7 @@ grep -qF "$2" "$1" && df --output=pcent /var/lib | tr -dc 0-9
 
 
 def kill_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
-    """Kill a unit's processes by signal 9; ``whom="main"``: its main process only."""
+    """Kill a unit's processes with SIGKILL; with ``whom="main"``, only its main process."""
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGKILL", unit)
     return Injection(host, (inject,), (), (_manager_said(unit, "status=9/KILL", f"{unit} was killed by signal 9"),))
 
@@ -81,65 +81,65 @@ def restart_unit(host: str, unit: str) -> Injection:
 
 
 def hang_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
-    """Stop a unit's processes where they stand; they keep their ports and connections, and do nothing."""
+    """Freeze a unit's processes with SIGSTOP; their ports and connections stay open."""
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGSTOP", unit)
-    shown = Evidence(shell(_STATES, unit, whom), _all_stopped(f"of {unit}"))
-    return Injection(host, (inject,), (shell(_CONTINUE, unit, whom),), (shown,))
+    evidence = Evidence(shell(_STATES, unit, whom), _all_stopped(f"of {unit}"))
+    return Injection(host, (inject,), (shell(_CONTINUE, unit, whom),), (evidence,))
 
 
 def keep_down(host: str, unit: str) -> Injection:
     """Kill a unit and keep it from starting again until it is healed."""
     kill = ("systemctl", "kill", "--kill-whom=all", "--signal=SIGKILL", unit)
-    # Not --no-block: a unit that its manager was just starting again must be gone when this returns.
+    # No --no-block: a unit that systemd was just restarting must be stopped when the command returns.
     stop = ("systemctl", "stop", unit)
     start = ("systemctl", "start", "--no-block", unit)
-    shown = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), _is_down(unit))
-    return Injection(host, (kill, stop), (start,), (shown,))
+    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), _is_down(unit))
+    return Injection(host, (kill, stop), (start,), (evidence,))
 
 
 def run_beside(host: str, unit: str, options: tuple[str, ...], argv: Argv, evidence: Evidence) -> Injection:
-    """Run a program in a transient unit of its own until it is healed."""
+    """Run a program in a transient unit until the fault is healed."""
     start = ("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, "--", *argv)
     return Injection(host, (start,), (shell(_STOP_TRANSIENT, unit),), (evidence,))
 
 
-def fill_disk(host: str, percent: float, argv: Argv, sign: str, sentence: str, *after: Argv) -> Injection:
-    """Fill a host's disk to so many per cent, and run a program that wants the rest of it.
+def fill_disk(host: str, percent: float, argv: Argv, marker: str, sentence: str, *after: Argv) -> Injection:
+    """Fill a host's disk to ``percent``, and run ``argv``, a program that tries to fill the rest.
 
-    The evidence is a ``sign`` in what that prints, told by a ``sentence``. ``after``: what healing runs last.
+    ``marker`` in its output is the evidence, reported as ``sentence``. Healing ends with the commands ``after``.
     """
 
     def read(output: Output) -> str:
         return "" if output.exit_code else f"{sentence}, and the disk of {host} is {int(output.stdout)} % full"
 
     options = (f"--property=StandardOutput=truncate:{_FLOOD_OUTPUT}", "--property=Nice=10")
-    flood = run_beside(host, _FLOOD_UNIT, options, argv, Evidence(shell(_FLOODED, _FLOOD_OUTPUT, sign), read))
+    flood = run_beside(host, _FLOOD_UNIT, options, argv, Evidence(shell(_FLOODED, _FLOOD_OUTPUT, marker), read))
     inject = (shell(_ADD_BALLAST, _BALLAST, str(percent)), *flood.inject)
     return Injection(host, inject, (*flood.heal, ("rm", "--force", _BALLAST, _FLOOD_OUTPUT), *after), flood.evidence)
 
 
 def reload_unit(unit: str) -> Argv:
-    """Return the command that lets a unit read its files again; one that does not run needs none."""
+    """Return the command that reloads or restarts a unit, if the unit is running."""
     return ("systemctl", "try-reload-or-restart", unit)
 
 
 def swap_file(
     host: str, path: str, change: tuple[Argv, ...], after: tuple[Argv, ...], evidence: Evidence
 ) -> Injection:
-    """Keep a file beside itself (``.before-drill``) and change it; healing puts it back, then runs ``after``."""
+    """Save a file as ``PATH.before-drill`` and run ``change``; healing restores the file, then runs ``after``."""
     return Injection(host, (shell(_KEEP, path), *change), (shell(_PUT_BACK, path), *after), (evidence,))
 
 
 def expire_certificate(host: str, path: str, key: str, reload: tuple[Argv, ...], *served: str) -> Injection:
-    """Swap a certificate for one that expired long ago. ``served``: its address, and how to ask there for it."""
-    shown = Evidence(shell(_SERVED, *served), _expired(served[0]))
-    return swap_file(host, path, (shell(_EXPIRE, path, key), *reload), reload, shown)
+    """Replace a certificate with an expired one. ``served``: its address, then options for ``openssl s_client``."""
+    evidence = Evidence(shell(_SERVED, *served), _expired(served[0]))
+    return swap_file(host, path, (shell(_EXPIRE, path, key), *reload), reload, evidence)
 
 
 def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]) -> Injection:
-    """Let a machine's own kernel drop packets: nft matches (and verdicts) that come before everything else.
+    """Drop packets in a host's kernel, with nft rules (matches and verdicts) that precede all others.
 
-    Each rule that drops has a counter. ``tag``: the name of the table, so that two such injections do not meet.
+    Every rule that drops must have a counter. ``tag`` names the table, so that two injections do not collide.
     """
     table = f"holdfast_drill_{tag}"
     chains = "".join(_chain(hook, rules) for hook, rules in (("input", incoming), ("output", outgoing)) if rules)
@@ -148,12 +148,12 @@ def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple
 
 
 def packets_dropped(table: str, family: str = "inet") -> Evidence:
-    """Return the evidence that rules of a table dropped something."""
+    """Return the evidence that an nft table has dropped packets."""
     return Evidence(("nft", "--json", "list", "table", family, table), read_dropped)
 
 
 def _chain(hook: str, rules: tuple[str, ...]) -> str:
-    # Before connection tracking, so before every rule of others.
+    # This priority precedes connection tracking, and so all other rules.
     return f"chain {hook} {{ type filter hook {hook} priority -300; policy accept; {'; '.join(rules)}; }}; "
 
 
@@ -162,29 +162,29 @@ def _no_table(table: str) -> str:
 
 
 def read_dropped(output: Output) -> str:
-    """Read ``nft --json list table``: how many packets its counters saw."""
+    """Report the total of the packet counters in ``nft --json list table``; "" if there is none."""
     if output.exit_code:
         return ""
-    rules = [each["rule"]["expr"] for each in json.loads(output.stdout)["nftables"] if "rule" in each]
+    rules = [item["rule"]["expr"] for item in json.loads(output.stdout)["nftables"] if "rule" in item]
     dropped = sum(part["counter"]["packets"] for rule in rules for part in rule if "counter" in part)
     return f"{dropped:,} packets dropped" if dropped else ""
 
 
-def said(word: str, sentence: str) -> Callable[[Output], str]:
-    """Return a reader of a successful answer that must hold a word."""
-    return lambda output: sentence if output.exit_code == 0 and word in output.stdout else ""
+def said(marker: str, sentence: str) -> Callable[[Output], str]:
+    """Return an evidence reader that reports ``sentence`` if the command succeeded and printed ``marker``."""
+    return lambda output: sentence if output.exit_code == 0 and marker in output.stdout else ""
 
 
-def _manager_said(unit: str, word: str, sentence: str) -> Evidence:
+def _manager_said(unit: str, marker: str, sentence: str) -> Evidence:
     argv = ("journalctl", "--quiet", "--no-pager", "--output=cat", _RECENT, "_PID=1", f"UNIT={unit}")
-    return Evidence(argv, said(word, sentence))
+    return Evidence(argv, said(marker, sentence))
 
 
-def _all_stopped(whose: str) -> Callable[[Output], str]:
+def _all_stopped(of_unit: str) -> Callable[[Output], str]:
     def read(output: Output) -> str:
-        states = [each for each in output.stdout.split() if each != "Z"]
-        stopped = bool(states) and all(each == "T" for each in states)
-        return f"{len(states)} processes {whose} are stopped (state T)" if stopped and not output.exit_code else ""
+        states = [state for state in output.stdout.split() if state != "Z"]
+        stopped = bool(states) and all(state == "T" for state in states)
+        return f"{len(states)} processes {of_unit} are stopped (state T)" if stopped and not output.exit_code else ""
 
     return read
 
@@ -199,18 +199,18 @@ def _is_down(unit: str) -> Callable[[Output], str]:
 
 def _expired(address: str) -> Callable[[Output], str]:
     def read(output: Output) -> str:
-        _, found, date = output.stdout.partition("notAfter=")
-        expired = bool(found) and output.exit_code == 1
+        _, separator, date = output.stdout.partition("notAfter=")
+        expired = bool(separator) and output.exit_code == 1
         return f"{address} shows a certificate that expired on {date.splitlines()[0]}" if expired else ""
 
     return read
 
 
-def on_each_host(known: Container[str], injection: Callable[[str], Injection]) -> Injections:
-    """Return what injects one on each target host that is among ``known``."""
-    return lambda targets, _hypervisor: tuple(injection(host) for host in targets.hosts if host in known)
+def on_each_host(hosts: Container[str], make_injection: Callable[[str], Injection]) -> Injections:
+    """Return a function that builds an injection for every target host in ``hosts``."""
+    return lambda targets, _hypervisor: tuple(make_injection(host) for host in targets.hosts if host in hosts)
 
 
-def on_each_member(known: dict[str, Context], injection: Callable[[Context], Injection]) -> Injections:
-    """Return what injects one on each target host that has a member."""
-    return on_each_host(known, lambda host: injection(known[host]))
+def on_each_member(contexts: dict[str, Context], make_injection: Callable[[Context], Injection]) -> Injections:
+    """Return a function that builds an injection for every target host that has a member in ``contexts``."""
+    return on_each_host(contexts, lambda host: make_injection(contexts[host]))

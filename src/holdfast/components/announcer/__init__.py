@@ -1,4 +1,4 @@
-"""The announcer: tells a provider or a name server where customers must go."""
+"""The announcer: directs traffic to this host or site through a provider's API or a name server."""
 
 from holdfast.components.announcer.build import build, declare, place
 from holdfast.components.announcer.probes import probes

@@ -1,4 +1,4 @@
-"""The program on one edge host, and the units that start it."""
+"""The announcer's program on one edge host, and the units that start it."""
 
 import json
 
@@ -19,12 +19,12 @@ SECRET = "edge/announce"  # noqa: S105
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return every edge host, if the file says how to announce."""
+    """Return all edge hosts if the cluster file configures ``announce``, else none."""
     return layer.hosts if spec.entry.announce else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """It starts after the edge, so that the first apply leads nobody to a closed port."""
+    """Start after the edge, so that the first apply directs no traffic to a closed port."""
     return Declaration(needs=(Need("entry", flow=False),))
 
 
@@ -34,7 +34,7 @@ def build(context: Context) -> tuple[Part, ...]:
     assert announce is not None
     tools = ("bind9-dnsutils",) if announce.dns else ("ca-certificates",) if announce.provider else ()
     packages = ("python3", "iproute2", *announce.packages, *tools)
-    watch = render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE), trigger=TRIGGER)
+    path_unit = render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE), trigger=TRIGGER)
     trigger = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE}.service")
     return (
         *map(Package, dict.fromkeys(packages)),
@@ -46,27 +46,27 @@ def build(context: Context) -> tuple[Part, ...]:
         _service(ANNOUNCE, "announce"),
         _service(DRY_RUN, "dry-run"),
         File(f"/etc/systemd/system/{TRIGGER}", trigger),
-        *running_unit(f"{ANNOUNCE}.path", watch),
+        *running_unit(f"{ANNOUNCE}.path", path_unit),
         *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every=repeated_every(announce))),
         *running_unit(f"{DRY_RUN}.timer", render(__package__, "announce.timer.j2", every="1d")),
     )
 
 
 def repeated_every(announce: Announce) -> str:
-    """Return how often the holder makes sure of the address. An unknown API may allow few questions an hour."""
+    """Return how often the holder verifies the address. An unknown API may allow only a few requests an hour."""
     return "10s" if announce.provider else "60s" if announce.is_here else "30s"
 
 
 def settings(context: Context, announce: Announce) -> dict[str, object]:
     """Return the fields of the program's `Settings`."""
-    vip, other = context.spec.entry.vip, context.spec.other
+    vip, other_site = context.spec.entry.vip, context.spec.other
     # An address that only this site has must follow its holder at the standby site, too.
-    by_term = other and not (announce.provider and other.entry.vip != vip)
+    follows_term = other_site and not (announce.provider and other_site.entry.vip != vip)
     return {
         "state": STATE,
         "key": KEY,
         "site": context.host.site,
-        "in_charge": IN_CHARGE if by_term else "",
+        "in_charge": IN_CHARGE if follows_term else "",
         "holder": HOLDER_FILE if not announce.dns and len(context.peers) > 1 else "",
         "alone": ALONE_FILE,
         "host": context.host.name,
@@ -83,7 +83,7 @@ def settings(context: Context, announce: Announce) -> dict[str, object]:
 
 
 def _tried(path: str, content: str, sensitive: bool = False) -> File:
-    """Return a file whose change is followed by a dry run."""
+    """Return a file that triggers a dry run when it changes."""
     return File(path, content, mode=0o600, unit=f"{DRY_RUN}.timer", effect=Effect.RESTART, sensitive=sensitive)
 
 

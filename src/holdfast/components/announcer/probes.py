@@ -1,4 +1,4 @@
-"""Whether customers were led here, and whether they could be."""
+"""The announcer's probe: whether traffic was directed to this host, and whether it could be."""
 
 from holdfast.components.announcer.build import ANNOUNCE, DRY_RUN, STATE
 from holdfast.components.announcer.readings import read_hook
@@ -12,5 +12,5 @@ _ASK = (
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Read how the last announcement and the last dry run ended."""
+    """Return the probe that reads the results of the last announcement and the last dry run."""
     return (Probe("hook", ("sh", "-c", _ASK), read_hook, units=(f"{ANNOUNCE}.service", f"{DRY_RUN}.service")),)

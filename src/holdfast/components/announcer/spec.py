@@ -1,10 +1,10 @@
-"""Clusters in which there is nothing to announce."""
+"""Validate the ``announce`` option of the edge."""
 
 from holdfast.model.spec import Layer, Problem, Spec
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse a command that several hosts would run against each other, and DNS updates that would move nobody."""
+    """Refuse a command that several hosts would run against each other, and DNS updates that have no effect."""
     path = ("layers", layer.name, "announce")
     if spec.entry.announce and spec.entry.announce.provider and not spec.entry.vip:
         return (Problem((*path, "provider"), "the provider has no address to move", "set vip to the one you rent"),)

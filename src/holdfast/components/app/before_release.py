@@ -1,4 +1,4 @@
-"""What is run once for each release, before it is live; its data know for which releases that was done."""
+"""The command that runs once before each release goes live. The application's data record where it has run."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -19,24 +19,24 @@ from holdfast.model.terms import LocalSqlTerms
 
 
 def before_package(context: Context, runner: str) -> Iterator[Part]:
-    """Yield the same for a package. A design knows no version of it, so the command is the release."""
+    """Yield the parts of `before_release` for a package. A design has no package version, so the command counts."""
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
         digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
-        # For the notes, where its database keeps none.
+        # For the state file, in case the database does not record releases.
         yield Directory(home(layer))
         yield from before_release(context, digest, state(layer), runner)
 
 
 def before_release(context: Context, digest: str, folder: str, runner: str) -> Iterator[Part]:
-    """Yield the part that runs the command of a release in a folder, and the files that it needs."""
+    """Yield the part that runs a release's command in ``folder``, and the files that it needs."""
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.before_release:
         return
-    migrations, settings = _migrations(context), _settings_file(layer)
-    # The release to come may have another environment; the one that is live keeps its own until its turn.
+    migrations, settings_file = _migrations(context), _settings_file(layer)
+    # The new release may have a different environment; the live one keeps its own until it is replaced.
     environment = f"/etc/holdfast/{called(layer)}-before-release.env"
-    facts = {
+    settings = {
         "application": called(layer),
         "user": called(layer),
         "runner": runner,
@@ -49,36 +49,38 @@ def before_release(context: Context, digest: str, folder: str, runner: str) -> I
         yield Package(migrations.client_package)
         yield File(_database_program(layer), migrations.program, mode=0o755)
     yield File(_program(layer), program(__package__, "before_release"), mode=0o755)
-    yield File(settings, json.dumps(facts, indent=1) + "\n")
+    yield File(settings_file, json.dumps(settings, indent=1) + "\n")
     content = render(__package__, "app.env.j2", variables=variables(context))
     yield File(environment, content, mode=0o600, sensitive=True)
     yield Once(
         f"before release {digest[:12] if options.package else folder.rpartition('/')[2]}",
-        (_program(layer), settings, "run", digest, folder, options.before_release),
-        unless=(_program(layer), settings, "known", digest),
-        mark=(_program(layer), settings, "mark", digest),
+        (_program(layer), settings_file, "run", digest, folder, options.before_release),
+        unless=(_program(layer), settings_file, "known", digest),
+        mark=(_program(layer), settings_file, "mark", digest),
         reads=tuple(sorted(options.settings)),
     )
 
 
 def prepared(context: Context) -> Prepared | None:
-    """Return how the data tell for which releases their command was run; None when there is no such command."""
+    """Return how to list the releases whose command has run, or None if there is no such command."""
     layer = context.layer
     if not AppOptions.of(layer).before_release or layer.name not in context.spec.sources:
         return None
-    data = context.bound(SqlTerms)[0].server.component if _migrations(context) else context.member.component
-    return Prepared(data, (_program(layer), _settings_file(layer), "list"), read_prepared)
+    data_component = context.bound(SqlTerms)[0].server.component if _migrations(context) else context.member.component
+    return Prepared(data_component, (_program(layer), _settings_file(layer), "list"), read_prepared)
 
 
 def read_prepared(output: Output) -> Mapping[str, datetime] | None:
-    """Read the moments by release; None for no answer."""
+    """Read when each release's command ran. Return None if the query failed."""
     if output.exit_code:
         return None
-    return {release: datetime.fromtimestamp(at, UTC) for release, at in json.loads(output.stdout).items()}
+    return {
+        release: datetime.fromtimestamp(timestamp, UTC) for release, timestamp in json.loads(output.stdout).items()
+    }
 
 
 def _migrations(context: Context) -> Migrations | None:
-    """Return how an application's database knows its release; None without one that does, or without a way to it."""
+    """Return how the application's database records releases; None if it does not, or there is no route to it."""
     databases = context.bound(SqlTerms) if context.bound(LocalSqlTerms) else ()
     return databases[0].offer.terms.migrations if databases else None
 
@@ -96,8 +98,8 @@ def _settings_file(layer: Layer) -> str:
 
 
 def _notes_file(context: Context) -> str:
-    """Return where one without a database knows it: among its files, which may be restored, if it has some."""
-    # The folders of a container belong to whoever its image says.
+    """Return the file that records releases without a database: in the first folder, if any, which is restorable."""
+    # The image decides who owns a container's folders.
     layer = context.layer
-    own = () if AppOptions.of(layer).image else folders(context.spec, layer)
-    return f"{next(iter(own), home(layer))}/.released"
+    local_folders = () if AppOptions.of(layer).image else folders(context.spec, layer)
+    return f"{next(iter(local_folders), home(layer))}/.released"

@@ -52,42 +52,42 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import HttpTerms, KeptFilesTerms
 
-# Debian's packages that want a database would make one on each host, and ask questions. This one says no for all.
+# Debian packages that need a database would create one on each host, and prompt. This package prevents that.
 OWN_DATABASE = "dbconfig-no-thanks"
-# As whom the commands of a release are run where it is built.
+# The user that runs a release's build commands.
 BUILDER = UntrustedUser(User("nobody"))
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Offers HTTP to the edge; uses the routes on its own host to wherever the data is led now."""
+    """Offer HTTP to the edge, and need the local routes to the current leaders of database and caches."""
     options = AppOptions.of(layer)
     # Of the servers behind the routes only the names and passwords are needed.
-    data = (
+    database_needs = (
         Need("local-sql", options.database, scope="here", optional=True),
         Need("sql", options.database, optional=True, flow=False, account=account(layer)),
     )
-    cache = tuple(
+    cache_needs = tuple(
         need
-        for each in spec.caches_of(layer)
-        for need in (Need("local-cache", each.name, scope="here"), Need("cache", each.name, flow=False))
+        for cache_layer in spec.caches_of(layer)
+        for need in (Need("local-cache", cache_layer.name, scope="here"), Need("cache", cache_layer.name, flow=False))
     )
     health_host, closed = asked_as(spec, layer, host), is_closed(spec, layer)
     terms = HttpTerms(options.health, health_host, options.domains, options.path, closed, options.page_cache_s)
-    servers = tuple(Need("cache-shard", layer=name) for name in shards(spec, layer).values())
-    # On a new server its files come back before it starts.
-    files = (Need("saved-files", scope="here", optional=True, flow=False),) if options.files else ()
+    shard_needs = tuple(Need("cache-shard", layer=name) for name in shards(spec, layer).values())
+    # On a new server the application's files are restored before it starts.
+    file_needs = (Need("saved-files", scope="here", optional=True, flow=False),) if options.files else ()
     shared_layers = sorted({*options.shared_files(spec).values()})
-    everywhere = tuple(Need("shared-folder", each, scope="here", flow=False) for each in shared_layers)
-    # It believes what the edge says of visitors.
+    shared_needs = tuple(Need("shared-folder", name, scope="here", flow=False) for name in shared_layers)
+    # The application trusts what the edge reports about visitors.
     offers = (Offer(terms, port_of(layer), trusting=True), *_files(spec, layer, host))
-    agreeing = needs(layer)
-    mail = (Need("mail", scope="here"),) if mail_of(spec, layer) else ()
+    worker_needs = needs(layer)
+    mail_needs = (Need("mail", scope="here"),) if mail_of(spec, layer) else ()
     return Declaration(
         offers,
-        (*data, *cache, *servers, *files, *everywhere, *agreeing, *mail),
+        (*database_needs, *cache_needs, *shard_needs, *file_needs, *shared_needs, *worker_needs, *mail_needs),
         user=called(layer),
         untrusted=(_untrusted(spec, layer), BUILDER),
-        identities=tuple(need.kind for need in agreeing),
+        identities=tuple(need.kind for need in worker_needs),
     )
 
 
@@ -103,10 +103,10 @@ def user(layer: Layer) -> User:
 
 
 def _files(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
-    """Return which files are to be backed up. The first host has the shared ones, and the second one stands by."""
-    everywhere = tuple(shared(spec, layer).values())
-    own, standby = (everywhere if host.name in hosts else () for hosts in (layer.hosts[:1], layer.hosts[1:2]))
-    terms = KeptFilesTerms(layer.name, (*folders(spec, layer), *own), called(layer), own, standby)
+    """Offer the folders to back up. The first host backs up the shared ones, and the second host stands by."""
+    shared_folders = tuple(shared(spec, layer).values())
+    primary, standby = (shared_folders if host.name in hosts else () for hosts in (layer.hosts[:1], layer.hosts[1:2]))
+    terms = KeptFilesTerms(layer.name, (*folders(spec, layer), *primary), called(layer), primary, standby)
     return (Offer(terms, port_of(layer)),) if terms.folders or standby else ()
 
 
@@ -119,7 +119,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one application host."""
     layer, options = context.layer, AppOptions.of(context.layer)
     content = render(__package__, "app.env.j2", variables=variables(context)) + context.spec.rotation.comment
-    web = unit_file(context, unit(layer), options.command or ("" if options.image else php_command(layer)))
+    web_unit_text = unit_file(context, unit(layer), options.command or ("" if options.image else php_command(layer)))
     return (
         *(Package(name, unit(layer), masked=True) for name in _packages(options)),
         # For `holdfast import`.
@@ -127,13 +127,13 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_generated(layer, name) for name in options.secrets),
         *(given(layer.name, name) for name in given_names(context)),
         user(layer),
-        # Its releases hold what nobody else is to read, such as settings with passwords.
+        # Releases contain files that other users must not read, such as settings with passwords.
         *((Directory(home(layer), group=called(layer), mode=0o750),) if directory(layer) != state(layer) else ()),
         *(
-            Directory(each, owner=called(layer), group=called(layer), mode=0o750)
-            for each in (*folders(context.spec, layer), *scratch(layer))
-            # That one is made by its unit, which also gives the user all that is below; for a container it makes all.
-            if each != state(layer) and not options.image
+            Directory(folder, owner=called(layer), group=called(layer), mode=0o750)
+            for folder in (*folders(context.spec, layer), *scratch(layer))
+            # The unit creates the state folder and chowns its contents. For a container it creates all folders.
+            if folder != state(layer) and not options.image
         ),
         File(environment_file(layer), content, mode=0o600, sensitive=True, unit=unit(layer), effect=Effect.RESTART),
         *((image_check(), volume_checker(layer)) if options.image else ()),
@@ -143,7 +143,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *pins_file(context),
         *php_parts(context),
         *_release(context),
-        systemd_unit(unit(layer), web),
+        systemd_unit(unit(layer), web_unit_text),
         ports_file(context, unit(layer)),
         File(ended_program(layer), render(__package__, "ended.sh.j2", name=called(layer)), mode=0o755),
         _web_unit(context),
@@ -152,28 +152,28 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _web_unit(context: Context) -> Unit:
-    layer, sharing = context.layer, can_share(context)
-    checks = [shlex.join(each) for each in (mount_point_check(context.spec, layer), sharing) if each]
+    layer, sharing_check = context.layer, can_share(context)
+    checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
     if AppOptions.of(layer).image:
         image = places(home(layer), context.spec.sources[layer.name].digest)[0]
         checks.append(shlex.join((*volume_check(layer), image)))
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
-    timeout_s = restart_s(layer) + (MERGE_STALL_S if sharing else 0)
-    return Unit(unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing))
+    timeout_s = restart_s(layer) + (MERGE_STALL_S if sharing_check else 0)
+    return Unit(unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing_check))
 
 
 def _generated(layer: Layer, variable: str) -> Secret:
     command = f"holdfast secret set {variable} --app {layer.name}"
-    why = f"the application may have stored it, or encrypted data with it. If it can take a new one: {command}"
-    return Secret(secret(layer, variable), kept=why)
+    reason = f"the application may have stored it, or encrypted data with it. If it can take a new one: {command}"
+    return Secret(secret(layer, variable), kept=reason)
 
 
 def _settings(context: Context) -> Iterator[Part]:
-    """Yield the user's own files where a package looks for its settings. There may be passwords in them."""
+    """Yield the user's configuration files for a package. They may contain passwords."""
     layer = context.layer
-    for number, (path, own) in enumerate(sorted(AppOptions.of(layer).settings.items())):
+    for number, (path, local_file) in enumerate(sorted(AppOptions.of(layer).settings.items())):
         name = f"{called(layer)}/settings/{number}"
-        yield Secret(name, file=own, variables=for_settings(context))
+        yield Secret(name, file=local_file, variables=for_settings(context))
         yield File(
             path,
             value(name),
@@ -188,37 +188,44 @@ def _settings(context: Context) -> Iterator[Part]:
 def _packages(options: AppOptions) -> list[str]:
     if options.image:
         return list(CONTAINER_PACKAGES)
-    own = (options.package, OWN_DATABASE) if options.package else interpreter(options.command)
-    return sorted({*options.packages, *own, *(PACKAGES if options.php else ())})
+    app_packages = (options.package, OWN_DATABASE) if options.package else interpreter(options.command)
+    return sorted({*options.packages, *app_packages, *(PACKAGES if options.php else ())})
 
 
 def _release(context: Context) -> tuple[Part, ...]:
     source = context.spec.sources.get(context.layer.name)
     if source is None:
         return tuple(before_package(context, runner(context.layer)))
-    # One folder for each release, so that a rollback only turns the link back.
+    # One folder for each release, so that a rollback only switches the link back.
     root = home(context.layer)
-    (own, needed), (folder, beside) = contents(source.digest), places(root, source.digest)
+    (source_digest, dependencies_digest), (folder, dependencies_folder) = (
+        contents(source.digest),
+        places(root, source.digest),
+    )
     return (
-        *((Archive(beside, source.name, needed, unit=unit(context.layer)),) if needed else ()),
-        Archive(folder, source.name, own, beside, unit(context.layer)),
+        *(
+            (Archive(dependencies_folder, source.name, dependencies_digest, unit=unit(context.layer)),)
+            if dependencies_digest
+            else ()
+        ),
+        Archive(folder, source.name, source_digest, dependencies_folder, unit(context.layer)),
         *before_release(context, source.digest, folder, runner(context.layer)),
         Link(f"{root}/current", folder, unit=unit(context.layer), effect=Effect.RESTART),
     )
 
 
 def runner(layer: Layer) -> str:
-    """Return the program that runs a command as the application itself would: its first word is the directory."""
+    """Return the path of the program that runs a command as the application. Its first argument is a directory."""
     return f"/usr/local/lib/holdfast/{called(layer)}-run"
 
 
-def command(context: Context, words: tuple[str, ...]) -> tuple[str, ...]:
-    """Return how a command is run with the application's files, environment and user."""
-    return (runner(context.layer), directory(context.layer), *words)
+def command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Wrap a command so that it runs with the application's files, environment and user."""
+    return (runner(context.layer), directory(context.layer), *argv)
 
 
 def host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
-    """Return how a program of the host is run on the application's files, as their owner."""
+    """Wrap a program of the host so that it runs on the application's files, as their owner."""
     if AppOptions.of(context.layer).image:
         return as_volume_owner(context.layer, argv)
     return command(context, argv)

@@ -1,4 +1,4 @@
-"""What can be wrong with the options of an application."""
+"""Validate the options of an application."""
 
 import re
 from collections.abc import Iterator
@@ -10,21 +10,27 @@ from holdfast.model.fields import shown
 from holdfast.model.folders import SharedFolderOptions, shared
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
 
-# What is done with an application's directory.
+# Options that apply only to an application with a source directory.
 OF_SOURCE = ("build", "build_packages", "build_secrets")
 
-# What is done to files of an application, but not to an image.
+# Options that do not apply to a container image.
 OF_FILES = ("build", "build_packages", "build_secrets", "packages", "php", "settings")
 
-# What the layer itself sets; a second value would be a contradiction.
+# Variables that the layer sets itself; a second value would conflict.
 GIVEN = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Return what is wrong with the options of an application."""
-    found = (*_name(layer), *_origin(spec, layer), *_port(layer), *_environment(spec, layer), *_database(spec, layer))
-    found += (*problems(spec, layer), *_write_behind(spec, layer))
-    return (*found, *_cache(spec, layer), *_domains(spec, layer), *_ids(spec, layer), *_files(spec, layer))
+    """Return the problems in the options of an application."""
+    errors = (
+        *_name(layer),
+        *_origin(spec, layer),
+        *_port(layer),
+        *_environment(spec, layer),
+        *_database(spec, layer),
+    )
+    errors += (*problems(spec, layer), *_write_behind(spec, layer))
+    return (*errors, *_cache(spec, layer), *_domains(spec, layer), *_ids(spec, layer), *_files(spec, layer))
 
 
 def _name(layer: Layer) -> tuple[Problem, ...]:
@@ -35,7 +41,7 @@ def _name(layer: Layer) -> tuple[Problem, ...]:
 
 
 def _write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse delayed writes for PHP, also where a command starts it: it ignores the errors of close()."""
+    """Refuse write-behind for PHP, even when a command starts it: PHP ignores the errors of close()."""
     options = AppOptions.of(layer)
     runs_php = options.php or any(name.startswith("php") for name in (*options.packages, *options.command.split()))
     for folder in sorted({*options.shared_files(spec).values()}):
@@ -46,43 +52,43 @@ def _write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield folders that cannot be kept as the file says, and those that a second site would lack."""
+    """Refuse folders that cannot be set up as configured, and folders that a second site would lack."""
     options = AppOptions.of(layer)
-    found = options.shared_files(spec)
-    if spec.sites and set(options.files) - set(found):
+    shared_files = options.shared_files(spec)
+    if spec.sites and set(options.files) - set(shared_files):
         hint = "add a layer of kind files, and mark no folder as local"
         yield _at(layer, "files", "only shared files follow to a second site", hint)
     for folder in options.local:
         if folder not in options.files:
             yield _at(layer, "local", f"{folder} is not among the folders under files", "name it there, too")
     for outer, inner in permutations(options.files, 2):
-        # A PHP site could put a link in the place of the inner one. systemd would mount where that leads, also for
-        # root's commands. (Of other applications nothing is mounted below what they can write.)
+        # A PHP site could replace the inner folder with a symlink. systemd would mount its target, also for root's
+        # commands. (Other applications have no mounts below a folder that they can write to.)
         if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
             yield _at(layer, "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint)
-        elif inner.startswith(f"{outer}/") and outer in found:
+        elif inner.startswith(f"{outer}/") and outer in shared_files:
             hint = f"name only one of them, or add local: [{outer}]"
             yield _at(layer, "files", f"{inner} lies in the shared folder {outer}", hint)
 
 
 def _ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse applications whose containers would have the same users."""
-    mine = AppOptions.of(layer).image and ids_of(layer)
-    others = [each for each in spec.of_kind(layer.kind) if each.name < layer.name and AppOptions.of(each).image]
+    id_range = AppOptions.of(layer).image and ids_of(layer)
+    others = [other for other in spec.of_kind(layer.kind) if other.name < layer.name and AppOptions.of(other).image]
     message = "the containers of layers {} and {} would have the same users, which follow from their names"
     return tuple(
-        Problem(("layers", layer.name), message.format(each.name, layer.name), "take another name", on_key=True)
-        for each in others
-        if ids_of(each) == mine
+        Problem(("layers", layer.name), message.format(other.name, layer.name), "take another name", on_key=True)
+        for other in others
+        if ids_of(other) == id_range
     )
 
 
 def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     options = AppOptions.of(layer)
     if options.package and source(layer):
-        also = "source" if options.source else "image"
-        return (_at(layer, "package", f"both {also} and package are given", "give one of them"),)
+        other_key = "source" if options.source else "image"
+        return (_at(layer, "package", f"both {other_key} and package are given", "give one of them"),)
     if not source(layer) and not options.package:
         hint = "source: a directory beside this file"
         return (Problem(("layers", layer.name), "neither source nor package is given", hint),)
@@ -92,7 +98,7 @@ def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         return (_at(layer, "discard_volumes", "only an image has volumes", "leave this out"),)
     if options.registry:
         return (_at(layer, "registry", "there is no image to fetch from it", "give image: too, or leave this out"),)
-    if options.package and (key := next((each for each in OF_SOURCE if getattr(options, each)), "")):
+    if options.package and (key := next((option for option in OF_SOURCE if getattr(options, option)), "")):
         return (_at(layer, key, "a package brings an application as it is", "this is for one with a source"),)
     if options.php and bool(options.package) != options.php.startswith("/"):
         hint = (
@@ -100,8 +106,8 @@ def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
             if options.package
             else "for example public, or . for all of it"
         )
-        whose = "the package has it" if options.package else "the source has it"
-        return (_at(layer, "php", f"{shown(options.php)} is not where {whose}", hint),)
+        location = "the package has it" if options.package else "the source has it"
+        return (_at(layer, "php", f"{shown(options.php)} is not where {location}", hint),)
     if options.php and options.command:
         return (_at(layer, "php", "both php and command are given", "give one of them"),)
     if not options.command and not options.php:
@@ -131,33 +137,33 @@ def _port(layer: Layer) -> tuple[Problem, ...]:
 
 
 def _environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield variables that would get two values, or have root load a library of the application."""
-    options, given = AppOptions.of(layer), (*GIVEN, *shards(spec, layer), *caches(spec, layer))
+    """Refuse variables that would get two values, or make root load a library of the application."""
+    options, reserved = AppOptions.of(layer), (*GIVEN, *shards(spec, layer), *caches(spec, layer))
     for name, text in options.environment.items():
-        where = ("layers", layer.name, "environment", name)
-        if name in given:
-            yield Problem(where, f"{name} is set by the layer itself", "leave it out")
+        path = ("layers", layer.name, "environment", name)
+        if name in reserved:
+            yield Problem(path, f"{name} is set by the layer itself", "leave it out")
         elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
-            yield Problem(where, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out")
+            yield Problem(path, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out")
         elif (
             name.startswith("LD_") and not options.image and not all(map(_is_system_library, re.split("[: ]", text)))
         ):
             message = f"{name} may name only files below /usr: root's commands in the application's unit obey it, too"
-            yield Problem(where, message, f"put it into the command: env {name}=… PROGRAM")
+            yield Problem(path, message, f"put it into the command: env {name}=… PROGRAM")
     for name in options.secrets:
-        if name in given:
+        if name in reserved:
             yield _at(layer, "secrets", f"{name} is set by the layer itself", "leave it out")
         elif name in options.environment:
             yield _at(layer, "secrets", f"{name} has a value in environment already", "keep one of the two")
 
 
 def _is_system_library(path: str) -> bool:
-    """A name without a slash is looked up in the system's folders."""
+    """Return whether a path is a system library. A name without a slash is looked up in the system's folders."""
     return ".." not in path and bool(re.fullmatch(r"/(usr|lib)/\S+|[\w.+-]+\.so[\d.]*|\d", path))
 
 
 def _database(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    known, chosen = [each.name for each in spec.of_kind("database")], AppOptions.of(layer).database
+    known, chosen = [database.name for database in spec.of_kind("database")], AppOptions.of(layer).database
     names = " or ".join(known)
     if chosen and chosen not in (*known, NO_DATABASE):
         hint = f"write {names}" if known else "add one under layers, or remove this"
@@ -168,7 +174,7 @@ def _database(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    known = sorted({each.written for each in spec.of_kind("cache")})
+    known = sorted({cache.written for cache in spec.of_kind("cache")})
     chosen = AppOptions.of(layer).cache
     if chosen and chosen not in (*known, NO_CACHE):
         hint = f"write {' or '.join(known)}" if known else "add one under layers, or remove this"
@@ -176,18 +182,20 @@ def _cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield what keeps visitors from being led to one application and no other."""
-    options, others = AppOptions.of(layer), [each for each in spec.of_kind("app") if each != layer]
+    """Refuse domains and paths that do not lead to exactly one application."""
+    options, others = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
     if not options.domains and (others or options.path):
-        why = "with several applications their names tell them apart" if others else "a path is one below a domain"
-        message = f"layer {layer.name} has no domains: {why}"
+        reason = "with several applications their names tell them apart" if others else "a path is one below a domain"
+        message = f"layer {layer.name} has no domains: {reason}"
         yield Problem(("layers", layer.name), message, f"for example domains: [{layer.name}.example.org]")
-    taken = {(name, AppOptions.of(each).path): each.name for each in others for name in AppOptions.of(each).domains}
+    taken = {
+        (name, AppOptions.of(other).path): other.name for other in others for name in AppOptions.of(other).domains
+    }
     for name in options.domains:
         owner = taken.get((name, options.path), "")
         if owner:
-            way = f"{name}{options.path} leads to layer {owner} already"
-            yield _at(layer, "domains", way, "give another name, or a path below it")
+            conflict = f"{name}{options.path} leads to layer {owner} already"
+            yield _at(layer, "domains", conflict, "give another name, or a path below it")
 
 
 def _at(layer: Layer, key: str, message: str, hint: str) -> Problem:

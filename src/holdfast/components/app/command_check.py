@@ -1,4 +1,4 @@
-"""What the commands and schedules of an application show will go wrong."""
+"""Find mistakes in the commands and schedules of an application."""
 
 import re
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from holdfast.model.command_checks import command_findings, script_findings
 from holdfast.model.fields import seconds, shown
 from holdfast.model.spec import Finding, Layer
 
-# Patterns for the option and for its command, the harm, and the remedy.
+# Each entry: a pattern for the option, a pattern for its command, the harm, and the remedy.
 _MISTAKES = (
     (
         "command|workers.*",
@@ -88,8 +88,8 @@ _SCHEDULER = re.compile(r"celery .*(?<= )(beat|--beat|-B)( |$)|artisan schedule:
 
 def _values(number: str) -> str:
     """Return the pattern of one field of a calendar event: any, or a list of numbers and ranges with steps."""
-    one = rf"({number})(\.\.({number}))?(/0*[1-9]\d*)?"
-    return rf"(\*|{one}(,{one})*)"
+    item = rf"({number})(\.\.({number}))?(/0*[1-9]\d*)?"
+    return rf"(\*|{item}(,{item})*)"
 
 
 # The calendar events of systemd.time(7).
@@ -101,43 +101,47 @@ _CALENDAR = re.compile(
     rf"|({_DAY}((,|\.\.|-){_DAY})*,? )?({_DATE} )?({_TIME} )?)((UTC|GMT|[CEMW]ET|[a-z]+/\S+) )?",
     re.IGNORECASE,
 )
-# systemd accepts these dates, and waits for ever.
+# systemd accepts these dates, but they never occur.
 _NO_SUCH_DAY = re.compile(r"(^|[ -])(0?2-3[01]|(0?[469]|11)-31)( |$)")
 
 
 def commands(options: AppOptions) -> dict[str, str]:
-    """Return the commands that no shell runs, by their options."""
-    found = {f"workers.{name}.command": each.command for name, each in options.workers.items()}
-    found |= {f"schedule.{name}.command": each.command for name, each in options.schedule.items()}
-    return {"command": options.command} | found
+    """Return the commands that run without a shell, keyed by their option."""
+    by_option = {f"workers.{name}.command": worker.command for name, worker in options.workers.items()}
+    by_option |= {f"schedule.{name}.command": job.command for name, job in options.schedule.items()}
+    return {"command": options.command} | by_option
 
 
 def command_weaknesses(layer: Layer) -> Iterator[Finding]:
     """Yield commands that will fail or do harm, and jobs that will never run."""
-    options, where = AppOptions.of(layer), f"layers.{layer.name}"
-    scripts = {f"build.{index}": each for index, each in enumerate(options.build)}
+    options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
+    scripts = {f"build.{index}": script for index, script in enumerate(options.build)}
     scripts["before_release"] = options.before_release
     for option, line in (commands(options) | scripts).items():
-        yield from (script_findings if option in scripts else command_findings)(line, f"{where}.{option}")
-        for place, pattern, harm, remedy in _MISTAKES if options.image else (*_MISTAKES, *_OUTSIDE_CONTAINERS):
-            if re.fullmatch(place, option) and re.search(pattern, line):
-                yield Finding(harm, f"{where}.{option}", remedy)
+        yield from (script_findings if option in scripts else command_findings)(line, f"{prefix}.{option}")
+        for option_pattern, pattern, harm, remedy in (
+            _MISTAKES if options.image else (*_MISTAKES, *_OUTSIDE_CONTAINERS)
+        ):
+            if re.fullmatch(option_pattern, option) and re.search(pattern, line):
+                yield Finding(harm, f"{prefix}.{option}", remedy)
     if (ports := _PORT.findall(options.command)) and str(port_of(layer)) not in ports:
-        what = f"the command listens on port {ports[0]}, but requests go to {port_of(layer)}"
-        yield Finding(what, f"{where}.command", f"have it listen on {port_of(layer)}")
+        message = f"the command listens on port {ports[0]}, but requests go to {port_of(layer)}"
+        yield Finding(message, f"{prefix}.command", f"have it listen on {port_of(layer)}")
     if seconds(options.longest_lock) > _LOCK_MAX_S:
-        what = f"a migration may block all customers for {options.longest_lock}"
-        yield Finding(what, f"{where}.longest_lock", "remove it once the migration that needs it is done")
+        message = f"a migration may block all customers for {options.longest_lock}"
+        yield Finding(message, f"{prefix}.longest_lock", "remove it once the migration that needs it is done")
     for name, worker in options.workers.items():
         if _SCHEDULER.search(worker.command) and not worker.single and len(layer.hosts) > 1:
-            what = f"every host runs this scheduler, so each task is started {len(layer.hosts)} times"
-            yield Finding(what, f"{where}.workers.{name}", "add single: true")
+            message = f"every host runs this scheduler, so each task is started {len(layer.hosts)} times"
+            yield Finding(message, f"{prefix}.workers.{name}", "add single: true")
     for name, job in options.schedule.items():
         if not _CALENDAR.fullmatch(" ".join(job.at.split()) + " "):
-            what = f"systemd does not understand the time {shown(job.at)}: the job would never run"
+            message = f"systemd does not understand the time {shown(job.at)}: the job would never run"
             yield Finding(
-                what, f"{where}.schedule.{name}.at", 'write a time such as "03:00", "Mon 08:00" or "*:0/15"'
+                message, f"{prefix}.schedule.{name}.at", 'write a time such as "03:00", "Mon 08:00" or "*:0/15"'
             )
         elif _NO_SUCH_DAY.search(job.at):
-            what = "that month has no such day: the job would never run"
-            yield Finding(what, f"{where}.schedule.{name}.at", 'for the last day of a month, write ~1, as in "02~1"')
+            message = "that month has no such day: the job would never run"
+            yield Finding(
+                message, f"{prefix}.schedule.{name}.at", 'for the last day of a month, write ~1, as in "02~1"'
+            )

@@ -1,7 +1,7 @@
-"""Applications in containers: podman runs them on the network of their host, in the place of a program.
+"""Applications in containers: podman runs them on the host's network, in place of a plain program.
 
-A release is the image itself, as a directory in the layout of the Open Container Initiative. Podman takes it from
-there at each start and keeps what it unpacked: losing that costs seconds.
+A release is the image itself, as a directory in the OCI layout. Podman loads it from there at each start and caches
+the unpacked layers. Losing that cache costs only seconds.
 """
 
 import shlex
@@ -20,50 +20,55 @@ from holdfast.model.templates import program, render
 PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
 IMAGE_CHECK = "holdfast-image-check.service"
-# How an image in a file is told from a file that says how one is built.
+# These suffixes distinguish an image archive from a Containerfile.
 ARCHIVES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _NAME = "holdfast/built"
-# On an ID-mapped mount, root has no number, and COPY of a folder fails with EOVERFLOW.
+# On an ID-mapped mount, root is unmapped, and COPY of a folder fails with EOVERFLOW.
 _NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
-# Once for each boot, by the first container or build.
+# The storage is checked once per boot, by the first container or build.
 _CHECKED = "/run/holdfast-images-checked"
 _CHECK = f"test -e {_CHECKED} || {{ {PODMAN} system check --repair --force; touch {_CHECKED}; }}"
 _LOADED = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
 def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
-    """Return how the image of an application is got. Raises ValueError when its directory lacks the file for that."""
+    """Return the recipe that obtains an application's image. Raises ValueError if its Containerfile is missing."""
     options = AppOptions.of(layer)
     if options.source and not options.image.endswith(ARCHIVES) and not read(options.image):
         raise ValueError(f"it has no {options.image}")
-    # Layers stay as they are: those that a server has already need not be sent again.
+    # Layers are saved uncompressed, so that those that a server already has need not be sent again.
     save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_NAME}"
     finish = (_CHECK, *_login(options), _get(layer), "find . -mindepth 1 -delete", save)
-    what, secrets = options.image if options.source else "an image", (REGISTRY_PASSWORD,) if options.registry else ()
-    # Podman would keep the password for whoever is root later.
-    login = {"REGISTRY_AUTH_FILE": f"{MEANWHILE}/registry.json"} if options.registry else {}
-    return Recipe(home(layer), PACKAGES, finish=finish, environment=login, secrets=secrets, on_server=True, what=what)
+    description, secrets = (
+        options.image if options.source else "an image",
+        (REGISTRY_PASSWORD,) if options.registry else (),
+    )
+    # By default podman would keep the password, for any later root session to use.
+    auth_env = {"REGISTRY_AUTH_FILE": f"{MEANWHILE}/registry.json"} if options.registry else {}
+    return Recipe(
+        home(layer), PACKAGES, finish=finish, environment=auth_env, secrets=secrets, on_server=True, what=description
+    )
 
 
 def _login(options: AppOptions) -> Iterator[str]:
-    """Yield the command that logs in at a registry, if somebody shall."""
+    """Yield the command that logs in to the registry, if one is configured."""
     user, _, registry = options.registry.partition("@")
     if user:
         yield f'echo "${REGISTRY_PASSWORD}" | podman login --username={sh(user)} --password-stdin {registry}'
 
 
 def _get(layer: Layer) -> str:
-    """Return the command that gets an image and gives it our name."""
+    """Return the command that pulls, loads or builds the image, and tags it as `_NAME`."""
     options = AppOptions.of(layer)
     image = sh(options.image)
     if not options.source:
         return f"podman pull --quiet {image} && podman tag {image} {_NAME}"
     if options.image.endswith(ARCHIVES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED} | head -n 1)" {_NAME}'
-    # Its RUN lines get the users of the application's containers: root may connect to everything on this host.
+    # RUN lines get the user IDs of the application's containers, because root may connect to anything on this host.
     users = " ".join(f"--userns-{kind}-map=0:{ids_of(layer)[0]}:{IDS}" for kind in ("uid", "gid"))
-    # Without a registry the last known base is good enough.
+    # If the registry is unreachable, the cached base image is good enough.
     return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_NAME} --file={image} ."
 
 
@@ -83,43 +88,43 @@ def volume_check(layer: Layer) -> tuple[str, ...]:
 
 
 def container_command(context: Context, name: str, command: str) -> str:
-    """Return the command line that runs a program of the image under a name; "" is the image's own command."""
+    """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
     directory = f"{home(context.layer)}/current"
-    words = (f"--name={name}", "--replace", "--log-driver=passthrough", f"oci:{directory}", *shlex.split(command))
-    return " ".join((PODMAN, "run", *container_options(context), *map(sh, words)))
+    arguments = (f"--name={name}", "--replace", "--log-driver=passthrough", f"oci:{directory}", *shlex.split(command))
+    return " ".join((PODMAN, "run", *container_options(context), *map(sh, arguments)))
 
 
 def linkless(layer: Layer) -> str:
-    """Return where an application's own folder is mounted with ``nosymfollow``."""
+    """Return the path at which an application's state folder is mounted with ``nosymfollow``."""
     return f"{PINNED}/{called(layer)}/volume"
 
 
 def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that runs a program of the host with the user and the ID map of a container.
 
-    That user is the owner of the application's folder. The command fails while that is still the host's root.
+    That user is the owner of the application's folder. The command fails while the host's root still owns it.
     """
-    first, _ = ids_of(layer)
+    first_id, _ = ids_of(layer)
     script = f"""cd "$0" || exit
-uid=$(($(stat --format=%u .) - {first})) gid=$(($(stat --format=%g .) - {first}))
+uid=$(($(stat --format=%u .) - {first_id})) gid=$(($(stat --format=%g .) - {first_id}))
 [ "$uid" -ge 0 ] || {{ echo "the application has not started on this host yet" >&2; exit 1; }}
-exec setpriv --clear-groups --no-new-privs unshare --map-users=0:{first}:{IDS} --map-groups=0:{first}:{IDS} \\
+exec setpriv --clear-groups --no-new-privs unshare --map-users=0:{first_id}:{IDS} --map-groups=0:{first_id}:{IDS} \\
     --setuid="$uid" --setgid="$gid" env STATE_DIRECTORY="$0" "$@"
 """
     return ("sh", "-c", script, state(layer), *argv)
 
 
 def container_options(context: Context) -> Iterator[str]:
-    """Yield how every container of an application is run. The unit has the values of its environment."""
-    own = state(context.layer)
-    # Its processes stay in the unit: what limits, freezes or ends that does so to them.
+    """Yield the podman options for all containers of an application. Variables take their values from the unit."""
+    state_dir = state(context.layer)
+    # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
     yield from ("--rm", "--quiet", "--init", "--network=host", "--cgroups=disabled")
-    first, _ = ids_of(context.layer)
-    yield from (f"--{kind}=0:{first}:{IDS}" for kind in ("uidmap", "gidmap"))
-    # Enough for images that begin as root, prepare their files and go on as somebody else.
+    first_id, _ = ids_of(context.layer)
+    yield from (f"--{kind}=0:{first_id}:{IDS}" for kind in ("uidmap", "gidmap"))
+    # Enough for images that start as root, prepare their files and then switch to another user.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
-    yield from (f"--volume={own}:{own}", f"--volume={AUTHORITY}:{AUTHORITY}:ro")
-    # The same folder once more, only to have it given to the image's user.
+    yield from (f"--volume={state_dir}:{state_dir}", f"--volume={AUTHORITY}:{AUTHORITY}:ro")
+    # The same folder again, only so that podman chowns it to the image's user.
     yield f"--volume={linkless(context.layer)}:/run/holdfast-owned:U"
     yield from (f"--env={name}" for name in variables(context))
     yield from (sh(f"--env={name}={text}") for name, text in sorted(inside_only(context.layer).items()))

@@ -1,4 +1,4 @@
-"""What an application finds in its environment."""
+"""The environment variables of an application."""
 
 import re
 from dataclasses import replace
@@ -13,7 +13,7 @@ from holdfast.model.sql import SqlLogin, SqlTerms
 from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
 
 AUTHORITY = "/etc/holdfast/ca.crt"
-# Variables that tell podman, which runs as root, where to find programs and settings.
+# Variables that control where podman, which runs as root, looks for programs and settings.
 _STEERING = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
 
 
@@ -23,7 +23,7 @@ def secret(layer: Layer, variable: str) -> str:
 
 
 def inside_only(layer: Layer) -> dict[str, str]:
-    """Return the variables of a container that podman itself must not have: they may name a folder of its own."""
+    """Return the container's variables that podman itself must not get: they may name a folder of the container."""
     options = AppOptions.of(layer)
     return {name: text for name, text in options.environment.items() if options.image and _STEERING.fullmatch(name)}
 
@@ -36,8 +36,8 @@ def variables(context: Context) -> dict[str, str]:
         **_caches(context),
         **{name: _servers(context, layer) for name, layer in shards(context.spec, context.layer).items()},
     }
-    found = {name: systemd_value(text) for name, text in {**_everywhere(context), **provided}.items()}
-    return dict(sorted((found | _given(context)).items()))
+    quoted = {name: systemd_value(text) for name, text in {**_everywhere(context), **provided}.items()}
+    return dict(sorted((quoted | _given(context)).items()))
 
 
 def for_settings(context: Context) -> tuple[tuple[str, str], ...]:
@@ -46,11 +46,11 @@ def for_settings(context: Context) -> tuple[tuple[str, str], ...]:
 
 
 def _everywhere(context: Context) -> dict[str, str]:
-    options, inside = AppOptions.of(context.layer), inside_only(context.layer)
-    own = {name: literal(text) for name, text in options.environment.items() if name not in inside}
-    own |= {name: value(secret(context.layer, name)) for name in options.secrets}
-    # An engine may have further words for its address; where the user has given one of them, that holds.
-    return _database(context) | own
+    options, container_only = AppOptions.of(context.layer), inside_only(context.layer)
+    configured = {name: literal(text) for name, text in options.environment.items() if name not in container_only}
+    configured |= {name: value(secret(context.layer, name)) for name in options.secrets}
+    # An engine may set further variables for its address. The user's own values take precedence.
+    return _database(context) | configured
 
 
 def _given(context: Context) -> dict[str, str]:
@@ -63,7 +63,7 @@ def given_names(context: Context) -> tuple[str, ...]:
 
 
 def _database(context: Context) -> dict[str, str]:
-    """Return how the application finds its database, in the words of that."""
+    """Return the variables with which the application connects to its database, as the engine defines them."""
     servers, routes = context.bound(SqlTerms), context.bound(LocalSqlTerms)
     if not servers or not routes:
         return {}
@@ -73,28 +73,28 @@ def _database(context: Context) -> dict[str, str]:
         leader_port, replica_port = route.terms.plain_ports
         login = replace(login, leader_port=leader_port, replica_port=replica_port, authority="")
     if terms.stand_in and context.spec.rotation is Phase.ACCEPT:
-        # In the next phase the account's password changes, and only then the application, which starts later.
+        # The next phase changes the account's password first, and only then the application, which starts later.
         login = replace(login, stand_in=terms.stand_in(account), password=value(new(terms.secret(account))))
     return dict(terms.environment(login))
 
 
 def _caches(context: Context) -> dict[str, str]:
-    found = {}
+    urls = {}
     for name, layer in caches(context.spec, context.layer).items():
         terms, port = cache(context, layer)
         login = f"{terms.user}:{value(terms.secret)}"
-        found[name] = f"{terms.scheme}://{login}@127.0.0.1:{port}/0?ssl_ca_certs={AUTHORITY}"
-    return found
+        urls[name] = f"{terms.scheme}://{login}@127.0.0.1:{port}/0?ssl_ca_certs={AUTHORITY}"
+    return urls
 
 
 def cache(context: Context, layer: str) -> tuple[CacheTerms, int]:
-    """Return the terms of a cache of the application, and the port on this host that leads there."""
-    server = next(each for each in context.bound(CacheTerms) if each.need.layer == layer)
-    route = next(each for each in context.bound(LocalCacheTerms) if each.need.layer == layer)
+    """Return the terms of one of the application's caches, and the local port that routes to it."""
+    server = next(binding for binding in context.bound(CacheTerms) if binding.need.layer == layer)
+    route = next(binding for binding in context.bound(LocalCacheTerms) if binding.need.layer == layer)
     return server.offer.terms, route.offer.port
 
 
 def _servers(context: Context, layer: str) -> str:
-    """Return the addresses of all servers of a layer. All hosts get the same order: clients share keys out by it."""
-    found = (each for each in context.bound(CacheShardTerms) if each.need.layer == layer)
-    return ",".join(f"{each.host.address}:{each.offer.port}" for each in found)
+    """Return the addresses of a layer's servers. All hosts get the same order, because clients shard keys by it."""
+    bindings = (binding for binding in context.bound(CacheShardTerms) if binding.need.layer == layer)
+    return ",".join(f"{binding.host.address}:{binding.offer.port}" for binding in bindings)

@@ -1,4 +1,4 @@
-"""What only an application can suffer here: no memory left."""
+"""The fault that is specific to applications: running out of memory."""
 
 from holdfast.components.app.spec import AppOptions, called, unit
 from holdfast.components.injections import on_each_host
@@ -8,8 +8,8 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 from holdfast.model.spec import Layer
 
-# No more address space than it has now: from here on every request for memory fails. The soft limit only, and as the
-# application's own user, who may raise it again. Arguments: unit, user.
+# Cap the address space at its current size, so that every further allocation fails. Only the soft limit is set, and
+# as the application's own user, who may raise it again. Arguments: unit, user.
 _STARVE = """
 set -eu
 pid=$(systemctl show --property=MainPID --value "$1")
@@ -32,7 +32,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     hosts = {context.host.name for context in contexts}
     layer = contexts[0].layer
     if AppOptions.of(layer).image or AppOptions.of(layer).php:
-        # Its process belongs to podman, which has limits of its own; or has others beside it, which would get more.
+        # The main process is podman, which has its own limits, or one of several, and the others are not limited.
         return ()
     return (
         Fault(
@@ -48,12 +48,12 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _starve(host: str, layer: Layer) -> Injection:
-    starve, feed, limit = (shell(script, unit(layer), called(layer)) for script in (_STARVE, _FEED, _LIMIT))
-    return Injection(host, (starve,), (feed,), (Evidence(limit, read_limit),))
+    starve, undo, limit = (shell(script, unit(layer), called(layer)) for script in (_STARVE, _FEED, _LIMIT))
+    return Injection(host, (starve,), (undo,), (Evidence(limit, read_limit),))
 
 
 def read_limit(output: Output) -> str:
-    """Read the limit of the application's address space in bytes."""
+    """Describe the limit of the application's address space (printed in bytes), or return "" if there is none."""
     limit = output.stdout.strip()
     limited = output.exit_code == 0 and limit.isdigit()
     return f"the application's memory ends at {int(limit) // 1048576} MiB" if limited else ""

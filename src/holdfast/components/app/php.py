@@ -1,4 +1,4 @@
-"""A PHP site: Apache in front of PHP's own process manager, and sessions that every host knows.
+"""A PHP site: Apache in front of PHP-FPM, with sessions shared between hosts.
 
 Apache, because such sites come with `.htaccess` files, and no other web server reads them.
 """
@@ -20,22 +20,22 @@ from holdfast.model.recipe import places
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.templates import program, render
 
-# What PHP sites suppose to be there, because those who host them have it.
+# Extensions that PHP sites take for granted, because hosting providers install them.
 EXTENSIONS = tuple(
     f"php-{name}" for name in ("bcmath", "curl", "gd", "intl", "mbstring", "mysql", "pgsql", "sqlite3", "xml", "zip")
 )
-# Of Apache only the program: its package would bring a service and settings of its own.
+# Only Apache's binaries: its main package would bring its own service and configuration.
 PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
-# Sockets of the web server and of PHP. Each site sees a folder of its own there.
+# The sockets of the web server and of PHP. Each site sees a private folder at this path.
 RUN = "/run/holdfast-php"
-# What `.htaccess` files of common applications use. Compression is left to the edge.
+# The modules that `.htaccess` files of common applications use. Compression is left to the edge.
 MODULES = (
     *("mpm_event", "authz_core", "authz_host", "authz_user", "authz_groupfile", "access_compat"),
     *("authn_core", "authn_file", "auth_basic", "auth_digest"),
     *("alias", "dir", "env", "expires", "ext_filter", "headers", "macro", "mime", "negotiation", "rewrite"),
     *("setenvif", "remoteip", "proxy", "proxy_fcgi"),
 )
-# What is made of `.htaccess` files at each start.
+# The configuration that is generated from `.htaccess` files at each start.
 TRANSLATED = f"{RUN}/htaccess"
 _NO_LINKS = """for path; do
     [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
@@ -43,7 +43,7 @@ done"""
 
 
 def php_command(layer: Layer) -> str:
-    """Return what runs a PHP site."""
+    """Return the path of the script that runs a PHP site."""
     return f"/usr/local/lib/holdfast/{called(layer)}-php"
 
 
@@ -53,15 +53,21 @@ def php_parts(context: Context) -> Iterator[Part]:
     if not options.php:
         return
     release, entry = f"{home(layer)}/current", context.spec.entry
-    # The way from a release; a package has a path of its own.
+    # The option is relative to the release; for a package it is absolute.
     root = posixpath.normpath(posixpath.join(release, options.php))
-    # A staging copy runs what it has written itself, except in the folders of its original.
+    # A staging copy may run files that it has written, except in the upload folders of its original.
     original = context.spec.layers.get(layer.owner, layer)
-    uploads = [seen for _, seen in mounts(context.spec, original, f"{home(original)}/current")]
+    uploads = [mount_point for _, mount_point in mounts(context.spec, original, f"{home(original)}/current")]
     uploads += options.writable
-    words = {"name": called(layer), "folder": _folder(layer), "ping": HEALTH, "run": RUN, "translated": TRANSLATED}
-    words |= {"author": "nobody" if layer.owner else called(layer), "staged": layer.owner}
-    server = render(
+    template_vars = {
+        "name": called(layer),
+        "folder": _folder(layer),
+        "ping": HEALTH,
+        "run": RUN,
+        "translated": TRANSLATED,
+    }
+    template_vars |= {"author": "nobody" if layer.owner else called(layer), "staged": layer.owner}
+    apache_conf = render(
         __package__,
         "apache.conf.j2",
         address=context.host.address,
@@ -72,12 +78,12 @@ def php_parts(context: Context) -> Iterator[Part]:
         mirrored=list(shared(context.spec, layer).values()) if context.spec.sites else [],
         modules=MODULES,
         sensitive_path=SENSITIVE_PATH,
-        **words,
+        **template_vars,
     )
-    yield _setting(layer, "apache.conf", server)
-    # One for the first page, which may migrate. A health path of the site's own is asked four times a second.
+    yield _setting(layer, "apache.conf", apache_conf)
+    # One for the first page, which may run a migration. A custom health path is requested four times a second.
     checks = 1 if options.health == HEALTH else 4
-    yield _setting(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **words))
+    yield _setting(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
     handler, path = _sessions(context)
     if path:
         yield Package(f"php-{handler}", unit(layer), masked=True)
@@ -88,37 +94,45 @@ def php_parts(context: Context) -> Iterator[Part]:
     translator = f"{programs.LIBRARY}/{called(layer)}-htaccess"
     yield from programs.shared("holdfast.model.htaccess")
     yield File(translator, program(__package__, "htaccess"), mode=0o755, unit=unit(layer), effect=Effect.RESTART)
-    words["preload"] = f"{_folder(layer)}/uploads.php" if shared(context.spec, layer) else ""
-    if words["preload"]:
+    template_vars["preload"] = f"{_folder(layer)}/uploads.php" if shared(context.spec, layer) else ""
+    if template_vars["preload"]:
         yield _setting(layer, "uploads.php", render(__package__, "uploads.php.j2"))
-    words["memory"] = f"{memory_budget.PROGRAM} {layer.name}"
+    template_vars["memory"] = f"{memory_budget.PROGRAM} {layer.name}"
     in_package = in_code(layer) if options.package else ()
-    start = render(
-        __package__, "php.sh.j2", root=root, uploads=uploads, in_package=in_package, translator=translator, **words
+    start_script = render(
+        __package__,
+        "php.sh.j2",
+        root=root,
+        uploads=uploads,
+        in_package=in_package,
+        translator=translator,
+        **template_vars,
     )
-    yield File(php_command(layer), start, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
+    yield File(php_command(layer), start_script, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
 
 
 def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
-    """Return the folders with files of a PHP site's own, and where in its release, or package, it finds each."""
+    """Return a PHP site's data folders, each with its mount point in the release or package."""
     options = AppOptions.of(layer)
-    whole = options.php if options.package else release
-    everywhere = shared(spec, layer)
-    return tuple((everywhere.get(each, f"{state(layer)}/{each}"), f"{whole}/{each}") for each in in_code(layer))
+    code_root = options.php if options.package else release
+    shared_folders = shared(spec, layer)
+    return tuple(
+        (shared_folders.get(folder, f"{state(layer)}/{folder}"), f"{code_root}/{folder}") for folder in in_code(layer)
+    )
 
 
 def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the command that refuses a release with a link on the way to a mounted folder; () without any.
+    """Return the command that refuses a release with a symlink in the path of a mount point; () without mounts.
 
-    A build may have made that link. systemd would mount the site's files where it leads, also for root's commands,
+    A build may have created that link. systemd would mount the site's files at its target, also for root's commands,
     so a check in the unit would come too late.
     """
     source = spec.sources.get(layer.name)
-    ways = [seen.removeprefix("/").split("/") for _, seen in mounts(spec, layer, "")]
-    if source is None or not ways:
+    paths = [mount_point.removeprefix("/").split("/") for _, mount_point in mounts(spec, layer, "")]
+    if source is None or not paths:
         return ()
-    steps = sorted({"/".join(way[: depth + 1]) for way in ways for depth in range(len(way))})
-    return ("sh", "-c", _NO_LINKS, places(home(layer), source.digest)[0], *steps)
+    prefixes = sorted({"/".join(path[: depth + 1]) for path in paths for depth in range(len(path))})
+    return ("sh", "-c", _NO_LINKS, places(home(layer), source.digest)[0], *prefixes)
 
 
 def purge_cache(layer: Layer) -> tuple[str, ...]:
@@ -126,13 +140,13 @@ def purge_cache(layer: Layer) -> tuple[str, ...]:
 
     Plugins also keep rules, scripts and fonts there, and an empty index.html against listings. Those stay.
     """
-    folders = [f"{state(layer)}/{each}/" for each in AppOptions.of(layer).files if each.endswith(PAGE_CACHE)]
+    folders = [f"{state(layer)}/{folder}/" for folder in AppOptions.of(layer).files if folder.endswith(PAGE_CACHE)]
     pages = ("-type", "f", "(", "-name", "*.html*", "-o", "-name", "*wp-cache-*", ")", "!", "-empty")
     return ("find", *folders, "-ignore_readdir_race", *pages, "-delete") if folders else ()
 
 
 def _setting(layer: Layer, name: str, text: str) -> File:
-    """Return a file that the application's own user reads, and nobody else: there is a password in one."""
+    """Return a configuration file that only the application's user may read: one of them contains a password."""
     path, group = f"{_folder(layer)}/{name}", called(layer)
     return File(path, text, group=group, mode=0o640, unit=unit(layer), effect=Effect.RESTART, sensitive=True)
 
@@ -142,12 +156,12 @@ def _folder(layer: Layer) -> str:
 
 
 def _sessions(context: Context) -> tuple[str, str]:
-    """Return by which extension of PHP sessions are kept in the cache, and where; "" without a cache."""
-    found = caches(context.spec, context.layer)
-    if not found:
+    """Return PHP's session handler and save path for the cache, or ``("files", "")`` without a cache."""
+    cache_layers = caches(context.spec, context.layer)
+    if not cache_layers:
         return "files", ""
-    terms, port = cache(context, found["CACHE_URL"])
-    words = f"auth[]={terms.user}&auth[]={value(terms.secret)}&stream[cafile]={AUTHORITY}"
-    path = f"tls://127.0.0.1:{port}?{words}&prefix={called(context.layer)}:"
-    # The extension is called like the protocol, whose name has one more letter for TLS.
+    terms, port = cache(context, cache_layers["CACHE_URL"])
+    query = f"auth[]={terms.user}&auth[]={value(terms.secret)}&stream[cafile]={AUTHORITY}"
+    path = f"tls://127.0.0.1:{port}?{query}&prefix={called(context.layer)}:"
+    # The extension is named after the URL scheme, without the trailing "s" for TLS.
     return terms.scheme.removesuffix("s"), path

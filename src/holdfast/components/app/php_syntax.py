@@ -1,4 +1,4 @@
-"""What Debian's PHP no longer runs, found without PHP: the operator's computer may have none, or another one."""
+"""Find code that Debian's PHP no longer runs, without PHP: the operator's computer may lack that version."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 VERSION = "8.4"
-# Comments, strings, and the text between ?> and <?. Every branch takes all that it has begun, so time stays linear.
+# Comments, strings, and the text between ?> and <?. No branch backtracks once it has begun, so time stays linear.
 _NO_CODE = re.compile(
     r"""
     (?= [/\#'"`<?_] | \A ) (?:
@@ -18,7 +18,7 @@ _NO_CODE = re.compile(
     """,
     re.DOTALL | re.MULTILINE | re.VERBOSE,
 )
-# Code that asks what PHP has before it calls it.
+# Code that tests for a PHP feature before it uses it.
 _CAREFUL = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
 _VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
 _NO_CALL = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
@@ -26,7 +26,10 @@ _NO_CALL = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Something that PHP refuses. Each ``pattern`` begins with plain letters, which makes a search quick."""
+    """Syntax that PHP refuses: ``what`` describes it, and ``cure`` is the remedy.
+
+    Each ``pattern`` begins with literal characters, which makes the search fast.
+    """
 
     pattern: str
     what: str
@@ -56,53 +59,55 @@ REMOVED = {
 
 @lru_cache(maxsize=4)
 def code_of(text: str, strings: bool = False) -> str:
-    """Return a PHP file with blanks in the place of all but code; ``strings``: those stay. Positions are kept."""
+    """Blank out all but the code of a PHP file, preserving offsets. With ``strings``, string literals stay."""
 
-    def blanked(found: re.Match[str]) -> str:
-        return found[0] if strings and found.lastgroup not in ("comment", "text") else " " * len(found[0])
+    def blank(match: re.Match[str]) -> str:
+        return match[0] if strings and match.lastgroup not in ("comment", "text") else " " * len(match[0])
 
-    return _NO_CODE.sub(blanked, text)
+    return _NO_CODE.sub(blank, text)
 
 
 def line_at(text: str, position: int) -> int:
-    """Return the number of the line that has a position."""
+    """Return the number of the line that contains an offset."""
     return text.count("\n", 0, position) + 1
 
 
 def calls(text: str, pattern: str) -> Iterator[re.Match[str]]:
-    """Yield where a file calls a function of PHP's own, and no method of that name."""
-    for found in re.finditer(rf"{pattern}(?= ?\()", text):
-        start = found.start()
+    """Yield the calls of built-in functions that match ``pattern``. Methods of the same name are skipped."""
+    for match in re.finditer(rf"{pattern}(?= ?\()", text):
+        start = match.start()
         if not _NO_CALL.search(text[max(start - 16, 0) : start]) and code_of(text)[start] != " ":
-            yield found
+            yield match
 
 
 def refused(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, str, str]]:
-    """Yield file, line, what is wrong and its cure; of each kind the first in a file."""
+    """Yield file, line, problem and remedy for the first occurrence of each problem in each file."""
     for name, text in scripts.items():
         for rule in SYNTAX:
-            every = (each.start() for each in re.finditer(rule.pattern, text))
-            if at := next((each for each in every if _is_refused(text, each)), 0):
-                yield name, line_at(text, at), f"PHP {VERSION} refuses {rule.what}", rule.cure
+            starts = (match.start() for match in re.finditer(rule.pattern, text))
+            if position := next((start for start in starts if _is_refused(text, start)), 0):
+                yield name, line_at(text, position), f"PHP {VERSION} refuses {rule.what}", rule.cure
         for pattern, cure in REMOVED.items():
-            found = next(calls(text, pattern), None)
-            if found and not _is_guarded(text, found) and not _is_defined(found[0], scripts):
-                yield name, line_at(text, found.start()), f"PHP {VERSION} has no {found[0]}()", cure
+            call = next(calls(text, pattern), None)
+            if call and not _is_guarded(text, call) and not _is_defined(call[0], scripts):
+                yield name, line_at(text, call.start()), f"PHP {VERSION} has no {call[0]}()", cure
 
 
-def _is_refused(text: str, at: int) -> bool:
-    # A brace is an index only behind a variable. That is asked first: telling code from text is slow.
-    return (text[at] != "{" or bool(_VARIABLE.search(text[max(at - 40, 0) : at]))) and code_of(text)[at] != " "
+def _is_refused(text: str, position: int) -> bool:
+    # A brace is an index only after a variable. Test that first, because separating code from text is slow.
+    return (text[position] != "{" or bool(_VARIABLE.search(text[max(position - 40, 0) : position]))) and code_of(
+        text
+    )[position] != " "
 
 
 def _is_guarded(text: str, call: re.Match[str]) -> bool:
-    """A question further down guards a call only if it names the function."""
+    """Return whether a feature test guards a call. A test further down counts only if it names the function."""
     return bool(_CAREFUL.search(text, 0, call.start()) or re.search(f"['\"]{call[0]}['\"]", text))
 
 
 def _is_defined(function: str, scripts: Mapping[str, str]) -> bool:
-    """A site may bring a function that is gone; then it asks first whether PHP has it."""
-    asked = re.compile(
+    """Return whether the site defines a removed function itself, behind a `function_exists` test."""
+    polyfill = re.compile(
         rf"""function_exists\( ?['"]{function}['"] ?\)[ )]*\{{\s*(/\*[^/]*/\s*)?function {function}\b"""
     )
-    return any(map(asked.search, scripts.values()))
+    return any(map(polyfill.search, scripts.values()))

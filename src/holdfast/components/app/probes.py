@@ -1,4 +1,4 @@
-"""Whether the application answers its health path."""
+"""The application's probes: its health path, its first page and its workers."""
 
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -12,7 +12,7 @@ from holdfast.model.spec import Layer
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the health path. Where PHP itself answers that, the first page, too: a release may have broken it."""
+    """Probe the health path. If PHP itself answers it, probe the first page too: a release may have broken it."""
     options = AppOptions.of(context.layer)
     health = _request(context, "health", options.health, read_health)
     pages = (
@@ -24,20 +24,22 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 
 def _request(context: Context, probe: str, path: str, reader: Callable[..., Reading]) -> Probe:
-    """Return one request, as an edge host makes it for a visitor who came by HTTPS."""
-    name = asked_as(context.spec, context.layer, context.host)
-    visitor = ("--header", f"Host: {name}", "--header", "X-Forwarded-Proto: https")
-    answer = ("--silent", "--show-error", "--write-out", "\n%{http_code} %{redirect_url}")
+    """Return a probe that sends the request that an edge host would send for an HTTPS visitor."""
+    host_header = asked_as(context.spec, context.layer, context.host)
+    headers = ("--header", f"Host: {host_header}", "--header", "X-Forwarded-Proto: https")
+    output_options = ("--silent", "--show-error", "--write-out", "\n%{http_code} %{redirect_url}")
     url = f"http://{context.host.address}:{port_of(context.layer)}{path}"
-    read = partial(reader, name=name, path=path)
-    return Probe(probe, ("curl", *answer, *visitor, "--globoff", url), read, (unit(context.layer),), REQUEST_S)
+    read = partial(reader, name=host_header, path=path)
+    return Probe(
+        probe, ("curl", *output_options, *headers, "--globoff", url), read, (unit(context.layer),), REQUEST_S
+    )
 
 
 def _workers(layer: Layer) -> Iterator[Probe]:
-    """Yield the questions about programs beside the web server, if there are any."""
-    if own := tuple(everywhere(layer)):
-        asked = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *own)
-        yield Probe("workers", asked, read_workers, units=own)
+    """Yield the probes of workers and jobs, if there are any."""
+    if units := tuple(everywhere(layer)):
+        argv = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *units)
+        yield Probe("workers", argv, read_workers, units=units)
     if any(single(layer)):
-        asked = (guard_program(layer), settings_file(layer), "status")
-        yield Probe("single", asked, read_single, units=(guard(layer),))
+        argv = (guard_program(layer), settings_file(layer), "status")
+        yield Probe("single", argv, read_single, units=(guard(layer),))

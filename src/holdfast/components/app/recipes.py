@@ -1,4 +1,4 @@
-"""What the files of an application's directory say about how it is installed."""
+"""Derive from the files in an application's directory how it is installed."""
 
 import json
 import re
@@ -13,73 +13,85 @@ from holdfast.components.app.spec import AppOptions, home
 from holdfast.model.recipe import Recipe
 from holdfast.model.spec import Layer
 
-# Where programs are that came with what the application depends on.
+# The folders that hold the programs of the application's dependencies.
 INSTALLED = (".venv/bin", "node_modules/.bin")
-# The text of a file in the directory, "" when there is none.
+# Returns the text of a file in the directory, or "" if it does not exist.
 Read = Callable[[str], str]
-# Lines of a requirements file that name another one.
+# Lines of a requirements file that include another one.
 _FURTHER = re.compile(r"^\s*(?:-r|-c|--requirement|--constraint)[ =]\s*(\S+)", re.MULTILINE)
 _PIP = ".venv/bin/pip install --no-input --disable-pip-version-check -r requirements.txt"
 _COMPOSER = "composer install --no-dev --no-interaction --no-progress --optimize-autoloader"
 
 
 def recipe(layer: Layer, read: Read) -> Recipe | None:
-    """Return how a release is made; None when the directory is one as it is.
+    """Return the recipe that builds a release, or None if the directory needs no build.
 
-    Raises ValueError for a file that cannot be understood; its message begins with the file's name.
+    Raises ValueError for a file that cannot be parsed; the message begins with the file's name.
     """
     options = AppOptions.of(layer)
     if options.image:
         return container_recipe(layer, read)
-    found = [each for each in (_python(read), _node(read), _composer(read)) if each] if options.install else []
-    commands, tools = options.build, [name for each in found for name in each.packages]
-    if not found and not commands:
+    languages = (
+        [candidate for candidate in (_python(read), _node(read), _composer(read)) if candidate]
+        if options.install
+        else []
+    )
+    commands, tools = options.build, [name for language in languages for name in language.packages]
+    if not languages and not commands:
         return None
     return Recipe(
         home=home(layer),
-        # Composer refuses what would miss an extension on the servers.
+        # Composer refuses dependencies that need an extension that the servers lack.
         packages=tuple(
             sorted({*options.packages, *options.build_packages, *tools, *(EXTENSIONS if options.php else ())})
         ),
-        install=tuple(command for each in found for command in each.install),
-        inputs={name: text for each in found for name, text in each.inputs.items()},
-        finish=(*(command for each in found for command in each.finish), *commands),
+        install=tuple(command for language in languages for command in language.install),
+        inputs={name: text for language in languages for name, text in language.inputs.items()},
+        finish=(*(command for language in languages for command in language.finish), *commands),
         environment=options.environment,
         secrets=options.build_secrets,
-        what=", ".join((*(each.what for each in found), *commands)),
+        what=", ".join((*(language.what for language in languages), *commands)),
     )
 
 
 def _python(read: Read) -> Recipe | None:
-    """Debian's own packages stay visible, so that nothing is installed twice."""
+    """Return the recipe for Python, if any. Debian's packages stay visible, so that nothing is installed twice."""
     if text := read("requirements.txt"):
-        what, inputs = "requirements.txt", _requirements(text, read)
-    elif needed := _project(read("pyproject.toml")):
-        what, inputs = "pyproject.toml", {"requirements.txt": "".join(f"{each}\n" for each in needed)}
+        manifest, inputs = "requirements.txt", _requirements(text, read)
+    elif requirements := _project(read("pyproject.toml")):
+        manifest, inputs = (
+            "pyproject.toml",
+            {"requirements.txt": "".join(f"{requirement}\n" for requirement in requirements)},
+        )
     else:
         return None
     install = ("python3 -m venv --system-site-packages .venv", _PIP)
-    return Recipe("", ("python3-venv",), install, inputs, what=what)
+    return Recipe("", ("python3-venv",), install, inputs, what=manifest)
 
 
 def _requirements(text: str, read: Read) -> dict[str, str]:
-    """Return a file of requirements and those that it names, also by way of others, as far as they lie beside it."""
-    found, left = {"requirements.txt": text}, _FURTHER.findall(text)
-    while left:
-        name = left.pop()
-        if name not in found and not name.startswith("/") and ".." not in name.split("/") and (own := read(name)):
-            found[name] = own
-            left += _FURTHER.findall(own)
-    return found
+    """Return requirements.txt and the files that it includes, recursively, if they are within the directory."""
+    contents, pending = {"requirements.txt": text}, _FURTHER.findall(text)
+    while pending:
+        name = pending.pop()
+        if (
+            name not in contents
+            and not name.startswith("/")
+            and ".." not in name.split("/")
+            and (included := read(name))
+        ):
+            contents[name] = included
+            pending += _FURTHER.findall(included)
+    return contents
 
 
 def _project(text: str) -> list[str]:
-    """Return what a Python project says that it needs."""
+    """Return the dependencies that a pyproject.toml declares."""
     try:
-        found: list[str] = tomllib.loads(text).get("project", {}).get("dependencies", [])
+        dependencies: list[str] = tomllib.loads(text).get("project", {}).get("dependencies", [])
     except tomllib.TOMLDecodeError as error:
         raise ValueError(f"pyproject.toml: {error}") from None
-    return found
+    return dependencies
 
 
 def _node(read: Read) -> Recipe | None:
@@ -91,22 +103,22 @@ def _node(read: Read) -> Recipe | None:
     except ValueError as error:
         raise ValueError(f"package.json: {error}") from None
     names = ("package.json", "package-lock.json", ".npmrc")
-    inputs = {name: own for name in names if (own := read(name))}
+    inputs = {name: content for name in names if (content := read(name))}
     install = "npm ci --no-fund" if "package-lock.json" in inputs else "npm install --no-fund"
-    # Tools for building are not for the servers: a build gets its own copy of everything.
-    builds = "build" in package.get("scripts", {})
-    finish = ("rm -f node_modules", install, "npm run build") if builds else ()
+    # Build tools do not belong on the servers, so a build installs its own copy of all dependencies.
+    has_build = "build" in package.get("scripts", {})
+    finish = ("rm -f node_modules", install, "npm run build") if has_build else ()
     return Recipe("", ("npm",), (f"{install} --omit=dev",), inputs, finish, what="package.json")
 
 
 def _composer(read: Read) -> Recipe | None:
-    """What its makers ship whole is taken as it is: without a lock, composer would look for newer versions."""
+    """Return the recipe for Composer, if any. A shipped vendor/ without a lock stays: Composer would upgrade it."""
     if read("vendor/autoload.php") and not read("composer.lock"):
         return None
     return Recipe("", ("composer",), finish=(_COMPOSER,), what="composer.json") if read("composer.json") else None
 
 
 def interpreter(command: str) -> tuple[str, ...]:
-    """Return the Debian package of the program that a command begins with, if it is a language."""
-    known = {"node": "nodejs", "npm": "npm", "npx": "npm", "php": "php-cli"}
-    return tuple(known[word] for word in shlex.split(command)[:1] if word in known)
+    """Return the Debian package of the interpreter that a command starts with, if it is a known one."""
+    packages = {"node": "nodejs", "npm": "npm", "npx": "npm", "php": "php-cli"}
+    return tuple(packages[word] for word in shlex.split(command)[:1] if word in packages)

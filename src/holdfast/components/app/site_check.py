@@ -1,4 +1,4 @@
-"""What the files of a PHP site show will go wrong, before it runs: each with its place and its cure."""
+"""Find problems in the files of a PHP site before it runs, each with its location and remedy."""
 
 import posixpath
 import re
@@ -13,30 +13,30 @@ from holdfast.model.fields import shown
 from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.tree import Tree
 
-# At the top of a site, or with a name that says what they are. Those further down are downloads, or a plugin's.
+# Files at the top of a site, or named like a copy of it. Others further down are downloads, or belong to a plugin.
 _COPY = r"(?i)([^/]*|(?!wp-content/(plugins|themes)/|(.*/)?vendor/).*(backup|dump|export).*)\."
 _ARCHIVE = re.compile(_COPY + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
 _DUMP = re.compile(_COPY + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
 # Code that no visitor's request runs.
 _NOT_RUN = re.compile(r"(?i)(^|/)(docs?|examples?|samples?|stubs|tests?)/")
-# Where hosters keep sites.
+# Paths at which hosting providers keep sites.
 _OLD_PATH = re.compile(
     r"/(?:home\d?/[\w.-]+/(?:[\w.-]+/)*?(?:public_html|htdocs|httpdocs|www|web|logs|tmp|domains)\b"
     r"|(?:var/www|srv/www|srv/htdocs|usr/www|www/htdocs|homepages|customers/\w/\w|mnt/web\d+)/\w)[\w./-]*"
 )
-# What is updated as a whole.
+# Folders that are updated as a whole, such as a plugin or a library.
 _PART = re.compile(r"\b(?:components|lib|libraries|libs|plugins|themes|vendor)/[^/]+/|^wp-(?=admin/|includes/)")
 _PRIVATE_FOLDER = re.compile(
     r"(?i)(^|/)(backups?|conf|config|data|invoices|logs?|private|secrets?|sessions?|storage)$"
 )
 _NO_LOG_FILE = "remove the line: holdfast logs shows PHP's errors"
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
-# File, line, what is wrong, and its cure.
+# File, line, problem and remedy.
 Fault = tuple[str, int, str, str]
 
 
 def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
-    """Yield what the source of a PHP site shows; nothing for other applications."""
+    """Yield the findings in the source of a PHP site; nothing for other applications."""
     options = AppOptions.of(layer)
     if not options.php:
         return
@@ -45,7 +45,7 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     faults = (
         *refused(scripts),
         *_old_paths(layer, scripts, rules),
-        *(each for name, text in rules.items() for each in _disobeyed(spec, layer, name, text)),
+        *(fault for name, text in rules.items() for fault in _disobeyed(spec, layer, name, text)),
         *_sessions(spec, layer, scripts),
         *_mail(spec, layer, scripts),
     )
@@ -57,70 +57,79 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
 
 
 def _grouped(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
-    """Yield one finding for the same fault in one plugin, one library, or all the rest: old code has dozens."""
+    """Merge equal faults within one plugin, one library or the rest into one finding: old code has dozens."""
     groups: dict[tuple[str, ...], list[Fault]] = {}
     for fault in faults:
         groups.setdefault((*_PART.findall(fault[0])[:1], fault[2]), []).append(fault)
-    for (name, line, what, cure), *more in groups.values():
+    for (name, line, message, cure), *duplicates in groups.values():
         plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
-        remedy = f"update {plugin[1]}, or {cure}" if plugin and what.startswith("PHP") else cure
-        if what.startswith("PHP") and re.search(r"\bwp-(admin|includes)/", name):
+        remedy = f"update {plugin[1]}, or {cure}" if plugin and message.startswith("PHP") else cure
+        if message.startswith("PHP") and re.search(r"\bwp-(admin|includes)/", name):
             remedy = "update WordPress"
-        where = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
-        yield Finding(what + (f" (and in {len(more)} more)" if more else ""), where, remedy)
+        location = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
+        yield Finding(message + (f" (and in {len(duplicates)} more)" if duplicates else ""), location, remedy)
 
 
 def _old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[Fault]:
-    what = "{} is a path of the old server"
+    message = "{} is a path of the old server"
     for name, text in scripts.items():
-        for found in _OLD_PATH.finditer(text) if "vendor/" not in name else ():
-            at = found.start()
-            if text[at - 1] in "'\"" and code_of(text, True)[at] != " " and not _is_only_named(text, at):
-                cure = _NO_LOG_FILE if found[0].endswith("log") else "build it from __DIR__"
-                yield name, line_at(text, at), what.format(shown(found[0])), cure
+        for match in _OLD_PATH.finditer(text) if "vendor/" not in name else ():
+            position = match.start()
+            if (
+                text[position - 1] in "'\""
+                and code_of(text, True)[position] != " "
+                and not _is_only_named(text, position)
+            ):
+                cure = _NO_LOG_FILE if match[0].endswith("log") else "build it from __DIR__"
+                yield name, line_at(text, position), message.format(shown(match[0])), cure
     for name, text in rules.items():
         for line in htaccess.lines(text):
-            found_there = not htaccess.SETS_OURS.match(line.text) and _OLD_PATH.search(line.text)
-            if found_there and line.text[0] != ";" and line.text[found_there.start() - 1] in " \t'\"=:":
+            rule_match = not htaccess.SETS_OURS.match(line.text) and _OLD_PATH.search(line.text)
+            if rule_match and line.text[0] != ";" and line.text[rule_match.start() - 1] in " \t'\"=:":
                 cure = f"the site is in {home(layer)}/current now; or remove the line"
-                yield name, line.number, what.format(shown(found_there[0])), cure
+                yield name, line.number, message.format(shown(rule_match[0])), cure
 
 
-def _is_only_named(text: str, at: int) -> bool:
-    """Not opened as it stands: the end of a longer path, one that is compared, or one of several guesses."""
-    return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", text[max(at - 60, 0) : at]))
+def _is_only_named(text: str, position: int) -> bool:
+    """Return whether a path is not opened as it is: it ends a longer path, is compared, or is one of many guesses."""
+    return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", text[max(position - 60, 0) : position]))
 
 
 def _disobeyed(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault]:
-    """Yield what a file tells PHP or Apache in vain, or to its harm."""
+    """Yield the directives for PHP or Apache in a file that are ignored or harmful."""
     limit = spec.entry.max_body_size
-    is_written = any(name.startswith(f"{each}/") for each in AppOptions.of(layer).files)
+    is_written = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
     for line in htaccess.lines(text) if is_written else ():
         if htaccess.HTTPS.search(line.text):
             cure = "remove the rule: the edge sends everybody to HTTPS"
             yield name, line.number, "%{HTTPS} is always off in a folder under files", cure
-    for found in htaccess.SETS_OURS.finditer(text) if name.endswith(".user.ini") else ():
-        yield name, line_at(text, found.start()), f"this overrides the cluster's {found[1]}", "remove the line"
-    for each in () if is_written else htaccess.settings(text):
-        if each.name in htaccess.OURS:
-            yield name, each.number, f"{each.name} is ignored: the cluster takes care of that", "remove the line"
-        elif each.partial:
-            yield name, each.number, f"{each.name} is ignored inside a section", "move the line out of it"
-        elif each.name == "upload_max_filesize" and 0 < _bytes(limit) < _bytes(each.value):
-            what = f"the site allows uploads of {each.value}, but the edge only {limit}"
-            yield name, each.number, what, f"give the edge max_body_size: {each.value.lower()}"
+    for match in htaccess.SETS_OURS.finditer(text) if name.endswith(".user.ini") else ():
+        yield name, line_at(text, match.start()), f"this overrides the cluster's {match[1]}", "remove the line"
+    for setting in () if is_written else htaccess.settings(text):
+        if setting.name in htaccess.OURS:
+            yield (
+                name,
+                setting.number,
+                f"{setting.name} is ignored: the cluster takes care of that",
+                "remove the line",
+            )
+        elif setting.partial:
+            yield name, setting.number, f"{setting.name} is ignored inside a section", "move the line out of it"
+        elif setting.name == "upload_max_filesize" and 0 < _bytes(limit) < _bytes(setting.value):
+            message = f"the site allows uploads of {setting.value}, but the edge only {limit}"
+            yield name, setting.number, message, f"give the edge max_body_size: {setting.value.lower()}"
 
 
 def _bytes(size: str) -> int:
-    found = re.fullmatch(r"(\d{1,18})([kmg]?)", size.lower())
-    return int(found[1]) * _UNITS[found[2]] if found else 0
+    match = re.fullmatch(r"(\d{1,18})([kmg]?)", size.lower())
+    return int(match[1]) * _UNITS[match[2]] if match else 0
 
 
 def _first_call(scripts: Mapping[str, str], function: str) -> Iterator[tuple[str, int]]:
-    """Yield the first place that calls a function, if there is one."""
+    """Yield the file and line of the first call of a function, if there is one."""
     for name, text in scripts.items():
-        if found := next(calls(text, function), None):
-            yield name, line_at(text, found.start())
+        if call := next(calls(text, function), None):
+            yield name, line_at(text, call.start())
             return
 
 
@@ -138,38 +147,44 @@ def _mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Faul
 
 
 def is_site_backup(name: str) -> bool:
-    """Tell by its path in the document root whether a file looks like an archive of the site, or a dump."""
+    """Return whether a path in the document root looks like an archive of the site or a database dump."""
     return bool(_ARCHIVE.fullmatch(name) or _DUMP.fullmatch(name))
 
 
 def _copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
     """Yield archives and dumps in the document root that look like copies of the site."""
     options = AppOptions.of(layer)
-    top = "" if options.php == "." else f"{options.php}/"
-    below = [name.removeprefix(top) for name in names if name.startswith(top) and not name.startswith(f"{top}.")]
+    root_prefix = "" if options.php == "." else f"{options.php}/"
+    served = [
+        name.removeprefix(root_prefix)
+        for name in names
+        if name.startswith(root_prefix) and not name.startswith(f"{root_prefix}.")
+    ]
     dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release takes {} to the servers (Apache hides it)"}
-    for kind, danger in dangers.items():
-        if found := [each for each in below if kind.fullmatch(each)]:
-            what = danger.format(shown(found[0]) + (f" and {len(found) - 1} more" if found[1:] else ""))
-            where = posixpath.normpath(f"{options.source}/{top}{found[0]}")
-            yield Finding(what, where, "move copies of the site out of its folder")
+    for pattern, danger in dangers.items():
+        if copies := [path for path in served if pattern.fullmatch(path)]:
+            message = danger.format(shown(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
+            location = posixpath.normpath(f"{options.source}/{root_prefix}{copies[0]}")
+            yield Finding(message, location, "move copies of the site out of its folder")
 
 
 def _folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
-    """Yield folders that the site cannot write to, and page caches that each server has for itself."""
+    """Yield folders that the site needs but cannot write to, and page caches that are local to each server."""
     options = AppOptions.of(layer)
     for folder in written_folders(names, options.php):
-        if not any(f"{folder}/".startswith(f"{each}/") or each.startswith(f"{folder}/") for each in options.files):
-            where = posixpath.normpath(f"{options.source}/{folder}")
-            yield Finding("the site writes here, but this is read-only", where, f"add {folder} to files")
+        if not any(
+            f"{folder}/".startswith(f"{writable}/") or writable.startswith(f"{folder}/") for writable in options.files
+        ):
+            location = posixpath.normpath(f"{options.source}/{folder}")
+            yield Finding("the site writes here, but this is read-only", location, f"add {folder} to files")
     for folder in options.local if len(layer.hosts) > 1 else ():
         if folder.endswith(PAGE_CACHE):
-            what = f"an edit clears the page cache {folder} on one server only: the others show the old page"
-            yield Finding(what, f"layers.{layer.name}.local", "take it out of local")
+            message = f"an edit clears the page cache {folder} on one server only: the others show the old page"
+            yield Finding(message, f"layers.{layer.name}.local", "take it out of local")
 
 
 def _published(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
-    """Yield folders under ``files`` that sound private, but lie in the document root without rules of their own."""
+    """Yield folders under ``files`` that sound private, but are in the document root without a `.htaccess`."""
     options = AppOptions.of(layer)
     for folder in options.files:
         is_served = options.php == "." or folder.startswith(f"{options.php}/")
@@ -179,13 +194,13 @@ def _published(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
 
 
 def _sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
-    """Yield databases that a shared folder would begin with."""
+    """Yield the SQLite databases that the source would put into a shared folder."""
     options = AppOptions.of(layer)
     for folder in options.shared_files(spec):
-        named = (
+        candidates = (
             name for name in tree.names if name.startswith(f"{folder}/") and re.search(r"\.(db|sqlite)\d?$", name)
         )
-        for name in named:
+        for name in candidates:
             if tree.read(name).startswith("SQLite format 3"):
                 cure = f"move the data into the cluster's database; on one host, local: [{folder}] is enough"
                 yield Finding("a shared folder would damage this SQLite database", f"{options.source}/{name}", cure)

@@ -1,4 +1,4 @@
-"""Whether the source of an application fits its options. For the code of a PHP site: `site_check`."""
+"""Check that an application's source fits its options. `site_check` covers the code of a PHP site."""
 
 import posixpath
 import re
@@ -23,49 +23,51 @@ _SCRIPT = re.compile(
 
 
 def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
-    """Yield what the files of an application show will go wrong."""
-    options, where = AppOptions.of(layer), f"layers.{layer.name}"
-    of_code = tuple(site_weaknesses(spec, layer, tree))
-    yield from of_code
+    """Yield the findings in the source files of an application."""
+    options, location = AppOptions.of(layer), f"layers.{layer.name}"
+    site_findings = tuple(site_weaknesses(spec, layer, tree))
+    yield from site_findings
     # A framework starts sessions in code that only the build fetches. WordPress keeps logins in cookies.
     is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
-    is_told = any(each.what == LOCAL_SESSIONS for each in of_code)
+    is_reported = any(finding.what == LOCAL_SESSIONS for finding in site_findings)
     has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
-    if options.php and has_code and not (is_wordpress or is_told) and (remedy := session_remedy(spec, layer)):
-        yield Finding(LOCAL_SESSIONS, where, remedy)
+    if options.php and has_code and not (is_wordpress or is_reported) and (remedy := session_remedy(spec, layer)):
+        yield Finding(LOCAL_SESSIONS, location, remedy)
     if key := next(filter(_LOGIN_KEY.fullmatch, tree.names), ""):
-        what = f"every release takes the private key {shown(key)} to the servers"
-        yield Finding(what, f"{where}.source", "move it out of the application's folder")
-    yield from _dotenv(options, tree, f"{where}.source")
-    # A build may make any file.
+        message = f"every release takes the private key {shown(key)} to the servers"
+        yield Finding(message, f"{location}.source", "move it out of the application's folder")
+    yield from _dotenv(options, tree, f"{location}.source")
+    # A build may create any file.
     if options.php and not options.build:
-        yield from _document_root(options, tree, f"{where}.php")
+        yield from _document_root(options, tree, f"{location}.php")
     if not (options.build or options.image or "package.json" in tree.names):
         for option, line in (commands(options) | {"before_release": options.before_release}).items():
-            if (found := _SCRIPT.match(line)) and not tree.may_have(posixpath.normpath(found[1])):
-                what = f"{shown(options.source)} has no file {found[1]}"
-                yield Finding(what, f"{where}.{option}", "give the script's path within that folder")
+            if (match := _SCRIPT.match(line)) and not tree.may_have(posixpath.normpath(match[1])):
+                message = f"{shown(options.source)} has no file {match[1]}"
+                yield Finding(message, f"{location}.{option}", "give the script's path within that folder")
 
 
-def _dotenv(options: AppOptions, tree: Tree, where: str) -> Iterator[Finding]:
-    """Yield debug modes in a developer's .env: a release includes it, whatever .gitignore says."""
+def _dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
+    """Yield debug modes in a developer's .env file. A release includes that file, regardless of .gitignore."""
     text = "\n".join(tree.read(name) for name in (".env", ".env.local") if name in tree.names)
     for name, value in dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text)).items():
         if name not in options.environment and is_for_development(name, value):
-            what = f".env sets {name} for development, and goes to the servers: error pages may show secrets"
-            yield Finding(what, where, f"give {name} its production value under environment")
+            message = f".env sets {name} for development, and goes to the servers: error pages may show secrets"
+            yield Finding(message, location, f"give {name} its production value under environment")
 
 
-def _document_root(options: AppOptions, tree: Tree, where: str) -> Iterator[Finding]:
+def _document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
     """Yield a document root that is missing, or that lies above the real one."""
     indexes = (name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html"))
-    roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda each: (each.count("/"), each))
-    usual = [each for each in roots if each in ("public", "public_html", "htdocs", "web", "webroot", "www")]
-    remedy = f"write {(usual or roots)[0]}" if roots else "name the folder with index.php"
+    roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda root: (root.count("/"), root))
+    usual_roots = [root for root in roots if root in ("public", "public_html", "htdocs", "web", "webroot", "www")]
+    remedy = f"write {(usual_roots or roots)[0]}" if roots else "name the folder with index.php"
     if options.php != "." and not tree.may_have(options.php):
         version = "; php names the document root, not a version" * bool(re.fullmatch(r"[\d.]+", options.php))
-        yield Finding(f"{shown(options.source)} has no folder {options.php}{version}", where, remedy)
+        yield Finding(f"{shown(options.source)} has no folder {options.php}{version}", location, remedy)
     elif options.php in tree.names:
-        yield Finding(f"{options.php} is a file, but php names a folder", where, remedy)
-    elif options.php == "." and "." not in roots and usual:
-        yield Finding(f"the site is in {usual[0]}, but visitors can fetch the files above it, too", where, remedy)
+        yield Finding(f"{options.php} is a file, but php names a folder", location, remedy)
+    elif options.php == "." and "." not in roots and usual_roots:
+        yield Finding(
+            f"the site is in {usual_roots[0]}, but visitors can fetch the files above it, too", location, remedy
+        )

@@ -1,4 +1,4 @@
-"""Options of the app layer, what follows from them, and what can be wrong with them."""
+"""The options of the app layer, and the names, paths and ports derived from them."""
 
 from typing import Annotated
 
@@ -32,17 +32,17 @@ PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a f
 
 VolumePath = Annotated[str, matching(r"(/[^/@\x00-\x1f]+)+", "a path such as /data, without a / at its end")]
 
-# The path that says how an application is, unless it has another one.
+# The default health path.
 HEALTH = "/healthz"
 
 
-# What the registry of an image wants to know, and no application.
+# The secret for the image's registry. The application never receives it.
 REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (its name)
 
-# Where an application listens that is not called app: one of so many, which follows from its name.
+# An application that is not called app listens on a port in this range, derived from its name.
 FIRST_PORT, PORTS = 8100, 900
-# Users of a container are nobody on its host, root among them: each application has so many numbers of its own. They
-# begin where systemd and Debian use none (systemd's UIDS-GIDS page).
+# A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
+# ranges begin where systemd and Debian use none (systemd's UIDS-GIDS page).
 FIRST_ID, IDS, RANGES = 0x70000000, 0x10000, 4095
 
 
@@ -52,9 +52,9 @@ ImageName = Annotated[
 ]
 RegistryLogin = Annotated[str, matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", "such as me@registry.example.org")]
 Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:00, hourly or Mon 08:00")]
-# What an application names that wants no database.
+# The value of ``database`` for an application that needs none.
 NO_DATABASE = "none"
-# Where root keeps hold of the folders of applications, out of their reach.
+# Where root pins the folders of applications, out of their reach.
 PINNED = "/run/app-folders"
 
 
@@ -205,27 +205,27 @@ class AppOptions(SiteOptions):
         return 25
 
     def lacks_tls(self, database: str) -> bool:
-        """Tell whether it speaks to a layer of kind database without TLS."""
+        """Return whether the application connects to the layer ``database`` without TLS."""
         return not self.database_tls and self.database in ("", database)
 
     @property
     def needs_dcs(self) -> bool:
-        """Whether there are jobs, or workers of which one host at a time has each."""
-        return bool(self.schedule) or any(each.single for each in self.workers.values())
+        """Whether the application has jobs or single workers."""
+        return bool(self.schedule) or any(worker.single for worker in self.workers.values())
 
     @property
     def keeps_jobs(self) -> bool:
-        """Whether it has workers."""
+        """Whether the application has workers."""
         return bool(self.workers)
 
 
 def called(layer: Layer) -> str:
-    """Return how unit, user and folders of an application are called: app, or app-NAME after a name of its own."""
+    """Return the name of an application's unit, user and folders: app, or app-NAME for any other layer name."""
     return "app" if layer.name == "app" else f"app-{layer.name}"
 
 
 def home(layer: Layer) -> str:
-    """Return where the releases of an application are."""
+    """Return the directory that holds an application's releases."""
     return f"/opt/holdfast/{called(layer)}"
 
 
@@ -250,54 +250,54 @@ def directory(layer: Layer) -> str:
 
 
 def folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the directories on each host's own disk with files that are to be kept."""
-    own = (each for each in AppOptions.of(layer).files if each not in shared(spec, layer))
-    return tuple(state(layer) if each == "." else f"{state(layer)}/{each}" for each in own)
+    """Return the application's data folders that are on each host's own disk, not shared."""
+    local = (folder for folder in AppOptions.of(layer).files if folder not in shared(spec, layer))
+    return tuple(state(layer) if folder == "." else f"{state(layer)}/{folder}" for folder in local)
 
 
 def port_of(layer: Layer) -> int:
-    """Return the port that an application listens on. No other layer that comes or goes changes it."""
-    own = 8000 if layer.name == "app" else FIRST_PORT + layer.number_below(PORTS)
-    return AppOptions.of(layer).port or own
+    """Return the port that an application listens on. Adding or removing other layers never changes it."""
+    default_port = 8000 if layer.name == "app" else FIRST_PORT + layer.number_below(PORTS)
+    return AppOptions.of(layer).port or default_port
 
 
 def ids_of(layer: Layer) -> tuple[int, int]:
-    """Return the first and the last number that users and groups of an application's containers have on its host."""
+    """Return the first and last host ID for the users and groups of an application's containers."""
     first = FIRST_ID + IDS * layer.number_below(RANGES)
     return first, first + IDS - 1
 
 
 def is_closed(spec: Spec, layer: Layer) -> bool:
-    """Tell whether an application still waits for its import."""
+    """Return whether an application still waits for its import."""
     return AppOptions.of(layer).closed_until_import and layer.name not in spec.imported
 
 
 def asked_as(spec: Spec, layer: Layer, host: Host) -> str:
-    """Return the ``Host`` of a health check: that of a visitor, as far as the file tells. Some refuse others."""
+    """Return the ``Host`` header for health checks: a visitor's if known, as some applications refuse others."""
     names = visited(AppOptions.of(layer).domains)
     return next(iter(names), "") or spec.entry.visited_as or f"{host.address}:{port_of(layer)}"
 
 
 def shards(spec: Spec, site: Layer) -> dict[str, str]:
-    """Return the variables that name all servers of a cache that shares its data out, and the layer of each."""
+    """Map each variable that lists the servers of a sharded cache to that cache's layer."""
     sharded = (layer.name for layer in spec.of_kind("cache") if isinstance(layer.options, ShardedOptions))
-    found = (name for name in sharded if AppOptions.of(site).uses(name))
-    return {f"{name.upper().replace('-', '_')}_SERVERS": name for name in found}
+    used = (name for name in sharded if AppOptions.of(site).uses(name))
+    return {f"{name.upper().replace('-', '_')}_SERVERS": name for name in used}
 
 
 def caches(spec: Spec, layer: Layer) -> dict[str, str]:
-    """Return the variables that name its caches, and the layer of each; the first is CACHE_URL, too."""
-    own = spec.caches_of(layer)
-    found = {f"{each.written.upper().replace('-', '_')}_URL": each.name for each in own}
-    return {"CACHE_URL": own[0].name, **found} if own else {}
+    """Map the URL variable of each of an application's caches to its layer. The first is also CACHE_URL."""
+    cache_layers = spec.caches_of(layer)
+    variables = {f"{cache.written.upper().replace('-', '_')}_URL": cache.name for cache in cache_layers}
+    return {"CACHE_URL": cache_layers[0].name, **variables} if cache_layers else {}
 
 
 def source(layer: Layer) -> str:
-    """Return the directory of the application, or where its image is; "" when a package brings it."""
+    """Return the application's source directory or the URL of its image; "" for a package."""
     options = AppOptions.of(layer)
     return options.source or (f"docker://{options.image}" if options.image else "")
 
 
 def files(layer: Layer) -> dict[str, str]:
-    """Return the user's own files that become settings, by their options."""
-    return {f"settings.{path}": own for path, own in AppOptions.of(layer).settings.items()}
+    """Return the user's configuration files for a package, keyed by their option."""
+    return {f"settings.{path}": local_file for path, local_file in AppOptions.of(layer).settings.items()}

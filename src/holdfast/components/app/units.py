@@ -1,4 +1,4 @@
-"""The programs of an application as systemd runs them."""
+"""The systemd units and wrapper scripts that run an application's programs."""
 
 import shlex
 
@@ -34,7 +34,7 @@ from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 
-# So long after a switch the old site has told its workers to end.
+# Within this time after a site switch, the old site has signalled its workers to stop.
 NOTICED_S = 3
 # For services and one-off commands alike: both run the same plugins.
 SANDBOX = (
@@ -64,19 +64,19 @@ SANDBOX = (
 )
 
 
-def unit_file(context: Context, name: str, command: str, **words: object) -> str:
-    """Return the unit of a program of the application; ``words``: what differs from that of its web server."""
+def unit_file(context: Context, name: str, command: str, **overrides: object) -> str:
+    """Return the unit for one of the application's programs. ``overrides`` are its differences from the web unit."""
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
-    installs = source is not None and contents(source.digest)[1]
+    has_dependencies = source is not None and contents(source.digest)[1]
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     command = container_command(context, container, command) if container else command
-    if context.spec.sites and "owner" in words:
-        # Web servers run at both sites, and get requests at one. Workers and jobs would act by themselves.
-        stop_s = float(str(words["stop_s"]))
-        command = f"{GATE} {stop_s + NOTICED_S if 'single' in words else 0:g} {stop_s:g} {command}"
+    if context.spec.sites and "owner" in overrides:
+        # Web servers run at both sites, but get requests at only one. Workers and jobs would act without requests.
+        stop_s = float(str(overrides["stop_s"]))
+        command = f"{GATE} {stop_s + NOTICED_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
     title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
-    # It ends when its database is away, and visitors wait for its return.
-    usual = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": ended_program(layer)}
+    # The web server may exit while its database is down, and visitors are waiting for its restart.
+    defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": ended_program(layer)}
     return render(
         __package__,
         "app.service.j2",
@@ -90,7 +90,7 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         pins=_pins(context),
         pin=_pin_program(layer),
         shared=shared_program(context),
-        shared_by=[each.offer.terms.unit for each in context.bound(SharedFolderTerms)],
+        shared_by=[binding.offer.terms.unit for binding in context.bound(SharedFolderTerms)],
         shared_root=ROOT,
         sites=bool(context.spec.sites),
         merge=merge_command(context),
@@ -99,37 +99,39 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         release=directory(layer) if source else "",
         environment=environment_file(layer),
         user=called(layer),
-        programs=[f"{home(layer)}/current/{each}" for each in INSTALLED] if installs else [],
-        **usual | words,
+        programs=[f"{home(layer)}/current/{bin_dir}" for bin_dir in INSTALLED] if has_dependencies else [],
+        **defaults | overrides,
     )
 
 
 def ports_file(context: Context, name: str) -> File:
-    """Return what keeps a program of the application from taking ports of others, which are free while those restart.
+    """Return a drop-in that keeps a program from taking the ports of other services while those restart.
 
-    A file of its own, in force from the next start on: a layer that comes must not restart all applications.
+    It is a separate file that applies from the next start, so adding a layer does not restart all applications.
     """
     foreign = [port for port in context.outgoing.ports if port != port_of(context.layer)]
     return File(f"/etc/systemd/system/{name}.d/ports.conf", render(__package__, "ports.conf.j2", ports=foreign))
 
 
 def ended_program(layer: Layer) -> str:
-    """Return the program that is told when one of an application has ended."""
+    """Return the path of the program that runs when one of an application's units has stopped."""
     return f"/usr/local/lib/holdfast/{called(layer)}-ended"
 
 
 def run_file(context: Context) -> str:
     """Return the program that runs one command with the application's user, environment and programs."""
     layer = context.layer
-    words: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
-    words |= {"pin": _pin_program(layer)}
+    template_vars: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
+    template_vars |= {"pin": _pin_program(layer)}
     if AppOptions.of(layer).image:
-        words["volume_check"] = shlex.join(volume_check(layer))
+        template_vars["volume_check"] = shlex.join(volume_check(layer))
         options = literal(" ".join(container_options(context)))
-        return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
-    words |= {"shared": shared_program(context), "shared_root": ROOT, "sandbox": SANDBOX}
-    seen = _mounts(context, "$directory")
-    return render(__package__, "run.sh.j2", installed=INSTALLED, mounts=seen, pins=_pins(context), **words)
+        return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **template_vars)
+    template_vars |= {"shared": shared_program(context), "shared_root": ROOT, "sandbox": SANDBOX}
+    mount_pairs = _mounts(context, "$directory")
+    return render(
+        __package__, "run.sh.j2", installed=INSTALLED, mounts=mount_pairs, pins=_pins(context), **template_vars
+    )
 
 
 def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
@@ -137,11 +139,12 @@ def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
 
 
 def _pins(context: Context) -> dict[str, str]:
-    """Return the mounted folders that lie in the application's own one, and where root keeps hold of each."""
+    """Map each mounted folder inside the application's state folder to the path at which root pins it."""
     layer = context.layer
-    own = (each for each, _ in _mounts(context, "") if each.startswith(f"{state(layer)}/"))
+    inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(f"{state(layer)}/"))
     return {
-        each: f"{PINNED}/{called(layer)}/{each.removeprefix(f'{state(layer)}/').replace('/', '+')}.d" for each in own
+        folder: f"{PINNED}/{called(layer)}/{folder.removeprefix(f'{state(layer)}/').replace('/', '+')}.d"
+        for folder in inner_folders
     }
 
 
@@ -150,16 +153,20 @@ def _pin_program(layer: Layer) -> str:
 
 
 def pins_file(context: Context) -> tuple[File, ...]:
-    """Return the program that takes hold of those folders, if there are any."""
+    """Return the program that pins the application's mounted folders, if there are any."""
     layer, pins = context.layer, _pins(context)
-    words = {"name": called(layer), "pinned": f"{PINNED}/{called(layer)}"}
+    template_vars = {"name": called(layer), "pinned": f"{PINNED}/{called(layer)}"}
     if AppOptions.of(layer).image:
-        own = {"own": state(layer), "view": linkless(layer), "folders": folders(context.spec, layer)}
-        return (File(_pin_program(layer), render(__package__, "volume.sh.j2", **words, **own), mode=0o755),)
-    text = render(__package__, "mounts.sh.j2", pins=pins, scratch=scratch(layer), **words)
+        volume_vars = {"own": state(layer), "view": linkless(layer), "folders": folders(context.spec, layer)}
+        return (
+            File(
+                _pin_program(layer), render(__package__, "volume.sh.j2", **template_vars, **volume_vars), mode=0o755
+            ),
+        )
+    text = render(__package__, "mounts.sh.j2", pins=pins, scratch=scratch(layer), **template_vars)
     return (File(_pin_program(layer), text, mode=0o755),) if pins else ()
 
 
 def systemd_words(command: str) -> str:
-    """Return a command's words quoted for ``ExecStart=``: no shell, no specifiers, no variables."""
+    """Quote a command's arguments for ``ExecStart=``: no shell, no specifiers, no variables."""
     return " ".join(map(systemd_word, shlex.split(command)))

@@ -1,4 +1,4 @@
-"""Weaknesses of an application that its options show before it runs."""
+"""Weaknesses of an application that can be found in its options, before it runs."""
 
 import re
 from collections.abc import Iterator
@@ -61,39 +61,39 @@ _DATABASE_LOGIN = ("DB_HOST", "DB_NAME", "DB_PASSWORD", "DB_PORT", "DB_SSL_CA", 
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return what its commands, variables and folders would cost, or a single host or zone."""
-    files = (
+    """Return the weaknesses of an application's commands, variables, folders and placement."""
+    file_findings = (
         *_unsaved(spec, layer),
         *_unshared(spec, layer),
         *_not_folders(layer),
         *_settings(layer),
         *_php(spec, layer),
     )
-    running = (*command_weaknesses(layer), *_environment(spec, layer))
-    return (*running, *files, *_alone(spec, layer), *_moving(layer), *_unasked(spec))
+    runtime_findings = (*command_weaknesses(layer), *_environment(spec, layer))
+    return (*runtime_findings, *file_findings, *_alone(spec, layer), *_moving(layer), *_unasked(spec))
 
 
 def is_for_development(name: str, text: str) -> bool:
-    """Tell whether a variable switches on a framework's debug mode."""
+    """Return whether a variable switches on a framework's debug mode."""
     patterns = (pattern for pattern, harm, _ in _VARIABLES if harm == _DEVELOPMENT)
-    return any(re.fullmatch(each, f"{name}={text}", re.IGNORECASE) for each in patterns)
+    return any(re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE) for pattern in patterns)
 
 
 def session_remedy(spec: Spec, layer: Layer) -> str:
-    """Say how all hosts of a PHP site come to share its sessions; "" if they do."""
+    """Return the steps that make all hosts of a PHP site share its sessions, or "" if they already do."""
     if len(layer.hosts) < 2 or caches(spec, layer):
         return ""
     chosen, known = AppOptions.of(layer).cache, spec.of_kind("cache")
     steps = [f"remove cache: {chosen}"] if chosen else []
     if not known:
         steps.append("add cache: {} under layers")
-    elif all(isinstance(each.options, ShardedOptions) for each in known):
+    elif all(isinstance(cache.options, ShardedOptions) for cache in known):
         steps.append("add sessions: {kind: cache} under layers: a sharded cache does not keep them")
     return ", and ".join(steps)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return what the death of members costs: any one serves, but files that are not shared go with their host."""
+    """Return the cost of losing members. Any survivor can serve, but unshared files are lost with their host."""
     options = AppOptions.of(context.layer)
     if not loss.left:
         return Outage(LASTING, "no application answers")
@@ -103,60 +103,66 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 
 def _moving(layer: Layer) -> tuple[Finding, ...]:
-    """An image is fetched once for each name: by another name, another one."""
+    """Report an image without a version: an image is pulled only once for each name."""
     options = AppOptions.of(layer)
     name, _, version = options.image.rpartition("/")[2].partition(":")
     if options.source or not name or "@" in name or version not in ("", "latest"):
         return ()
-    what = f"{shown(options.image)} names no version: it is fetched once, and a newer one is never noticed"
-    return (Finding(what, f"layers.{layer.name}.image", "give each release a version of its own"),)
+    message = f"{shown(options.image)} names no version: it is fetched once, and a newer one is never noticed"
+    return (Finding(message, f"layers.{layer.name}.image", "give each release a version of its own"),)
 
 
 def _environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    options, where = AppOptions.of(layer), f"layers.{layer.name}"
+    options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
     for name, text in options.environment.items():
         for pattern, harm, remedy in (*_VARIABLES, *(_ON_SEVERAL_HOSTS if layer.hosts[1:] else ())):
             if re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE):
-                yield Finding(harm, f"{where}.environment.{name}", remedy)
+                yield Finding(harm, f"{prefix}.environment.{name}", remedy)
     for name in filter(_ISSUED.fullmatch, options.secrets):
-        what = f"this generates a random {name}, which your provider will not accept"
-        yield Finding(what, f"{where}.secrets", f"remove it, and run holdfast secret set {name} --app {layer.name}")
+        message = f"this generates a random {name}, which your provider will not accept"
+        yield Finding(
+            message, f"{prefix}.secrets", f"remove it, and run holdfast secret set {name} --app {layer.name}"
+        )
     if options.mail == "catch":
-        yield Finding("its mail never leaves the host", f"{where}.mail", "remove it to go live", "info")
+        yield Finding("its mail never leaves the host", f"{prefix}.mail", "remove it to go live", "info")
     if spec.of_kind("database") and options.database != NO_DATABASE:
         for option, names in (("environment", options.environment), ("secrets", options.secrets)):
-            if own := ", ".join(name for name in _DATABASE_LOGIN if name in names):
-                what = f"this replaces the cluster's {own}: the application may not reach its database"
+            if overridden := ", ".join(name for name in _DATABASE_LOGIN if name in names):
+                message = f"this replaces the cluster's {overridden}: the application may not reach its database"
                 yield Finding(
-                    what, f"{where}.{option}", f"remove {own}; for a database elsewhere, add database: none"
+                    message,
+                    f"{prefix}.{option}",
+                    f"remove {overridden}; for a database elsewhere, add database: none",
                 )
 
 
 def _not_folders(layer: Layer) -> Iterator[Finding]:
     for name in AppOptions.of(layer).files:
         if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", name):
-            what = f"{name} looks like a file, but would be created as a folder"
-            yield Finding(what, f"layers.{layer.name}.files", "name folders only; keep data in the database")
+            message = f"{name} looks like a file, but would be created as a folder"
+            yield Finding(message, f"layers.{layer.name}.files", "name folders only; keep data in the database")
 
 
 def _settings(layer: Layer) -> Iterator[Finding]:
-    """Yield files that would configure something other than the application, or come from this computer's system."""
-    options, where = AppOptions.of(layer), f"layers.{layer.name}.settings"
-    for path, own in options.settings.items():
+    """Report files that configure something other than the application, or are this computer's system files."""
+    options, prefix = AppOptions.of(layer), f"layers.{layer.name}.settings"
+    for path, local_file in options.settings.items():
         if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
-            what = f"{path} configures the server itself: it can lock you out, or give away root"
-            yield Finding(what, where, "name only the application's own files, below /etc/NAME")
-        if is_system_path(own):
-            yield Finding(f"this computer's {own} goes to the servers", where, "name a file beside the cluster file")
+            message = f"{path} configures the server itself: it can lock you out, or give away root"
+            yield Finding(message, prefix, "name only the application's own files, below /etc/NAME")
+        if is_system_path(local_file):
+            yield Finding(
+                f"this computer's {local_file} goes to the servers", prefix, "name a file beside the cluster file"
+            )
 
 
 def _php(spec: Spec, layer: Layer) -> Iterator[Finding]:
     options = AppOptions.of(layer)
     for folder in options.files:
         if folder != "." and f"{options.php}/".startswith(f"{folder}/"):
-            what = f"the whole site lies in {folder}, and no PHP file may run in a folder under files"
-            yield Finding(what, f"layers.{layer.name}.files", f"name only folders such as {options.php}/uploads")
-    # WordPress keeps logins in cookies. For a source, its files tell which program it is.
+            message = f"the whole site lies in {folder}, and no PHP file may run in a folder under files"
+            yield Finding(message, f"layers.{layer.name}.files", f"name only folders such as {options.php}/uploads")
+    # WordPress keeps logins in cookies. An application with a source is recognised by its files instead.
     if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, f"layers.{layer.name}", remedy)
 
@@ -169,21 +175,21 @@ def _unsaved(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 
 def _unshared(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     options = AppOptions.of(layer)
-    folders = ", ".join(each for each in options.files if each not in (*options.local, "."))
+    folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
     if not folders or len(layer.hosts) < 2 or spec.of_kind("files"):
         return ()
-    what = f"what one host writes to {folders} is missing on the others"
-    three = spec.spread((), (host.name for host in spec.hosts), 3)
-    hosts = f", hosts: [{', '.join(three)}]" if len(spec.hosts) > len(three) else ""
-    share = f"add {'a third host, and ' * (len(three) < 3)}uploads: {{kind: files{hosts}}} under layers"
+    message = f"what one host writes to {folders} is missing on the others"
+    three_hosts = spec.spread((), (host.name for host in spec.hosts), 3)
+    hosts = f", hosts: [{', '.join(three_hosts)}]" if len(spec.hosts) > len(three_hosts) else ""
+    share = f"add {'a third host, and ' * (len(three_hosts) < 3)}uploads: {{kind: files{hosts}}} under layers"
     if options.image:
         share = "keep a container's uploads in the database or an object storage"
     remedy = f"{share}; or if that is right, local: [{folders}]"
-    return (Finding(what, f"layers.{layer.name}.files", remedy),)
+    return (Finding(message, f"layers.{layer.name}.files", remedy),)
 
 
 def _unasked(spec: Spec) -> tuple[Finding, ...]:
-    """A restore test passes over the queries for databases that it does not find."""
+    """Report restore-test queries for a database that no application has: the test would skip them."""
     known = sorted(map(account, spec.of_kind("app")))
     return tuple(
         Finding(
@@ -200,10 +206,10 @@ def _unasked(spec: Spec) -> tuple[Finding, ...]:
 def _alone(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     hosts = layer.hosts
     if len(hosts) == 1:
-        whose = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"
-        return (Finding(f"one host runs {whose}: without it nobody is served", hosts[0], "add a second host"),)
+        subject = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"
+        return (Finding(f"one host runs {subject}: without it nobody is served", hosts[0], "add a second host"),)
     zones = {spec.host(name).zone for name in hosts}
     if hosts and len(zones) == 1:
-        what = f"all application hosts share zone {zones.pop()}: losing it stops the application"
-        return (Finding(what, ", ".join(hosts), "put one of them into another zone"),)
+        message = f"all application hosts share zone {zones.pop()}: losing it stops the application"
+        return (Finding(message, ", ".join(hosts), "put one of them into another zone"),)
     return ()

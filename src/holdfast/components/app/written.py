@@ -1,10 +1,10 @@
-"""Which folders a PHP site writes to, by the names of its files."""
+"""Infer from a PHP site's file names which folders it writes to."""
 
 import re
 from collections.abc import Collection
 
 PAGE_CACHE = "wp-content/cache"
-# A file by which a program is known, and the folders that it writes to.
+# A file that identifies a program, and the folders that this program writes to.
 _PROGRAMS = {
     "wp-config.php": ("wp-content/uploads",),
     "wp-settings.php": ("wp-content/uploads",),
@@ -22,7 +22,7 @@ _PROGRAMS = {
     "artisan": ("storage",),
     "app/ServiceProvider/DatabaseProvider.php": ("data",),
 }
-# A file in a folder that a plugin of WordPress has made, or in one whose name says what it is for.
+# A file in a folder that a WordPress plugin created, or in a folder that is named for uploads.
 _MADE = re.compile(
     r"(wp-content/(?:ai1wm-backups|blogs\.dir|cache|et-cache|gallery|litespeed|updraft|uploads-webpc|wflogs))/"
     r"|((?:[^/]+/)??(?:attachments|uploads?|userfiles))/.*\.(?i:docx?|jpe?g|pdf|png|webp)$"
@@ -31,9 +31,14 @@ _MADE = re.compile(
 
 def written_folders(names: Collection[str], root: str = ".") -> tuple[str, ...]:
     """Return the folders that belong under `files`, sorted. ``root``: the document root among the ``names``."""
-    every, found = set(names), set[str]()
-    for top in {"", "" if root == "." else f"{root}/"}:
-        found |= {top + each for sign, folders in _PROGRAMS.items() if top + sign in every for each in folders}
-        below = (_MADE.match(name, len(top)) for name in names if name.startswith(top))
-        found |= {top + (each[1] or each[2]) for each in below if each}
-    return tuple(sorted(each for each in found if not any(each.startswith(f"{other}/") for other in found)))
+    name_set, written = set(names), set[str]()
+    for prefix in {"", "" if root == "." else f"{root}/"}:
+        written |= {
+            prefix + folder
+            for marker, folders in _PROGRAMS.items()
+            if prefix + marker in name_set
+            for folder in folders
+        }
+        matches = (_MADE.match(name, len(prefix)) for name in names if name.startswith(prefix))
+        written |= {prefix + (match[1] or match[2]) for match in matches if match}
+    return tuple(sorted(folder for folder in written if not any(folder.startswith(f"{other}/") for other in written)))

@@ -1,4 +1,4 @@
-"""What every host gets before any engine."""
+"""The parts that every host gets before any engine."""
 
 import json
 
@@ -28,7 +28,7 @@ PROBE = "/usr/local/lib/holdfast/base-probe"
 RESERVE = "/usr/local/lib/holdfast/base-reserve"
 OPERATORS, KEYS = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/operators"
 CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
-# What packages' own scripts ask before they start, stop or restart anything.
+# Packages' maintainer scripts consult this before they start, stop or restart a service.
 POLICY = "/usr/sbin/policy-rc.d"
 HOSTS, HOSTS_COPY = "/etc/hosts", "/etc/holdfast/hosts"
 SSHD_CONFIG = "/etc/ssh/sshd_config.d/60-holdfast.conf"
@@ -47,7 +47,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_clock(context.spec.time_servers),
         *_journal(),
         *_kernel(),
-        # No reload: an sshd that systemd's socket has started may not survive one. A restart ends no session.
+        # No reload: a socket-activated sshd may not survive one. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operators(context.spec.ssh),
         File(PROBE, render(__package__, "probe.sh.j2", memory=PROGRAM, claims=CLAIMS_FILE), mode=0o755),
@@ -58,7 +58,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _updates() -> tuple[Part, ...]:
-    """Return what keeps updates from interrupting anything: they change files, and an apply restarts in turns."""
+    """Return the files that keep package updates from restarting services. An apply restarts them in turn."""
     return (
         File(POLICY, render(__package__, "policy.sh.j2"), mode=0o755, early=True),
         File("/etc/needrestart/conf.d/holdfast.conf", render(__package__, "needrestart.conf.j2"), early=True),
@@ -88,7 +88,7 @@ def _operators(ssh: Ssh) -> tuple[Part, ...]:
 
 
 def _names(hosts: tuple[Host, ...]) -> tuple[Part, ...]:
-    """Return the hosts file, and what puts it back at each boot."""
+    """Return the hosts file, and the unit that restores it at each boot."""
     text = render(__package__, "hosts.j2", hosts=hosts, own=value(OWN_NAMES))
     unit = render(__package__, "hosts.service.j2", hosts=HOSTS, copy=HOSTS_COPY)
     return (File(HOSTS_COPY, text), File(HOSTS, text), *running_unit("holdfast-hosts.service", unit))
@@ -108,7 +108,7 @@ def _clock(servers: tuple[str, ...]) -> tuple[Part, ...]:
 def _journal() -> tuple[Part, ...]:
     content = render(__package__, "journald.conf.j2")
     path = "/etc/systemd/journald.conf.d/holdfast.conf"
-    # No Unit part: the unit is systemd's own, ours is only what it reads.
+    # No Unit part: the unit belongs to systemd, and we manage only its configuration.
     return (File(path, content, unit=JOURNAL_UNIT, effect=Effect.RESTART),)
 
 

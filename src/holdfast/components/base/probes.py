@@ -7,5 +7,5 @@ from holdfast.model.probes import Probe
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """One look at the whole host."""
+    """Return the single probe that examines the whole host."""
     return (Probe("host", (PROBE,), read_host, units=("chrony.service",)),)

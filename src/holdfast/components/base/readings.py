@@ -1,15 +1,15 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the host's probe."""
 
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN, Code, by_code
 
-# Below that engines stop soon. A reserve that was released is more.
+# With less free space than this, engines soon stop. Releasing the reserve frees more than this.
 DISK_FULL_MB = 100
 CLOCK_OFFSET_MAX_S = 0.5
 _MAKE_ROOM = "holdfast apply says what fills the disk, and releases a reserve so that there is time to remove it"
 PASSWORDS = f"{PASSWORD_LOGIN}: {KEYS_ONLY}"
-# chronyd does not correct the clock of a container: the machine that carries it does.
+# chronyd does not correct the clock of a container: the container's host does.
 _CARRIED = "the clock is kept by the machine that carries this container"
 
 
@@ -22,16 +22,18 @@ def read_host(output: Output) -> Reading:
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if facts.get("system") in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
-    nearly_full = (each for each in _disks(facts) if max(each[1:3]) >= DISK_NEARLY_FULL_PERCENT)
-    scarce = [(Code.DISK_NEARLY_FULL, _disk_in_words(each)) for each in nearly_full]
-    weak = [(Code.SSH_PASSWORD_LOGIN, PASSWORDS)] if facts.get("ssh passwords") == "yes" else []
-    full = [_disk_in_words(each) for each in _disks(facts) if _is_full(each)]
-    if broken := [each for each in (_units(facts), _clock(facts), *full) if each]:
-        # A unit that customers need belongs to a member, which is then sick itself.
-        minor = tuple(facts["failed"].split()) if broken == [_units(facts)] else ()
-        remedy = _MAKE_ROOM if full else ""
-        return Reading(State.DEGRADED, reason="; ".join(broken), facts=facts, remedy=remedy, minor=minor)
-    return Reading(State.OK, "", _CARRIED if _in_container(facts) else "", facts, by_code([*scarce, *weak]))
+    nearly_full = (disk for disk in _disks(facts) if max(disk[1:3]) >= DISK_NEARLY_FULL_PERCENT)
+    disk_warnings = [(Code.DISK_NEARLY_FULL, _disk_in_words(disk)) for disk in nearly_full]
+    ssh_warnings = [(Code.SSH_PASSWORD_LOGIN, PASSWORDS)] if facts.get("ssh passwords") == "yes" else []
+    full_disks = [_disk_in_words(disk) for disk in _disks(facts) if _is_full(disk)]
+    if problems := [problem for problem in (_units(facts), _clock(facts), *full_disks) if problem]:
+        # A unit that customers need belongs to a member, which reports the failure itself.
+        minor = tuple(facts["failed"].split()) if problems == [_units(facts)] else ()
+        remedy = _MAKE_ROOM if full_disks else ""
+        return Reading(State.DEGRADED, reason="; ".join(problems), facts=facts, remedy=remedy, minor=minor)
+    return Reading(
+        State.OK, "", _CARRIED if _in_container(facts) else "", facts, by_code([*disk_warnings, *ssh_warnings])
+    )
 
 
 def _units(facts: dict[str, str]) -> str:
@@ -57,8 +59,10 @@ def _is_full(disk: tuple[str, int, int, int]) -> bool:
 
 def _disk_in_words(disk: tuple[str, int, int, int]) -> str:
     mount, space, inodes, left_mb = disk
-    much = "full" if _is_full(disk) else "nearly full"
-    return f"the disk of {mount} is {much}: {left_mb} MB left ({space} % of its space, {inodes} % of its inodes used)"
+    level = "full" if _is_full(disk) else "nearly full"
+    return (
+        f"the disk of {mount} is {level}: {left_mb} MB left ({space} % of its space, {inodes} % of its inodes used)"
+    )
 
 
 def _in_container(facts: dict[str, str]) -> bool:

@@ -1,4 +1,4 @@
-"""What systemd and the kernel say of any unit and any host."""
+"""Log messages of systemd and the kernel that can concern any unit or host."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 
@@ -6,7 +6,7 @@ SYMPTOMS = (
     Symptom(Rank.MACHINE, r"^Journal started", "", unit="systemd-journald.service", is_host=True),
     Symptom(
         Rank.MACHINE,
-        # Only measurements. A host that passes on another one's says whose it is.
+        # Match measurements only. A host that relays another host's measurement prefixes it with that host's name.
         r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
         "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply makes room first",

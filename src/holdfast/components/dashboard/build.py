@@ -1,4 +1,4 @@
-"""The page, on every host that can have the floating address. It runs only while somebody looks at it."""
+"""The console page, on every host that can hold the floating address. It runs only while it is in use."""
 
 import json
 from collections.abc import Iterable
@@ -25,7 +25,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
 
 NAME = "dashboard"
-# For those who come over SSH.
+# For access through an SSH tunnel.
 LOCAL_PORT = 8442
 FOLDER = f"/etc/{NAME}"
 SERVICE, SOCKET = f"{NAME}.service", f"{NAME}.socket"
@@ -50,12 +50,12 @@ def password(user: str) -> str:
 
 
 def web_console(context: Context) -> WebConsole:
-    """Return where the page is for those who come over SSH."""
+    """Return the port and the logins for access to the page through SSH."""
     return WebConsole(LOCAL_PORT, {user: password(user) for user in page_of(context.layer).users})
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Ask those who know; nobody has to be there first."""
+    """Need the monitoring services that the page queries. None of them has to start first."""
     needs = (
         Need("metrics-store", first=False),
         Need("alerts", first=False),
@@ -80,7 +80,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Secret(SESSIONS, length=48),
         *(Secret(password(user), length=24) for user in page.users),
         _own("settings.json", _settings(context, page)),
-        # (They are no secrets, but nobody wants to read how they differ.)
+        # These are not secret, but their diffs are not worth showing.
         _own("topology.svg", value(PICTURE)),
         _own("runbook.html", value(RUNBOOK)),
         *package(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
@@ -98,24 +98,24 @@ def _restarting(path: str, content: str) -> File:
 
 
 def _certificate(context: Context) -> Iterable[Part]:
-    """Return the certificate of the page: by any address of a host, or the floating one."""
+    """Yield the page's certificate, which is valid for each of its hosts and for the floating address."""
     spec = context.spec
     floating = (spec.entry.vip,) if spec.entry.vip else ()
     hosts = place(spec, context.layer)
-    addresses = (*floating, *(spec.host(each).address for each in hosts))
+    addresses = (*floating, *(spec.host(name).address for name in hosts))
     yield Certificate(CERTIFICATE, spec.name, (*hosts, *spec.domains), addresses, browsers=True)
     yield _own("page.pem", f"{value(f'{CERTIFICATE}.crt')}\n{value(f'{CERTIFICATE}.key')}\n")
 
 
 def _settings(context: Context, page: Page) -> str:
-    """Return what the page shows, and whom it asks: servers on this host first."""
+    """Return the settings as JSON: what the page shows, and which servers it queries, local ones first."""
 
     def servers(kind: type[Terms]) -> list[str]:
-        found = sorted(context.bound(kind), key=lambda each: each.host != context.host)
-        return [f"{each.host.name}:{each.offer.port}" for each in found]
+        bindings = sorted(context.bound(kind), key=lambda binding: binding.host != context.host)
+        return [f"{binding.host.name}:{binding.offer.port}" for binding in bindings]
 
-    # Every server of a kind offers the same.
-    metrics = {each.offer.port: each.offer.terms for each in context.bound(MetricsTerms)}.values()
+    # All servers of a kind offer the same terms.
+    metrics = {binding.offer.port: binding.offer.terms for binding in context.bound(MetricsTerms)}.values()
     stores = context.bound(LogStoreTerms)
     settings = {
         "cluster": context.spec.name,
@@ -125,8 +125,8 @@ def _settings(context: Context, page: Page) -> str:
         "receiver": context.bound(AlertsTerms)[0].offer.terms.receiver,
         "logs": {"servers": servers(LogStoreTerms), "user": stores[0].offer.terms.user} if stores else {},
         "log_password": value(stores[0].offer.terms.secret) if stores else "",
-        "charts": [[each.title, each.unit, each.expression] for terms in metrics for each in terms.charts],
-        "limits": [[each.what, each.used] for terms in metrics for each in terms.limits],
+        "charts": [[chart.title, chart.unit, chart.expression] for terms in metrics for chart in terms.charts],
+        "limits": [[limit.what, limit.used] for terms in metrics for limit in terms.limits],
         "users": {user: value(password(user)) for user in page.users},
         "sessions": value(SESSIONS),
     }

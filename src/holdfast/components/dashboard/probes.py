@@ -1,4 +1,4 @@
-"""Whether the page can be opened. Asking for it would start it."""
+"""The probe of the page. It checks only the socket, because a request would start the service."""
 
 from holdfast.components.dashboard.build import SOCKET
 from holdfast.components.dashboard.readings import read_socket
@@ -7,5 +7,5 @@ from holdfast.model.probes import Probe
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Ask whether somebody listens for visitors."""
+    """Return the probe that checks whether the page's socket is listening."""
     return (Probe("socket", ("systemctl", "is-active", SOCKET), read_socket, (SOCKET,)),)

@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the dashboard's probe."""
 
 from holdfast.model.probes import Output, Reading, State
 

@@ -1,4 +1,4 @@
-"""dehydrated: certificates that every browser knows, from an authority that speaks ACME."""
+"""dehydrated: publicly trusted certificates from an ACME certificate authority."""
 
 from holdfast.components.dehydrated.build import build, declare, place
 from holdfast.components.dehydrated.probes import probes

@@ -1,4 +1,4 @@
-"""What keeps the cluster's one public certificate on an edge host, without anybody."""
+"""The parts that obtain and renew the cluster's public certificate on an edge host, unattended."""
 
 import json
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ from holdfast.model.spec import EntryOptions, Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import EntryTerms, PublicCertificateTerms
 
-# Where the certificate is that visitors see; until there is one it leads to that of the cluster's own CA.
+# The certificate that visitors see. Until a public one is issued, it links to the one from the cluster's own CA.
 FOLDER = "/etc/holdfast/public"
 CERTIFICATE, KEY = f"{FOLDER}/edge.crt", f"{FOLDER}/edge.key"
 STATE = "/var/lib/dehydrated"
@@ -40,16 +40,16 @@ SECRET = "edge/acme-dns"  # noqa: S105
 
 
 def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return every edge host when the file has a mail address for the authority: any of them may have to order."""
+    """Return every edge host if the cluster file has an ACME mail address: any of them may have to order."""
     return layer.hosts if EntryOptions.of(layer).acme else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Offers the edge on its host the certificate, which it shares with the edge hosts of both sites."""
+    """Offer the certificate to the edge on this host, and share it with the edge hosts of both sites."""
     terms = PublicCertificateTerms(certificate=CERTIFICATE, key=KEY, challenges=CHALLENGES)
     entry = Need("entry", scope="here", first=False, flow=False)
-    sharing = Peer(PORT, "the public certificate", between_sites=True)
-    return Declaration((Offer(terms, PORT),), (entry,), (sharing,), identities=(PURPOSE,))
+    peer = Peer(PORT, "the public certificate", between_sites=True)
+    return Declaration((Offer(terms, PORT),), (entry,), (peer,), identities=(PURPOSE,))
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -57,7 +57,7 @@ def build(context: Context) -> tuple[Part, ...]:
     options = EntryOptions.of(context.layer)
     text = literal(json.dumps(settings(context), indent=1) + "\n")
     text = text.replace('"generation": ""', f'"generation": "{value(GENERATION)}"')
-    is_there = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
+    exists_check = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (
         *map(Package, ("dehydrated", "openssl", "python3")),
         *map(Directory, ("/etc/dehydrated", STATE, CHALLENGES, FOLDER)),
@@ -69,7 +69,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_dns(options.acme_dns) if options.acme_dns else ()),
         File(CONFIG, _config(options)),
         _tried(SETTINGS, text),
-        Step("a certificate to begin with", (PROGRAM, "begin"), is_there, timeout_s=180.0),
+        Step("a certificate to begin with", (PROGRAM, "begin"), exists_check, timeout_s=180.0),
         *_units(context.host),
     )
 
@@ -101,9 +101,9 @@ def settings(context: Context) -> dict[str, object]:
 
 
 def _config(options: EntryOptions) -> str:
-    words = {"mail": literal(sh(options.acme)), "server": literal(sh(options.acme_server or "letsencrypt"))}
+    variables = {"mail": literal(sh(options.acme)), "server": literal(sh(options.acme_server or "letsencrypt"))}
     hook = HOOK if options.acme_dns else ""
-    return render(__package__, "config.sh.j2", state=STATE, challenges=CHALLENGES, hook=hook, **words)
+    return render(__package__, "config.sh.j2", state=STATE, challenges=CHALLENGES, hook=hook, **variables)
 
 
 def _identity(host: Host) -> Iterator[Part]:
@@ -121,7 +121,7 @@ def _dns(dns: AcmeDns) -> Iterator[Part]:
 
 
 def _tried(path: str, content: str, sensitive: bool = False) -> File:
-    """Return a file whose change is followed by a round."""
+    """Return a file that triggers a renewal run when it changes."""
     return File(path, content, mode=0o600, unit=TIMER, effect=Effect.RESTART, sensitive=sensitive)
 
 

@@ -1,14 +1,14 @@
-"""Whether visitors see a certificate that their browsers know."""
+"""The probe for whether visitors get a publicly trusted certificate."""
 
 from holdfast.components.dehydrated.build import CERTIFICATE, FAILURE, SERVICE
 from holdfast.components.dehydrated.readings import read_public
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
-# A link to a file beside it leads to the public one.
+# The public certificate is linked by a bare file name, the one from the cluster's own CA by a path.
 _ASK = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE} 2>/dev/null; true"
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Look at what is there, and why it is not another one."""
+    """Return a probe that reports which certificate is installed, and why the last renewal failed."""
     return (Probe("public", ("sh", "-c", _ASK), read_public, units=(SERVICE,)),)

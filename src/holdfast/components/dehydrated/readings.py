@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the certificate probe."""
 
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
@@ -7,13 +7,13 @@ _AGAIN = "it is tried again every hour; systemctl start edge-acme on that host d
 
 
 def read_public(output: Output) -> Reading:
-    """Read ``own`` when the cluster's own CA signed, and below it why the last try for another one failed."""
+    """Parse the probe: the line ``own`` if the cluster's own CA signed the certificate, then the last error."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
     lines = output.stdout.splitlines()
-    own, why = lines[:1] == ["own"], "; ".join(line.strip() for line in lines if line != "own")
-    if not own and not why:
+    is_internal, reason = lines[:1] == ["own"], "; ".join(line.strip() for line in lines if line != "own")
+    if not is_internal and not reason:
         return Reading(State.OK)
-    what = "browsers do not trust the certificate yet" if own else "the public certificate was not renewed"
-    text = f"{what}: {why or 'a public one has not been requested yet'}"
+    problem = "browsers do not trust the certificate yet" if is_internal else "the public certificate was not renewed"
+    text = f"{problem}: {reason or 'a public one has not been requested yet'}"
     return Reading(State.OK, warnings={Code.CERTIFICATE_NOT_ISSUED: text}, remedy=_AGAIN)

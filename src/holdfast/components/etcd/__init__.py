@@ -1,4 +1,4 @@
-"""etcd: the small consistent store in which the database's leader lock lives."""
+"""etcd: the small consistent store that holds the database's leader lock."""
 
 from holdfast.components.etcd.build import build, data_folder, declare, expel, survive
 from holdfast.components.etcd.faults import faults
@@ -25,7 +25,7 @@ component = Component(
         expel=expel,
     ),
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
-    # Restarted last: every restart of a leader costs an election, so there is one and not three.
+    # The leader is restarted last: each restart of a leader causes an election, so there is one instead of three.
     leading=Leading(roles=("leader",), violations=violations, irreplaceable=irreplaceable),
     drills=Drills(faults=faults),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),

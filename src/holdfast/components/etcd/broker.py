@@ -1,4 +1,4 @@
-"""The lock broker beside each member, in a cluster with single workers or jobs: see `service/locks.py`."""
+"""The lock broker that runs beside each member if the cluster has single workers or jobs; see `service/locks.py`."""
 
 import json
 from collections.abc import Iterator
@@ -15,13 +15,13 @@ UNIT, FOLDER = "etcd-locks.service", "/etc/etcd/locks"
 
 
 def clients(spec: Spec) -> tuple[Layer, ...]:
-    """Return the applications that have a lock."""
+    """Return the application layers that use a lock."""
     return tuple(layer for layer in spec.of_kind("app") if layer.options.needs_dcs)
 
 
 def parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
-    """Yield the broker of one host. ``member``: the endpoint of etcd there. None of its files restarts etcd."""
-    spec, own = context.spec, f"pki/{PURPOSE}/{context.host.name}"
+    """Yield the broker's parts for one host; none of them restarts etcd. ``member``: the local etcd endpoint."""
+    spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
     if not clients(spec):
         return
     settings = {
@@ -31,20 +31,22 @@ def parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
         "member_tls": member_tls,
         "locks": {layer.name: _grant(spec, layer) for layer in clients(spec)},
     }
-    code = File(f"{LIBRARY}/etcd-locks", program(__package__, "locks"), mode=0o755)
-    yield code
+    program_file = File(f"{LIBRARY}/etcd-locks", program(__package__, "locks"), mode=0o755)
+    yield program_file
     yield Directory(FOLDER)
-    # The broker notices by itself when these change.
+    # The broker picks up changes to these files without a restart.
     yield File(f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt"))
-    yield File(f"{FOLDER}/host.crt", value(f"{own}.crt"))
-    yield File.private(f"{FOLDER}/host.key", value(f"{own}.key"), "etcd")
+    yield File(f"{FOLDER}/host.crt", value(f"{certificate_secret}.crt"))
+    yield File.private(f"{FOLDER}/host.key", value(f"{certificate_secret}.key"), "etcd")
     yield File(f"{FOLDER}/settings.json", json.dumps(settings, indent=1) + "\n")
-    command = f"{code.path} {FOLDER}/settings.json"
-    yield from running_unit(UNIT, render(__package__, "locks.service.j2", command=command, digest=digest((code,))))
+    command = f"{program_file.path} {FOLDER}/settings.json"
+    yield from running_unit(
+        UNIT, render(__package__, "locks.service.j2", command=command, digest=digest((program_file,)))
+    )
 
 
 def _grant(spec: Spec, layer: Layer) -> dict[str, object]:
-    # Guards of former versions take this key in etcd itself. With another one, an upgrade would run workers twice.
+    # Guards of older versions take this key directly in etcd. With another key, an upgrade would run workers twice.
     name = "app" if layer.name == "app" else f"app-{layer.name}"
     hosts = {spec.host(host).address: host for host in sorted(layer.hosts)}
     return {"prefix": f"/holdfast-single/{spec.name}/{name}", "hosts": hosts}

@@ -1,4 +1,4 @@
-"""What a member offers, and the files and units that make it."""
+"""The offers, files and units of an etcd member."""
 
 from holdfast.components.etcd import broker
 from holdfast.components.etcd.readings import QUOTA_BYTES
@@ -20,12 +20,12 @@ TERMS = DcsTerms(protocol="etcd3", client_package="python3-etcd", gateway="/v3")
 
 
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """A member offers ``dcs`` to databases and ``lock`` to applications, and talks Raft to its peers."""
-    locks = (Offer(LockTerms(), broker.PORT),) if broker.clients(spec) else ()
+    """Offer ``dcs`` to databases and ``lock`` to applications, and declare the ports that peers use."""
+    lock_offers = (Offer(LockTerms(), broker.PORT),) if broker.clients(spec) else ()
     return Declaration(
-        offers=(Offer(TERMS, CLIENT_PORT), *locks),
+        offers=(Offer(TERMS, CLIENT_PORT), *lock_offers),
         peers=(Peer(PEER_PORT, "Raft", twice=True), Peer(CLIENT_PORT, "joining and leaving")),
-        identities=("dcs", *(each.kind for each in locks)),
+        identities=("dcs", *(offer.kind for offer in lock_offers)),
     )
 
 
@@ -51,8 +51,8 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificates(host: str) -> tuple[Part, ...]:
-    # etcd reads its certificate and key again at every handshake, so their rotation needs nothing; the CA is
-    # read once, at the start.
+    # etcd rereads its certificate and key at every handshake, so rotating them needs no restart. It reads the CA
+    # only at startup.
     return (
         File(f"{TLS}/ca.crt", value("pki/ca/dcs.crt"), unit=UNIT, effect=Effect.RESTART),
         File(f"{TLS}/host.crt", value(f"pki/dcs/{host}.crt"), owner="etcd", group="etcd"),
@@ -77,12 +77,12 @@ def _settings(context: Context) -> str:
 
 
 def data_folder(context: Context) -> str:
-    """Return the path of a member's store."""
+    """Return the path of a member's data directory."""
     return f"/var/lib/etcd/{context.spec.name}"
 
 
 def expel(context: Context, host: Host) -> tuple[str, ...]:
-    """Return the command that takes a host off the member list."""
+    """Return the command that removes a host from the member list."""
     return (MEMBERS, "remove", _client_url(context.host), _peer_url(host))
 
 
@@ -110,6 +110,6 @@ def _drop_in(context: Context) -> str:
 
 
 def survive(context: Context) -> Survival:
-    """Start an empty store, which has another cluster ID and no leases of lost hosts. Its clients fill it again."""
+    """Start with an empty store: a new cluster ID, and no leases of lost hosts. The clients repopulate it."""
     script = '[ ! -e "$0" ] || { rm -rf "$0.abandoned" && mv -T "$0" "$0.abandoned" && sync -f "$0.abandoned"; }'
     return Survival((), ("sh", "-c", script, data_folder(context)))

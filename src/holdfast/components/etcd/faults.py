@@ -1,4 +1,4 @@
-"""What only this engine can suffer: a store that is full or damaged, a certificate that has expired."""
+"""Faults specific to etcd: a full or damaged store, an expired certificate, and a moved leadership."""
 
 import json
 
@@ -10,7 +10,7 @@ from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
 
-# The alarm itself, raised as a member does whose quota is used up: every member refuses writes until it is disarmed.
+# Raise the alarm as a member does when its quota is used up. All members refuse writes until it is disarmed.
 _RAISE = """
 import json, ssl, sys, urllib.request
 url, tls = sys.argv[1:]
@@ -23,7 +23,7 @@ def ask(path, body):
 member = ask("/v3/maintenance/status", {})["header"]["member_id"]
 ask("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": member})
 """
-# Ask whoever leads to hand the lead to the member here, and wait until it has it.
+# Ask the current leader to transfer the leadership to the local member, and wait until that has happened.
 _LEAD = """
 import json, ssl, sys, time, urllib.request
 url, tls = sys.argv[1:]
@@ -47,7 +47,7 @@ while time.monotonic() < end:
     time.sleep(0.1)
 sys.exit("the dcs leader did not switch over within 10 s")
 """
-# Noise over the first pages of the store, as a failing disk leaves it.
+# Overwrite the first pages of the store with random bytes, as a failing disk might.
 _DAMAGE = """
 set -e
 systemctl stop "$1"
@@ -58,7 +58,7 @@ systemctl start --no-block "$1"
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name: context for context in contexts}
+    context_by_host = {context.host.name: context for context in contexts}
     return (
         Fault(
             "etcd-nospace",
@@ -66,7 +66,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_leader",
             "the leader of the database goes on, as long as all members confirm it",
             "the store is full (alarm NOSPACE): compact and defragment it, then disarm the alarm",
-            on_each_member(known, _nospace),
+            on_each_member(context_by_host, _nospace),
             ("E3",),
         ),
         Fault(
@@ -75,7 +75,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "leader",
             "nobody notices",
             "the dcs was led on {hosts}: losing that host costs an election of the dcs, too",
-            on_each_member(known, _lead),
+            on_each_member(context_by_host, _lead),
         ),
         Fault(
             "etcd-store",
@@ -83,7 +83,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_follower",
             "the member puts its store aside and rejoins; nobody notices",
             "the store of etcd on {hosts} was damaged; it rejoined the others, without it",
-            on_each_member(known, _damage),
+            on_each_member(context_by_host, _damage),
             ("D7",),
         ),
         Fault(
@@ -92,7 +92,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_follower",
             "the other members keep the quorum; nobody notices",
             "the certificate of etcd on {hosts} has expired, so new connections to it are refused",
-            on_each_member(known, _expire),
+            on_each_member(context_by_host, _expire),
             ("E6",),
         ),
     )
@@ -100,37 +100,39 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 def _nospace(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
-    tool = ("etcdctl", "--endpoints", url, *TLS_OPTIONS, "alarm")
-    shown = Evidence((*tool, "list"), said("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes"))
-    return Injection(context.host.name, (python(_RAISE, url, TLS),), ((*tool, "disarm"),), (shown,))
+    alarm_argv = ("etcdctl", "--endpoints", url, *TLS_OPTIONS, "alarm")
+    evidence = Evidence(
+        (*alarm_argv, "list"), said("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes")
+    )
+    return Injection(context.host.name, (python(_RAISE, url, TLS),), ((*alarm_argv, "disarm"),), (evidence,))
 
 
 def _lead(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
-    asked = ("curl", *curl_options(), "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
-    return Injection(context.host.name, (python(_LEAD, url, TLS),), (), (Evidence(asked, read_lead),))
+    status_argv = ("curl", *curl_options(), "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
+    return Injection(context.host.name, (python(_LEAD, url, TLS),), (), (Evidence(status_argv, read_lead),))
 
 
 def read_lead(output: Output) -> str:
-    """Read the status of a member: whether it leads."""
-    found = json.loads(output.stdout) if output.exit_code == 0 else {}
-    own = found.get("header", {}).get("member_id")
-    return "the member leads the dcs" if own and own == found.get("leader") else ""
+    """Return a message if the member's status shows that it is the leader, otherwise ""."""
+    status = json.loads(output.stdout) if output.exit_code == 0 else {}
+    member_id = status.get("header", {}).get("member_id")
+    return "the member leads the dcs" if member_id and member_id == status.get("leader") else ""
 
 
 def _damage(context: Context) -> Injection:
-    shown = Evidence(
+    evidence = Evidence(
         ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s", f"--unit={UNIT}"), read_damage
     )
-    return Injection(context.host.name, (shell(_DAMAGE, UNIT, data_folder(context)),), (), (shown,))
+    return Injection(context.host.name, (shell(_DAMAGE, UNIT, data_folder(context)),), (), (evidence,))
 
 
 def read_damage(output: Output) -> str:
-    """Read the journal: the member says so before it rejoins."""
+    """Return the journal line in which the member reports its damaged store before it rejoins, or ""."""
     return next((line for line in output.stdout.splitlines() if "is damaged: put aside" in line), "")
 
 
 def _expire(context: Context) -> Injection:
-    # It reads its certificate again at every handshake: nothing to reload.
-    files = f"{TLS}/host.crt", f"{TLS}/host.key"
-    return expire_certificate(context.host.name, *files, (), f"{context.host.address}:{CLIENT_PORT}")
+    # etcd rereads its certificate at every handshake, so no reload is needed.
+    certificate_files = f"{TLS}/host.crt", f"{TLS}/host.key"
+    return expire_certificate(context.host.name, *certificate_files, (), f"{context.host.address}:{CLIENT_PORT}")

@@ -9,12 +9,12 @@ from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Probe, Reading, State
 
-# Both the engine's own tool and curl call them so.
+# etcdctl and curl use the same names for these options.
 TLS_OPTIONS = ("--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/host.crt", "--key", f"{TLS}/host.key")
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """One process asks two things: /health makes a read that needs the quorum, status names the leader."""
+    """Return the probes. One curl call fetches /health, a read that needs quorum, and the status with the leader."""
     url = f"https://{context.host.address}:{CLIENT_PORT}"
     argv = (
         "curl",
@@ -26,18 +26,18 @@ def probes(context: Context) -> tuple[Probe, ...]:
         "{}",
         f"{url}/v3/maintenance/status",
     )
-    member = Probe("etcd", argv, read_etcd, units=(UNIT,))
-    locks = Probe("locks", ("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
-    return (member, locks) if broker.clients(context.spec) else (member,)
+    member_probe = Probe("etcd", argv, read_etcd, units=(UNIT,))
+    broker_probe = Probe("locks", ("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
+    return (member_probe, broker_probe) if broker.clients(context.spec) else (member_probe,)
 
 
 def curl_options() -> tuple[str, ...]:
-    """Return the options with which a member is asked on its own host."""
+    """Return the curl options for querying a member from its own host."""
     return ("-sS", *TLS_OPTIONS, "-w", "\\n")
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Two leaders of one term must never be: Raft forbids it, so the data of one is damaged."""
+    """Report two leaders in one term. Raft rules that out, so the data of one of them must be damaged."""
     leaders: dict[str, list[str]] = {}
     for member, reading in sorted(readings.items()):
         if reading.role == "leader":
@@ -48,11 +48,12 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
 
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Say why a member cannot be replaced: the others must be a majority of all, which confirms its successor."""
-    well = [member.host for member, reading in others.items() if reading.state is State.OK]
-    needed = (len(others) + 1) // 2 + 1
-    if len(well) >= needed:
+    """Return why a member cannot be replaced, or "". A majority of all members must be healthy to admit a new one."""
+    healthy_hosts = [member.host for member, reading in others.items() if reading.state is State.OK]
+    quorum = (len(others) + 1) // 2 + 1
+    if len(healthy_hosts) >= quorum:
         return ""
     return (
-        f"{needed} other members must be well to let a new one in, and {len(well)} are ({', '.join(well) or 'none'})"
+        f"{quorum} other members must be well to let a new one in, "
+        f"and {len(healthy_hosts)} are ({', '.join(healthy_hosts) or 'none'})"
     )

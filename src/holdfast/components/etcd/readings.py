@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of etcd's probes."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -11,7 +11,7 @@ _MAKE_ROOM = "on that host, as root: etcdctl defrag --cluster, then etcdctl alar
 
 
 def read_etcd(output: Output) -> Reading:
-    """Read the two answers, one JSON object a line."""
+    """Parse the health and status responses, one JSON object per line."""
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if not answers:
         return Reading(State.DOWN, reason=output.silence)
@@ -30,21 +30,26 @@ def read_etcd(output: Output) -> Reading:
 
 
 def read_broker(output: Output) -> Reading:
-    """Read whether the lock broker runs. Only a warning: the member still votes, so a dead host can be replaced."""
-    why = (
+    """Warn if the lock broker is down. The state stays OK: the member still votes, so a dead host can be replaced."""
+    message = (
         "the lock broker does not run; single workers and jobs need one. See holdfast plan, journalctl -u etcd-locks"
     )
-    return Reading(State.OK, warnings={Code.LOCK_BROKER_DOWN: why} if output.exit_code else {})
+    return Reading(State.OK, warnings={Code.LOCK_BROKER_DOWN: message} if output.exit_code else {})
 
 
 def _role(status: Mapping[str, Any]) -> str:
-    own = status.get("header", {}).get("member_id")
-    if own is None or status.get("leader", "0") == "0":
+    member_id = status.get("header", {}).get("member_id")
+    if member_id is None or status.get("leader", "0") == "0":
         return ""
-    return "leader" if status["leader"] == own else "follower"
+    return "leader" if status["leader"] == member_id else "follower"
 
 
 def _facts(status: Mapping[str, Any]) -> dict[str, str]:
-    wanted = {"version": "server_version", "raftTerm": "raft_term", "dbSize": "db_bytes", "raftIndex": "raft_index"}
-    found = {name: str(status[key]) for key, name in wanted.items() if key in status}
-    return found | {"share of store": f"{int(status.get('dbSize', 0)) / QUOTA_BYTES:.6f}"}
+    fact_names = {
+        "version": "server_version",
+        "raftTerm": "raft_term",
+        "dbSize": "db_bytes",
+        "raftIndex": "raft_index",
+    }
+    facts = {name: str(status[key]) for key, name in fact_names.items() if key in status}
+    return facts | {"share of store": f"{int(status.get('dbSize', 0)) / QUOTA_BYTES:.6f}"}

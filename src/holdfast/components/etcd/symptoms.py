@@ -1,4 +1,4 @@
-"""What etcd says when it can do no more."""
+"""Log messages of etcd that indicate a problem, with their meaning and remedy."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

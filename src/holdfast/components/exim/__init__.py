@@ -1,4 +1,4 @@
-"""Exim: takes the mail of applications on their own host, and hands it to the user's mail service."""
+"""Exim: accepts the mail of applications on their own host, and relays it to the user's mail service."""
 
 from holdfast.components.exim.build import SPOOL, build, declare, place
 from holdfast.components.exim.probes import probes

@@ -1,4 +1,4 @@
-"""The relay of one host: its port, its queue runner, and a sendmail that needs no privileges."""
+"""The mail relay of one host: its socket, its queue runner, and a sendmail that needs no privileges."""
 
 from collections.abc import Iterator
 
@@ -26,14 +26,18 @@ from holdfast.model.templates import HEAD, render
 USER, BINARY, SPOOL, FOLDER = "Debian-exim", "/usr/sbin/exim4", "/var/spool/exim4", "/etc/exim4"
 RELAY, RUNNER = "holdfast-mail", "holdfast-mail-queue"
 ADMIT, SENDMAIL = f"{LIBRARY}/mail-admit", f"{LIBRARY}/sendmail"
-# Where programs look for it.
+# The paths at which programs expect sendmail.
 USUAL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
     """Return the hosts of applications whose mail is sent or caught, and those of staging copies."""
-    copies = {each.host for name, each in spec.stagings.items() if each.host in spec.layers[name].hosts}
-    return tuple(copies | {host for layer in spec.layers.values() if mail_of(spec, layer) for host in layer.hosts})
+    staging_hosts = {
+        staging.host for name, staging in spec.stagings.items() if staging.host in spec.layers[name].hosts
+    }
+    return tuple(
+        staging_hosts | {host for layer in spec.layers.values() if mail_of(spec, layer) for host in layer.hosts}
+    )
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -44,7 +48,14 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     service, relay = context.spec.mail, f"{RELAY}.service"
-    words = {"user": USER, "binary": BINARY, "spool": SPOOL, "relay": RELAY, "program": PROGRAM, "port": SMTP_PORT}
+    variables = {
+        "user": USER,
+        "binary": BINARY,
+        "spool": SPOOL,
+        "relay": RELAY,
+        "program": PROGRAM,
+        "port": SMTP_PORT,
+    }
     return (
         Package("exim4-daemon-light", relay),
         *map(Package, ("ca-certificates", "iproute2", "msmtp", "python3")),
@@ -52,7 +63,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_account(service) if service else ()),
         File(f"{FOLDER}/sender-domains", _sender_table(context.spec)),
         File(f"{FOLDER}/exim4.conf", _configuration(context), unit=relay, effect=Effect.RESTART),
-        # Read for each mail: an application that comes or goes restarts nothing.
+        # Run for each mail, so adding or removing an application needs no restart.
         File(ADMIT, _admission(context), mode=0o755),
         File(SENDMAIL, render(__package__, "sendmail.sh.j2", port=SMTP_PORT), mode=0o755),
         *(Link(path, SENDMAIL) for path in USUAL_PATHS),
@@ -61,16 +72,16 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher("mail", "mail_relay.queues "),
         Unit("exim4.service", running=False),
         Unit("exim4-base.timer", running=False),
-        *running_unit(f"{RELAY}.socket", render(__package__, "relay.socket.j2", **words)),
-        systemd_unit(relay, render(__package__, "relay.service.j2", **words)),
+        *running_unit(f"{RELAY}.socket", render(__package__, "relay.socket.j2", **variables)),
+        systemd_unit(relay, render(__package__, "relay.service.j2", **variables)),
         Unit(relay, verify=(BINARY, "-bV")),
-        File(f"/etc/systemd/system/{RUNNER}.service", render(__package__, "runner.service.j2", **words)),
+        File(f"/etc/systemd/system/{RUNNER}.service", render(__package__, "runner.service.j2", **variables)),
         *running_unit(f"{RUNNER}.timer", render(__package__, "runner.timer.j2")),
     )
 
 
 def _unprivileged() -> Iterator[Step]:
-    """Yield what makes Exim an ordinary program, in ways that outlast updates of its package."""
+    """Yield the steps that remove Exim's setuid bit and divert its sendmail. Both survive package updates."""
     override = ("dpkg-statoverride", "--force-statoverride-add", "--update", "--add", "root", "root", "0755", BINARY)
     yield Step("take the setuid bit from Exim", override, ("test", "!", "-u", BINARY), ahead=True)
     for path in USUAL_PATHS:
@@ -79,7 +90,7 @@ def _unprivileged() -> Iterator[Step]:
 
 
 def _account(service: MailService) -> Iterator[Part]:
-    """Yield the login and the CA. They are read for each delivery."""
+    """Yield the credentials and the CA for the mail service. Exim reads them for each delivery."""
     if service.user:
         yield File.private(f"{FOLDER}/service.user", literal(service.user), USER)
     for option, secret in service.secrets.items():
@@ -103,18 +114,18 @@ def _configuration(context: Context) -> str:
 
 
 def _sender_table(spec: Spec) -> str:
-    """Return the domains that may stand in From, by queue. Exim reads this for each delivery."""
+    """Return the table of domains allowed in From, by queue. Exim reads it for each delivery."""
     rows = {layer.name: sender_domains(spec, layer) for layer in spec.of_kind("app")}
     rows[HOST_ITSELF] = spec.mail.domains if spec.mail else ()
     return HEAD + "".join(f"send.{name}: {':'.join(domains)}\n" for name, domains in rows.items() if domains)
 
 
 def _admission(context: Context) -> str:
-    """Return the program that tells whose a connection is."""
-    users = (each.untrusted for each in context.outgoing.reaches if MailTerms.kind in each.untrusted.uses)
+    """Return the script that identifies the application behind a connection."""
+    users = (reach.untrusted for reach in context.outgoing.reaches if MailTerms.kind in reach.untrusted.uses)
     modes = {name: mail_of(context.spec, layer) for name, layer in context.spec.layers.items()}
-    # A staging copy is no layer of the file.
-    senders = [(each, modes.get(each.layer, "catch")) for each in users]
+    # A staging copy is not a layer in the cluster file; its mail is caught.
+    senders = [(user, modes.get(user.layer, "catch")) for user in users]
     return render(
         __package__,
         "admit.sh.j2",

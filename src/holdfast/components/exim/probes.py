@@ -1,4 +1,4 @@
-"""Whether the relay takes mail, and whether mail gets out."""
+"""The probe for whether the relay accepts and delivers mail."""
 
 from holdfast.components.exim.build import RELAY, RUNNER
 from holdfast.components.exim.readings import read_relay
@@ -8,5 +8,5 @@ from holdfast.model.probes import Probe
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Greet the relay, and look at its queues."""
+    """Return a probe that connects to the relay and inspects its queues."""
     return (Probe("relay", (PROGRAM, "status"), read_relay, (f"{RELAY}.service", f"{RUNNER}.service"), 5.0),)

@@ -1,4 +1,4 @@
-"""What the answer of its probe means."""
+"""Interpret the output of the relay's probe."""
 
 import json
 from typing import Any
@@ -6,20 +6,20 @@ from typing import Any
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warned, by_code
 
-# Mail that has waited so long has failed several times.
+# Mail that has waited this long has failed several delivery attempts.
 STUCK_AFTER_S = 300
 
 
 def read_relay(output: Output) -> Reading:
-    """Read why the relay is ``silent``, whether its queue ``runner`` is on, and the ``queued`` mail by its state."""
+    """Parse the status: a connection error (``silent``), whether the queue ``runner`` is active, ``queued`` mail."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip()[-200:] or "no answer")
-    found = json.loads(output.stdout)
-    if found["silent"]:
-        return Reading(State.DOWN, reason=f"applications cannot send mail: {found['silent']}")
-    if not found["runner"]:
+    status = json.loads(output.stdout)
+    if status["silent"]:
+        return Reading(State.DOWN, reason=f"applications cannot send mail: {status['silent']}")
+    if not status["runner"]:
         return Reading(State.DEGRADED, reason="the queue runner's timer is stopped: no mail is tried again")
-    warnings = by_code(map(_warning, found["queued"]))
+    warnings = by_code(map(_warning, status["queued"]))
     return Reading(State.OK, warnings=warnings, remedy="holdfast mail list shows them" if warnings else "")
 
 

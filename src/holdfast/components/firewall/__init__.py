@@ -1,4 +1,4 @@
-"""A packet filter whose rules are derived, not written."""
+"""A packet filter whose rules are derived from the design."""
 
 from holdfast.components.firewall.build import build
 from holdfast.components.firewall.lockout import declare

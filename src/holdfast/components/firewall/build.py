@@ -1,4 +1,4 @@
-"""One nftables table of our own: everything is dropped but SSH and the flows of the design."""
+"""Holdfast's nftables tables: all incoming traffic is dropped except SSH and the flows of the design."""
 
 import re
 from zlib import crc32
@@ -17,7 +17,7 @@ NFT = "/usr/sbin/nft"
 IN_FORCE = "/usr/local/lib/holdfast/firewall-in-force"
 REPAIR, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
 COMMENT_MAX_BYTES = 127
-# A heartbeat, a vote or an entry of the log; not a snapshot.
+# Enough for a heartbeat, a vote or a log entry, but not for a snapshot.
 SMALL_BYTES = 1000
 _UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
 
@@ -26,8 +26,8 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the rules of one host and the unit that loads them before the network comes up."""
     return (
         Package("nftables"),
-        # The rules name them, so they are there before.
-        *(each.untrusted.user for each in context.outgoing.reaches),
+        # The rules name these users, so they must exist first.
+        *(reach.untrusted.user for reach in context.outgoing.reaches),
         *_trusted(context),
         File(RULES, rules(context), unit=UNIT, effect=Effect.RELOAD),
         File(TWICE, said_twice(context), unit=UNIT, effect=Effect.RELOAD),
@@ -36,7 +36,7 @@ def build(context: Context) -> tuple[Part, ...]:
             f"/etc/systemd/system/{UNIT}",
             render(__package__, "firewall.service.j2", nft=NFT, rules=RULES, twice=TWICE, outgoing=OUTGOING),
             unit=UNIT,
-            # Loading the same table again is what a restart would do, without a moment unprotected.
+            # A reload has the same result as a restart, but never leaves the host unprotected.
             effect=Effect.RELOAD,
         ),
         File(
@@ -46,7 +46,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Unit(UNIT, verify=(NFT, "--check", "--file", RULES)),
         *_outgoing_loaded(context),
         File(IN_FORCE, render(__package__, "in_force.sh.j2", nft=NFT, rules=RULES), mode=0o755),
-        # The unit stays "active" when somebody flushes all tables or adds a rule: ask the kernel.
+        # The unit stays "active" if someone flushes all tables or adds a rule, so check the kernel.
         Step("load the table", ("systemctl", "restart", UNIT), unless=(IN_FORCE,)),
         *_repair(),
         *lockout_parts(context),
@@ -66,14 +66,14 @@ def _repair() -> tuple[Part, ...]:
 
 
 def _trusted(context: Context) -> tuple[User, ...]:
-    """Return the users of engines that are installed later, and whom ports believe."""
-    untrusted = {each.untrusted.user.name for each in context.outgoing.reaches}
-    found = {name for each in context.outgoing.trusting for name in each.users}
-    return tuple(User(name) for name in sorted(found - untrusted))
+    """Return the users that may connect to unauthenticated ports. The rules need them before their engines exist."""
+    untrusted = {reach.untrusted.user.name for reach in context.outgoing.reaches}
+    trusted = {name for trusting_port in context.outgoing.trusting for name in trusting_port.users}
+    return tuple(User(name) for name in sorted(trusted - untrusted))
 
 
 def rules(context: Context) -> str:
-    """Return the table of one host as nft reads it."""
+    """Return one host's table for incoming traffic, in nft syntax."""
     incoming = sorted(
         {flow for flow in context.flows if flow.source != context.host.name and not _is_ssh(context.spec, flow)},
         key=lambda flow: (flow.source, flow.protocol, flow.port, flow.reason),
@@ -85,13 +85,13 @@ def rules(context: Context) -> str:
         members=[host.address for host in context.spec.hosts],
         others=[host.address for host in context.spec.hosts if host.name != context.host.name],
         tunnel=TUNNEL,
-        tunnelled=[str(each.network) for each in context.spec.sites or (context.spec,) if context.spec.wireguard],
-        flows=[each for flow in incoming for each in rules_of(context.spec, flow)],
+        tunnelled=[str(site.network) for site in context.spec.sites or (context.spec,) if context.spec.wireguard],
+        flows=[flow_rule for flow in incoming for flow_rule in rules_of(context.spec, flow)],
     )
 
 
 def said_twice(context: Context) -> str:
-    """Return the table that sends small packets of some flows of one host a second time, as nft reads it."""
+    """Return the table that duplicates the small packets of flows marked ``twice``, in nft syntax."""
     twice = [flow for flow in context.flows if flow.twice]
     members = [host.address for host in context.spec.hosts if host.name != context.host.name]
     return render(
@@ -105,7 +105,7 @@ def said_twice(context: Context) -> str:
 
 
 def outgoing(context: Context) -> str:
-    """Return the table of what programs on one host may connect to, as nft reads it."""
+    """Return the table that restricts the outgoing connections of one host's programs, in nft syntax."""
     rules = context.outgoing
     return render(
         __package__,
@@ -113,33 +113,33 @@ def outgoing(context: Context) -> str:
         table=OUTGOING_TABLE,
         rules=rules,
         members=_addresses(context.spec),
-        # What each connection is marked by that an untrusted program began; the same after every change of the file.
-        marks={each.untrusted.user.name: crc32(each.untrusted.user.name.encode()) for each in rules.reaches},
+        # The mark for each untrusted user's connections. A checksum of the name is stable when the file changes.
+        marks={reach.untrusted.user.name: crc32(reach.untrusted.user.name.encode()) for reach in rules.reaches},
     )
 
 
 def _addresses(spec: Spec) -> list[str]:
-    """Return the addresses of both sites at which a host believes another one. With a tunnel, no public one is."""
-    found: list[str | None] = []
+    """Return the addresses at both sites that hosts trust as peers. With a tunnel, public ones are excluded."""
+    addresses: list[str | None] = []
     for site in (spec, spec.other) if spec.other else (spec,):
-        found += (*(host.address for host in site.hosts), site.entry.vip)
-        found += (host.public for host in site.hosts if not spec.wireguard)
-    return list(dict.fromkeys(filter(None, found)))
+        addresses += (*(host.address for host in site.hosts), site.entry.vip)
+        addresses += (host.public for host in site.hosts if not spec.wireguard)
+    return list(dict.fromkeys(filter(None, addresses)))
 
 
 def _outgoing_loaded(context: Context) -> tuple[Part, ...]:
-    loaded = (NFT, "list", "table", "inet", OUTGOING_TABLE)
-    load = Step("keep applications apart", ("systemctl", "reload", UNIT), unless=loaded)
-    return (load,) if context.outgoing.reaches else ()
+    loaded_check = (NFT, "list", "table", "inet", OUTGOING_TABLE)
+    load_step = Step("keep applications apart", ("systemctl", "reload", UNIT), unless=loaded_check)
+    return (load_step,) if context.outgoing.reaches else ()
 
 
 def _is_ssh(spec: Spec, flow: Flow) -> bool:
-    # The table lets SSH in whatever the flows say.
+    # The table always admits SSH, regardless of the flows.
     return not flow.source and flow.protocol == "tcp" and flow.port == spec.ssh.port
 
 
 def rule(spec: Spec, flow: Flow) -> str:
-    """Return the rule that lets one flow in, with its reason."""
+    """Return the rule that admits one flow, with the flow's reason as its comment."""
     host = spec.host(flow.source) if flow.source else None
     source = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
     traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
@@ -147,8 +147,8 @@ def rule(spec: Spec, flow: Flow) -> str:
 
 
 def rules_of(spec: Spec, flow: Flow) -> tuple[str, ...]:
-    """Return the rules of a flow: one for each network that it is limited to, or just one."""
-    sources = [f"{'ip6' if ':' in each else 'ip'} saddr {each} " for each in flow.networks] or [""]
+    """Return the rules of a flow: one for each network that it is limited to, or a single one if it has none."""
+    sources = [f"{'ip6' if ':' in network else 'ip'} saddr {network} " for network in flow.networks] or [""]
     return tuple(source + rule(spec, flow) for source in sources)
 
 

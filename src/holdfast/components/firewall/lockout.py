@@ -1,4 +1,4 @@
-"""The parts by which a host learns that it was given up, and tells others so; see `service/lockout.py`."""
+"""The parts that lock out a host which the operator has given up; see `service/lockout.py`."""
 
 import json
 from collections.abc import Iterator
@@ -13,37 +13,37 @@ from holdfast.model.templates import program, render
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
 GROWN_TOKEN = "lockout-grown"  # noqa: S105 (its name in the vault)
-# Not for ever: the address goes to somebody else. A host that returns later has most likely booted, and asks.
+# Limited, because the address will be reassigned. A host that returns later has most likely booted, and checks then.
 NOTIFY_FOR_S = 30 * 86400
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
-    """Hosts and lost hosts may ask. They do so outside a tunnel, which no longer admits a lost host."""
+    """Open the port to peers and lost hosts. They connect outside the tunnel, which no longer admits a lost host."""
     if spec.sites:
         return Declaration()
-    public = [other.public for other in spec.hosts if spec.wireguard and other != host]
-    networks = tuple(f"{address}/32" for address in (*public, *_notify_until(spec)))
+    public_addresses = [other.public for other in spec.hosts if spec.wireguard and other != host]
+    networks = tuple(f"{address}/32" for address in (*public_addresses, *_notify_until(spec)))
     admissions = (Admission(PORT, networks, REASON),) if networks else ()
-    # Transient, so that no diagnosis tries the port: each connection starts a program.
+    # Transient, so that diagnostics do not probe the port: each connection starts a process.
     peers = () if spec.wireguard else (Peer(PORT, REASON, transient=True),)
     return Declaration(peers=peers, ports=(PORT,), admissions=admissions)
 
 
 def lockout_parts(context: Context) -> Iterator[Part]:
-    """Yield the program, its settings and its units. With two sites, their terms do this job."""
+    """Yield the program, its settings and its units. A cluster with two sites relies on site terms instead."""
     spec, token = context.spec, f"{TOKENS}{context.host.name}"
     if spec.sites:
         return
-    others = [_address(spec, host) for host in spec.hosts if host != context.host]
+    peer_addresses = [_address(spec, host) for host in spec.hosts if host != context.host]
     settings = {
         "member": context.member.name,
         "port": PORT,
         "token": value(token),
         "revoked": [revoked for host in spec.lost for revoked in host.tokens],
         # The floating address leads to the cluster even when all its hosts have changed.
-        "peers": [*others, spec.entry.vip] if others and spec.entry.vip else others,
+        "peers": [*peer_addresses, spec.entry.vip] if peer_addresses and spec.entry.vip else peer_addresses,
         "notify_until": _notify_until(spec),
-        "vip_if_alone": "" if others else spec.entry.vip or "",
+        "vip_if_alone": "" if peer_addresses else spec.entry.vip or "",
         "grown_token": value(GROWN_TOKEN),
     }
     notifier = f"{NAME}-notify.service" if settings["notify_until"] else ""
@@ -69,6 +69,6 @@ def _address(spec: Spec, host: Host) -> str:
 
 
 def _notify_until(spec: Spec) -> dict[str, float]:
-    """Return the addresses of lost hosts that no successor has, each with the Unix time until which it is called."""
+    """Return the Unix time until which each lost host is notified, by address. Reused addresses are left out."""
     in_use = {_address(spec, host) for host in spec.hosts}
     return {host.address: host.since + NOTIFY_FOR_S for host in spec.lost if host.address not in in_use}

@@ -1,4 +1,4 @@
-"""Whether the tables are in the kernel."""
+"""Probes for whether the firewall's tables are loaded in the kernel."""
 
 from holdfast.components.firewall.build import NFT, OUTGOING_TABLE, UNIT
 from holdfast.components.firewall.readings import LOCKED_OUT, LOCKOUT_MARKER, RELOADED, read_outgoing, read_table
@@ -11,9 +11,11 @@ _UNLESS_LOCKED_OUT = f"[ ! -e {LOCKOUT_MARKER} ] || exec echo {LOCKED_OUT}; "
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the kernel, not the unit: somebody else may have flushed all tables."""
-    ask = (NFT, "list", "chain", "inet")
+    """Return probes that query the kernel, not the unit: another program may have flushed all tables."""
+    list_chain = (NFT, "list", "chain", "inet")
     script = _UNLESS_LOCKED_OUT + _WITH_RELOAD
-    table = Probe("table", ("sh", "-c", script, RELOADED, *ask, "holdfast", "input"), read_table, units=(UNIT,))
-    outgoing = Probe("outgoing", (*ask, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
+    table = Probe(
+        "table", ("sh", "-c", script, RELOADED, *list_chain, "holdfast", "input"), read_table, units=(UNIT,)
+    )
+    outgoing = Probe("outgoing", (*list_chain, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
     return (table, outgoing) if context.outgoing.reaches else (table,)

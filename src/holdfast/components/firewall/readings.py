@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the firewall's probes."""
 
 import re
 
@@ -7,7 +7,7 @@ from holdfast.model.warnings import Code, Warnings
 
 # Touched when the host has reloaded a flushed table.
 RELOADED = "/run/holdfast-firewall-reloaded"
-# The file that `service/lockout.py` leaves, and what the probe then prints instead of the table.
+# The marker file that `service/lockout.py` creates, and the probe's output while that file exists.
 LOCKOUT_MARKER, LOCKED_OUT = "/var/lib/holdfast/lockout/locked-out", "locked-out"
 _DROPPED = re.compile(r"counter packets (\d+) bytes \d+ comment \"all else\"")
 
@@ -23,26 +23,26 @@ def read_table(output: Output) -> Reading:
         )
     if "policy drop" not in output.stdout:
         return Reading(State.DOWN, reason="the input chain does not drop by default")
-    found = _DROPPED.search(output.stdout)
-    if not found:
+    drop_counter = _DROPPED.search(output.stdout)
+    if not drop_counter:
         return Reading(State.DOWN, reason="the input chain has lost its rules")
     accepted = sum(" accept" in line for line in output.stdout.splitlines())
-    facts = {"rules": str(accepted), "dropped_packets": found.group(1)}
+    facts = {"rules": str(accepted), "dropped_packets": drop_counter.group(1)}
     return Reading(State.OK, facts=facts, warnings=_reload_warning(output.stdout))
 
 
 def _reload_warning(stdout: str) -> Warnings:
     if not (reloaded := re.match("reloaded (.+)", stdout)):
         return {}
-    what = f"something flushed the firewall at {reloaded[1]}, and the host reloaded it"
-    return {Code.FIREWALL_RELOADED: f"{what}. Delete {RELOADED} to clear this warning"}
+    message = f"something flushed the firewall at {reloaded[1]}, and the host reloaded it"
+    return {Code.FIREWALL_RELOADED: f"{message}. Delete {RELOADED} to clear this warning"}
 
 
 def read_outgoing(output: Output) -> Reading:
-    """Read the listing of the chain that keeps applications apart."""
+    """Read the listing of the chain that isolates applications."""
     if output.exit_code or "jump of-" not in output.stdout:
-        why = f" ({_first(output.stderr)})" if output.exit_code else ""
-        return Reading(State.DEGRADED, reason=f"applications reach ports of each other and of the cluster{why}")
+        detail = f" ({_first(output.stderr)})" if output.exit_code else ""
+        return Reading(State.DEGRADED, reason=f"applications reach ports of each other and of the cluster{detail}")
     return Reading(State.OK)
 
 

@@ -1,4 +1,4 @@
-"""MariaDB with Galera: every member has all changes, one of them takes the writes."""
+"""MariaDB with Galera: every member has all changes, and one of them takes the writes."""
 
 from holdfast.components.databases import database_rules
 from holdfast.components.galera.activity import activity

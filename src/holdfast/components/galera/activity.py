@@ -1,4 +1,4 @@
-"""What sessions are busy with: many short looks, as the server itself keeps no history."""
+"""Sample the activity of database sessions. The server keeps no history of it."""
 
 import json
 import re
@@ -9,7 +9,7 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
 PAUSE_S = 0.1
-# Clients come from an address and a port; the cluster's own sessions use the socket.
+# Clients connect from an address and port; the cluster's own sessions use the Unix socket.
 _LOOK = """SELECT JSON_ARRAY(LEFT(INFO, 1000), CONCAT_WS(' ', STATE, trx_state)) FROM information_schema.PROCESSLIST
 LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID WHERE HOST LIKE '%:%' AND INFO IS NOT NULL;"""
 _WAITS = {
@@ -17,24 +17,24 @@ _WAITS = {
     "certif|commit": "the other members and the disk",
     "user sleep": "a pause that it asked for itself",
 }
-# A text may be cut off before its closing quote.
+# A string literal may be truncated before its closing quote.
 _VALUE = re.compile(r"""(['"])(?:\\.?|\1\1|(?!\1).)*\1?|(?<![\w$])\d[\w.]*""", re.DOTALL)
 
 
 def activity(_context: Context, seconds: float) -> ActivityProbe:
-    """Look at all sessions of customers, ten times a second."""
-    looks = max(1, round(seconds / PAUSE_S))
-    ask = f"{_LOOK} DO SLEEP({PAUSE_S});" * looks
-    argv = ("mariadb", "--batch", "--raw", "--skip-column-names", "--execute", ask)
-    return ActivityProbe(argv, lambda output: read_activity(output, looks))
+    """Return a probe that samples all client sessions ten times a second."""
+    sample_count = max(1, round(seconds / PAUSE_S))
+    script = f"{_LOOK} DO SLEEP({PAUSE_S});" * sample_count
+    argv = ("mariadb", "--batch", "--raw", "--skip-column-names", "--execute", script)
+    return ActivityProbe(argv, lambda output: read_activity(output, sample_count))
 
 
 def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
-    """Read the sessions that so many looks have seen, those that most were at first."""
-    seen = [json.loads(line) for line in output.stdout.split("\n") if line.startswith("[")]
-    found = Counter((plain(statement, _VALUE), _waits_for(state)) for statement, state in seen)
-    return tuple(Activity(*what, number / looks) for what, number in found.most_common())
+    """Return the average number of sessions for each statement and wait, the most frequent first."""
+    sessions = [json.loads(line) for line in output.stdout.split("\n") if line.startswith("[")]
+    counts = Counter((plain(statement, _VALUE), _waits_for(state)) for statement, state in sessions)
+    return tuple(Activity(*statement_and_wait, count / looks) for statement_and_wait, count in counts.most_common())
 
 
 def _waits_for(state: str) -> str:
-    return next((words for pattern, words in _WAITS.items() if re.search(pattern, state.lower())), "")
+    return next((description for pattern, description in _WAITS.items() if re.search(pattern, state.lower())), "")

@@ -1,9 +1,9 @@
-"""What the members' metrics say when the database is in danger, and what people see of them."""
+"""Alerts, charts and limits based on the members' metrics."""
 
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart, Limit
 
-# After a start of its own Prometheus believes for five minutes what a member said before that died meanwhile.
+# For five minutes after its own restart, Prometheus returns the last samples of a member that died meanwhile.
 _ALIVE = "* on (job, host) up"
 _CONNECTIONS = "mysql_global_status_threads_connected / mysql_global_variables_max_connections"
 _PAUSED = "rate(mysql_global_status_wsrep_flow_control_paused_ns[{}]) / 1e9"
@@ -35,7 +35,7 @@ ALERTS = (
     ),
     Alert(
         "DatabaseFlowControl",
-        # (All members stand still together; the one that has asked for it is the slow one.)
+        # All members pause together; the one that requested the pause is the slow one.
         "rate(mysql_global_status_wsrep_flow_control_sent[2m]) > 0 "
         f"and on (job) max by (job) ({_PAUSED.format('2m')}) > 0.1",
         "flow control: all writes to {{ $labels.job }} wait for {{ $labels.host }}, which is slower than the others",

@@ -1,4 +1,4 @@
-"""Backups and binlog archiving on a host: the units, and an operator's tasks."""
+"""Backups and binlog archiving on a host: the units, and the operator's tasks."""
 
 import json
 from collections.abc import Iterable
@@ -36,110 +36,114 @@ UNITS = "/etc/systemd/system"
 
 
 def store_of(context: Context) -> StoreTerms | None:
-    """Return what keeps the backups of this host, if anything does."""
-    return next((each.offer.terms for each in context.bound(StoreTerms)), None)
+    """Return the terms of this host's backup store, or None if it has none."""
+    return next((binding.offer.terms for binding in context.bound(StoreTerms)), None)
 
 
 def archive_units(context: Context) -> Iterable[Part]:
-    """Return the units that make backups, and test them."""
+    """Yield the units that archive the binlog, make backups and run restore tests."""
     for unit, verb in ((ARCHIVE_UNIT, "upkeep"), (BACKUP_UNIT, "due"), (PROOF_UNIT, "prove")):
         program = tool("restore_test", "weekly") if unit == PROOF_UNIT else tool("archive", verb)
         yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=verb))
     schedule = BackupOptions.of(context.spec.of_kind("backup")[0]).schedule
-    when = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
+    calendar = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
     for timer in (ARCHIVE_TIMER, PROOF_TIMER):
-        text = render(__package__, "archive.timer.j2", when=when if timer == PROOF_TIMER else "")
+        text = render(__package__, "archive.timer.j2", when=calendar if timer == PROOF_TIMER else "")
         yield from running_unit(timer, text)
 
 
 def seed_parts(context: Context) -> Iterable[Part]:
-    """Return what gives a database without data those of its backups, and tells the operator so, once."""
+    """Yield the parts that seed an empty database from its backups, and report that to the operator once."""
     program = tool("seed", *(filter(None, (STANDBY, folder_of(context.spec.other))) if context.spec.sites else ()))
     yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
     text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
     yield from running_unit(SEED_PATH, text)
-    # Due from the first question on: a plan must not go stale because the data have arrived meanwhile.
-    is_told = ("test", "!", "-e", SEEDED, "-a", "!", "-e", SEED_WANTED)
-    yield Step("tell what the backups had", ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEEDED), is_told)
+    # The step is due as soon as seeding is requested, so that a plan does not go stale when the data arrives.
+    reported_check = ("test", "!", "-e", SEEDED, "-a", "!", "-e", SEED_WANTED)
+    yield Step(
+        "tell what the backups had", ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEEDED), reported_check
+    )
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
-    """Ask a member what all repositories have."""
+    """Return the command that lists the backups in all repositories, with its parser."""
     read = partial(read_inventory, context.member.component)
     expected = frozenset([context.member.component] if store_of(context) else [])
     return Inventory(tool("archive", "list", *listing_options(thorough, folder)), read, expected)
 
 
 def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:
-    """Read what each repository has."""
+    """Parse the list of backups in each repository."""
     if output.exit_code:
         return ()
-    return tuple(_backups(database, each) for each in json.loads(output.stdout))
+    return tuple(_backups(database, listing) for listing in json.loads(output.stdout))
 
 
-def _backups(database: str, answer: dict[str, Any]) -> Backups:
-    made = tuple(map(full_backup, answer["backups"]))
+def _backups(database: str, listing: dict[str, Any]) -> Backups:
+    full_backups = tuple(map(full_backup, listing["backups"]))
     return Backups(
         database,
-        answer["place"],
-        made,
-        newest=time_of(answer["newest"]) if made else None,
-        gaps=tuple((time_of(begin), time_of(end)) for begin, end in answer["gaps"]),
-        proven=time_of(answer["proven"]) if answer["proven"] else None,
-        problem=answer["problem"],
-        is_cut=answer.get("is_cut", False),
-        fault=answer.get("fault", ""),
+        listing["place"],
+        full_backups,
+        newest=time_of(listing["newest"]) if full_backups else None,
+        gaps=tuple((time_of(begin), time_of(end)) for begin, end in listing["gaps"]),
+        proven=time_of(listing["proven"]) if listing["proven"] else None,
+        problem=listing["problem"],
+        is_cut=listing.get("is_cut", False),
+        fault=listing.get("fault", ""),
     )
 
 
 # Tasks
 
 
-def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
-    """Have one member make a backup into every repository."""
-    able = [context for context in contexts if store_of(context)]
-    if not able:
+def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
+    """Return the task in which one member makes a backup to every repository."""
+    candidates = [context for context in contexts if store_of(context)]
+    if not candidates:
         return ()
-    # Corrupt members come first, and then the writer: a backup blocks its commits while a slow repository takes the
-    # last files.
-    one = able[-1]
-    store = store_of(one)
-    what = f"backup of all data of {one.layer.name} to {' and '.join(store.places if store else ())}"
-    why = f"{one.host.name} copies its own data while it serves; what a repository has already is not stored twice"
-    return (backup_task(one.member, tool("archive", "run"), what, why, asked),)
+    # Take the last: corrupt members come first, then the writer, whose commits a backup would block while a slow
+    # repository receives the last files.
+    chosen = candidates[-1]
+    store = store_of(chosen)
+    description = f"backup of all data of {chosen.layer.name} to {' and '.join(store.places if store else ())}"
+    explanation = (
+        f"{chosen.host.name} copies its own data while it serves; what a repository has already is not stored twice"
+    )
+    return (backup_task(chosen.member, tool("archive", "run"), description, explanation, requested_at),)
 
 
 def start_due(context: Context) -> tuple[str, ...] | None:
-    """Start the timer's unit now, if this host has it. The archivist goes on to a backup if one is due."""
+    """Return the command that starts the archive unit now, if this host has it. The unit starts any due backup."""
     return ("systemctl", "start", "--no-block", ARCHIVE_UNIT) if store_of(context) else None
 
 
-def prove(context: Context, asked: datetime) -> Task | None:
-    """Restore a backup beside the database of this host, and read all of it."""
+def prove(context: Context, requested_at: datetime) -> Task | None:
+    """Return the task that restores a backup beside this host's database and reads all of it."""
     if not store_of(context):
         return None
-    return restore_test_task(context.member, tool("restore_test", "now"), context.layer.name, asked)
+    return restore_test_task(context.member, tool("restore_test", "now"), context.layer.name, requested_at)
 
 
 def restore_part(
-    context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], asked: datetime
+    context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
-    """Restore a table or a database into the running one."""
+    """Return the task that restores one table or database into the running cluster."""
     if database != context.member.component or not store_of(context):
         return None
     names = (*part, "") if len(part) == 1 else part
     argv = tool("partial_restore", *target, *names)
-    return partial_restore_task(context.member, argv, part, context.layer.name, "given", asked)
+    return partial_restore_task(context.member, argv, part, context.layer.name, "given", requested_at)
 
 
-def open_copy(context: Context, database: str, target: tuple[str, ...], asked: datetime) -> Copy | None:
-    """Restore a copy beside the database of this host, and let it run for people."""
+def open_copy(context: Context, database: str, target: tuple[str, ...], requested_at: datetime) -> Copy | None:
+    """Return the task that restores and starts a copy beside this host's database, and the client command for it."""
     if database != context.member.component or not store_of(context):
         return None
-    task = open_copy_task(context.member, tool("restored_copy", *target), context.layer.name, "opened", asked)
+    task = open_copy_task(context.member, tool("restored_copy", *target), context.layer.name, "opened", requested_at)
     return Copy(task, ("runuser", "-u", USER, "--", "mariadb", f"--socket={COPY_SOCKET}"))
 
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
-    """Print one database from the backups."""
+    """Return the command that dumps one database from the backups."""
     return tool("dump", *target, name) if database == context.member.component and store_of(context) else None

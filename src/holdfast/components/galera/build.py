@@ -1,4 +1,4 @@
-"""What a member offers and needs, and the files, units and steps that make it."""
+"""A member's offers and needs, and its files, units and steps."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -68,16 +68,16 @@ from holdfast.model.task import Task, leaves
 from holdfast.model.templates import program, render, submodules
 
 PACKAGE = "galera_tool"
-# What `service/switchover.py` is called on servers. The name stays: apply also runs it on hosts with older files.
+# The name of `service/switchover.py` on servers. It must not change: apply also runs it on hosts with older files.
 SWITCHOVER = "handover"
-# `service/run.py` has the server look for programs there first.
+# `service/run.py` makes the server search this folder for programs first.
 SST_PROGRAMS = f"{LIBRARY}/galera-sst"
-# It reads its files, says what is wrong with them, and ends.
+# With these options the server reads its option files, reports errors in them, and exits.
 VERIFY = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """A member offers ``sql``, and talks to its peers over four ports; an arbitrator needs only one of them."""
+    """Offer ``sql`` and declare the four ports that peers use. An arbitrator needs only one of the ports."""
     if host.name == GaleraOptions.of(layer).arbitrator:
         return Declaration(peers=(Peer(GROUP_PORT, "replication"),), identities=("sql",))
     alerts = at_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
@@ -93,7 +93,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Peer(STATUS_PORT, "who has the newest data"),
             *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
-        # Its program is on this host, and is asked before a database without data starts.
+        # The store's program runs on this host, and is queried before an empty database starts.
         needs=(Need("store", scope="here", optional=True, flow=False),),
         identities=("sql",),
         # An application can become the server's superuser, and other databases accept the group's certificate.
@@ -104,9 +104,9 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     modules = {name.rpartition(".")[2] for name in submodules(f"{__package__}.service")}
-    unwanted = {"relay", "switchover", *(() if context.spec.sites else SITE_MODULES)}
+    excluded = {"relay", "switchover", *(() if context.spec.sites else SITE_MODULES)}
     programs = (
-        *package(__package__, PACKAGE, ("__init__", *sorted(modules - unwanted))),
+        *package(__package__, PACKAGE, ("__init__", *sorted(modules - excluded))),
         File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program(__package__, "switchover")),
     )
     tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _facts(context)))
@@ -145,7 +145,7 @@ def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[
 
 def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
     passwords = {name: context.spec.rotation.accepted(secret(name)) for name in accounts(context)}
-    at_start, at_once = parameters(GaleraOptions.of(context.layer))
+    startup_parameters, dynamic_parameters = parameters(GaleraOptions.of(context.layer))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
         *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl")),
@@ -157,10 +157,10 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         *_wrappers(),
         File.private(ACCOUNTS, json.dumps(passwords) + "\n", USER),
         File(INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {domain_of(context.spec)};\n"),
-        File(SETTINGS, _settings(context, at_start), unit=UNIT, effect=Effect.RESTART),
+        File(SETTINGS, _settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
         File(
             PARAMETERS,
-            render(__package__, "parameters.cnf.j2", parameters=at_once),
+            render(__package__, "parameters.cnf.j2", parameters=dynamic_parameters),
             unit=UNIT,
             effect=Effect.RELOAD,
         ),
@@ -187,7 +187,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
                 reload=tool("reload"),
             ),
         ),
-        # In the place of Debian's, by which each update would open the socket's folder to everybody.
+        # Replaces Debian's file, with which every update would open the socket's folder to all users.
         File("/etc/tmpfiles.d/mariadb.conf", f"d /run/mysqld 0750 {USER} {USER} -\n"),
         File(FLAGS, render(__package__, "flags.sh.j2", data=DATA), mode=0o755),
         File("/etc/apt/apt.conf.d/91holdfast-mariadb", render(__package__, "apt.conf.j2", script=FLAGS)),
@@ -201,7 +201,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
 
 
 def _wrappers() -> Iterable[Part]:
-    """Return the scripts around MariaDB's own programs."""
+    """Yield the wrapper scripts for MariaDB's own programs."""
     values = {"programs": SST_PROGRAMS, "hints": HINTS, "clear": tool("datadir", "transfer")}
     yield Directory(SST_PROGRAMS)
     yield File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2", **values), mode=0o755)
@@ -210,24 +210,24 @@ def _wrappers() -> Iterable[Part]:
 
 
 def accounts(context: Context) -> tuple[str, ...]:
-    """Return who has a database of his own, of the same name."""
+    """Return the account names. Each account has its own database of the same name."""
     return tuple(sorted({ACCOUNT, *context.accounts, *((REPLICATOR,) if context.spec.sites else ())}))
 
 
 def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
-    """Return what a member shows to clients, and by what members know each other."""
-    for folder, authority, own in (
+    """Yield the certificates that a member presents to clients, and those that authenticate members to each other."""
+    for folder, authority, identity in (
         (TLS, "pki/ca.crt", f"pki/host/{host}"),
         (f"{TLS}/group", "pki/ca/sql.crt", f"pki/sql/{host}"),
     ):
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
-        # Only a restart is sure to make the group forget a CA.
+        # Only a restart reliably makes the group stop trusting a CA.
         yield File.private(
             f"{folder}/ca.crt", value(authority), USER, unit, effect if folder == TLS else Effect.RESTART
         )
         # MariaDB's own tools refuse a chain that ends before its root, as that of a renewed certificate does.
-        yield File.private(f"{folder}/host.crt", value(f"{own}.crt") + value(authority), USER, unit, effect)
-        yield File.private(f"{folder}/host.key", value(f"{own}.key"), USER, unit, effect)
+        yield File.private(f"{folder}/host.crt", value(f"{identity}.crt") + value(authority), USER, unit, effect)
+        yield File.private(f"{folder}/host.key", value(f"{identity}.key"), USER, unit, effect)
 
 
 def _servers(context: Context) -> dict[str, str]:
@@ -237,16 +237,16 @@ def _servers(context: Context) -> dict[str, str]:
 
 
 def _group_options(host: Host) -> str:
-    """Return how a member, with data or without, talks to the others."""
+    """Return the group communication options, for servers and arbitrators alike."""
     options = {
         "socket.ssl": "yes",
         "socket.ssl_ca": f"{TLS}/group/ca.crt",
         "socket.ssl_cert": f"{TLS}/group/host.crt",
         "socket.ssl_key": f"{TLS}/group/host.key",
         "gmcast.listen_addr": f"ssl://{host.address}:{GROUP_PORT}",
-        # Who joins a cluster that has just gone asks again soon.
+        # A member that joins a cluster which has just gone down should retry soon.
         "pc.wait_prim_timeout": "PT15S",
-        # Any member that dies holds up all commits until the others agree that it is gone, 1.5 s after its last word.
+        # A dead member blocks all commits until the others agree that it is gone, 1.5 s after its last message.
         "evs.keepalive_period": "PT0.25S",
         "evs.inactive_check_period": "PT0.25S",
         "evs.join_retrans_period": "PT0.25S",
@@ -254,11 +254,11 @@ def _group_options(host: Host) -> str:
         "evs.inactive_timeout": "PT4S",
         "evs.install_timeout": "PT4S",
     }
-    return ";".join(f"{name}={each}" for name, each in options.items())
+    return ";".join(f"{name}={setting}" for name, setting in options.items())
 
 
 def _facts(context: Context) -> str:
-    """Return what the programs must know of a member: `service/facts.py` says what each word means."""
+    """Return the settings for a member's programs as JSON; `service/facts.py` documents the fields."""
     store = store_of(context)
     options = BackupOptions.of(next(iter(context.spec.of_kind("backup")), context.layer))
     facts = {
@@ -279,20 +279,20 @@ def _facts(context: Context) -> str:
         "store": store.program if store else "",
         "places": store.places if store else (),
         "schedule": options.schedule,
-        "questions": {name: literal(each) for name, each in options.check.items() if name in accounts(context)},
+        "questions": {name: literal(query) for name, query in options.check.items() if name in accounts(context)},
         "copy_options": copy_options(GaleraOptions.of(context.layer)),
     }
     return json.dumps(facts, indent=2) + "\n"
 
 
-def _settings(context: Context, at_start: Mapping[str, str]) -> str:
+def _settings(context: Context, startup_parameters: Mapping[str, str]) -> str:
     return render(
         __package__,
         "galera.cnf.j2",
         cluster=context.spec.name,
         host=context.host,
         peers=[peer.address for peer in context.peers],
-        parameters=at_start,
+        parameters=startup_parameters,
         port=PORT,
         group_options=_group_options(context.host),
         ist_port=IST_PORT,
@@ -311,7 +311,7 @@ def rebuild(context: Context) -> tuple[str, ...]:
 
 
 def switchover(context: Context, to_host: str) -> Task:
-    """Make another member the writer ("": any that has all changes)."""
+    """Return the task that makes ``to_host`` the writer; "" means any member that has all changes."""
     return Task(
         context.member,
         tool(SWITCHOVER, *((to_host,) if to_host else ())),

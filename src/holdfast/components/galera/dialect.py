@@ -1,17 +1,17 @@
-"""How the clients of drills speak to MariaDB."""
+"""The SQL that the clients of drills use with MariaDB."""
 
 from holdfast.model.sql import SqlDialect
 
 DIALECT = SqlDialect(
     driver="aiomysql",
-    # On the server's side, should a client be cut off: nobody waits for its locks much longer.
+    # Server-side timeouts, so that a disconnected client does not hold its locks for long.
     settings=(
         ("max_statement_time", "20"),
         ("innodb_lock_wait_timeout", "5"),
         ("idle_transaction_timeout", "10"),
-        # A table to be dropped that is not there is nothing to warn of.
+        # No warning for dropping a table that does not exist.
         ("sql_notes", "0"),
-        # All keys are read as one text.
+        # All keys are read as one string.
         ("group_concat_max_len", "1073741824"),
     ),
     create=(),
@@ -23,13 +23,13 @@ DIALECT = SqlDialect(
     SELECT CAST(VARIABLE_VALUE AS INTEGER) >= CAST(%s AS INTEGER) FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME = 'WSREP_LAST_COMMITTED'
 """,
-    # Every member may write, so no number of a leadership says more than its address.
+    # Every member may write, so there is no leadership term; the address identifies the writer.
     insert="INSERT INTO ledger VALUES (%s, %s, %s) RETURNING NULL, @@wsrep_node_address",
     keys="""
     SELECT coalesce(group_concat(concat_ws('/', run, session, seq) SEPARATOR ' '), ''), @@wsrep_node_address
     FROM ledger
 """,
-    # The number that is put by LAST_INSERT_ID comes with the answer.
+    # The value passed to LAST_INSERT_ID is returned in the server's response.
     compare_and_set="UPDATE register SET v = %s, ver = LAST_INSERT_ID(ver + 1) WHERE k = %s AND v = %s",
     begin_read="START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY",
     balances="SELECT balance, @@wsrep_node_address FROM account ORDER BY id",

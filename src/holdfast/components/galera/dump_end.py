@@ -1,4 +1,4 @@
-"""Whether a MySQL dump is complete. Each program ends its dumps in its own way, and the header says which it was."""
+"""Check that a MySQL dump is complete. Each dump tool has its own ending, and the header identifies the tool."""
 
 import re
 
@@ -6,7 +6,7 @@ from holdfast.model.dump import TRUNCATED, DumpError, Statement
 
 _COMPLETED = re.compile(rb"-- Dump completed(?: on[\w\s:,+-]*)?")
 _TIMESTAMP = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?: [\w/:+-]+)?")
-# The first comment of a dump, and the last one that it calls for.
+# Maps the first comment of a dump to the pattern that its last comment must match.
 _MARKERS = {
     b"-- MySQL dump ": _COMPLETED,
     b"-- MariaDB dump ": _COMPLETED,
@@ -18,15 +18,15 @@ _CONTENT = re.compile(rb"CREATE\s+TABLE|INSERT|REPLACE", re.IGNORECASE)
 # AUTOCOMMIT is saved and restored around each table.
 _SAVED = re.compile(rb"@OLD_(?!AUTOCOMMIT)(\w+)\s*=")
 _RESTORED = re.compile(rb"=\s*(?:IFNULL\()?@OLD_(\w+)")
-# phpMyAdmin writes this instead of a damaged table, and continues to its usual end.
+# phpMyAdmin writes this in place of a damaged table, and then ends the dump normally.
 _UNREADABLE = re.compile(rb"(?:--|#) Error reading (?:data|structure) for table ")
 
 
 class EndCheck:
-    """Follows the statements and comments of a dump.
+    """Tracks the statements and comments of a dump to detect truncation.
 
-    A complete dump ends with the comment that its header calls for. If that calls for none, it ends by restoring all
-    settings that the header saved. One with neither sign (``--compact``) cannot be told from a truncated one.
+    A complete dump ends with the comment that its header requires. If the header requires none, the dump ends by
+    restoring all settings that it saved. A dump with neither (``--compact``) is indistinguishable from a cut-off one.
     """
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class EndCheck:
         self._in_header, self._at_end, self._after_comment = True, False, False
 
     def feed(self, statement: Statement) -> None:
-        """Take the next statement or comment. Raises DumpError if it shows that something is missing."""
+        """Process the next statement or comment. Raises DumpError if it shows that something is missing."""
         is_comment = statement.text.startswith((b"--", b"#"))
         if is_comment:
             self._feed_comment(statement)
@@ -62,7 +62,7 @@ class EndCheck:
     def _feed_comment(self, comment: Statement) -> None:
         if _UNREADABLE.match(comment.text):
             raise DumpError(f"line {comment.line} says that a table could not be read: repair it, and dump again")
-        # A name with line breaks becomes several comments, which can say anything.
+        # A name with line breaks becomes several comments, which could imitate the end marker.
         may_be_name = self._after_comment and self._saved_settings
         if (self._marker or _COMPLETED).fullmatch(comment.text) and not may_be_name:
             self._marker, self._at_end = None, True

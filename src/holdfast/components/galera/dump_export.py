@@ -1,7 +1,7 @@
-"""The output of mariadb-dump as an export: portable, and without anything that a client would take for a command.
+"""Turn the output of mariadb-dump into a portable export, with nothing that a client would run as its own command.
 
-The application wrote the text of routines and triggers, and a client splits text by other rules than the server. So
-each statement is rewritten in a form that all clients split alike, whatever the session's ``sql_mode`` is.
+The application wrote the text of routines and triggers, and clients split text by different rules than the server.
+So each statement is rewritten in a form that all clients split alike, regardless of the session's ``sql_mode``.
 """
 
 import re
@@ -10,13 +10,13 @@ from collections.abc import Iterable, Iterator
 from holdfast.components.galera.dump_text import SANDBOX, STRING, statements
 from holdfast.model.dump import DumpError
 
-# By default it takes smaller rows than the server does.
+# By default mariadb-dump accepts smaller rows than the server does.
 DUMP_COMMAND = (
     *("mariadb-dump", "--single-transaction", "--routines", "--events", "--hex-blob", "--skip-add-locks"),
     *("--max-allowed-packet=1G", "--"),
 )
 
-# Strings, names and comments: a client looks for no command or delimiter in them.
+# Strings, quoted names and comments: clients do not look for commands or delimiters in them.
 _OPAQUE = re.compile(STRING + rb"|`[^`]*`|#[^\n]*|--(?=\s)[^\n]*|/\*(?!M?!).*?\*/", re.DOTALL)
 _NOT_PORTABLE = re.compile(
     _OPAQUE.pattern + rb"|(?P<definer>\bDEFINER=(?:`[^`]*`)+@`[^`]*` ?)|\b(?P<charset>utf8mb[34])_uca1400_ai_ci\b",
@@ -24,19 +24,19 @@ _NOT_PORTABLE = re.compile(
 )
 _SQL_MODE = re.compile(rb"/\*!\d+ SET sql_mode +=")
 _LITERAL_BACKSLASH = re.compile(rb"NO_BACKSLASH_ESCAPES|ANSI_QUOTES")
-# A comment for MySQL's client, and code for MariaDB's. With these characters that makes no difference.
+# MySQL's client treats this as a comment, MariaDB's as code. With only these characters, that makes no difference.
 _MARIADB_ONLY = re.compile(rb"/\*M![\w @=,.]*\*/")
 # Any other first word could be a command, such as `system` or `source`.
 _SQL = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|SET)\b)")
-# A command, the delimiter, and what only some clients take for a comment.
+# A client command, the delimiter, or text that only some clients treat as a comment.
 _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 
 
-def portable(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the export for what `DUMP_COMMAND` printed. Raises DumpError for a statement that cannot be made safe."""
+def portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the export for the output of `DUMP_COMMAND`. Raises DumpError if a statement cannot be made safe."""
     yield SANDBOX + b"\n"
     has_escapes = True
-    for statement in statements(pieces):
+    for statement in statements(chunks):
         text = statement.text
         if text.startswith((b"--", b"#")):
             yield text + b"\n"
@@ -59,7 +59,7 @@ def _portable_token(token: re.Match[bytes]) -> bytes:
 
 
 def _without_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
-    """Double the quotes that a backslash escapes: whether it does depends on ``sql_mode``. Raises DumpError."""
+    """Replace backslash-escaped quotes, whose meaning depends on ``sql_mode``, by doubled ones. Raises DumpError."""
 
     def double(token: re.Match[bytes]) -> bytes:
         literal, quote = token[0], token[0][:1]
@@ -75,7 +75,7 @@ def _without_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
 
 def _delimited(text: bytes) -> bytes:
     """Return a statement with its delimiter. Raises DumpError if a client could find more than SQL in it."""
-    # With the delimiter in place, to see that no comment or string swallows it.
+    # Append the delimiter first, to verify that no comment or string swallows it.
     code = _MARIADB_ONLY.sub(b"", _OPAQUE.sub(b"?", text + b";"))
     code, end = code[:-1], code[-1:]
     if end != b";" or not _SQL.match(code) or _UNSAFE.search(code) or any(quote in code for quote in b"'\"`"):

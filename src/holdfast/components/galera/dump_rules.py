@@ -1,4 +1,4 @@
-"""What of a MySQL dump is loaded, and how it must be written for a cluster of MariaDB."""
+"""Select the statements of a MySQL dump to load, and rewrite them for a MariaDB cluster."""
 
 import re
 from collections import Counter
@@ -9,7 +9,7 @@ from holdfast.components.galera.dump_end import EndCheck
 from holdfast.components.galera.dump_text import STRING, statements, texts_in, with_texts
 from holdfast.model.dump import Contents, DumpError, Edit, Fits, Statement
 
-# Galera tells rows apart by their key, so a table without one gets this column. Nobody sees it who does not name it.
+# Galera identifies rows by primary key, so a table without one gets this column. It is invisible unless named.
 ROW = "holdfast_row"
 SERVER_COLLATION = "utf8mb4_uca1400_ai_ci"
 _ADDED = f"`{ROW}` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY, ".encode()
@@ -26,7 +26,7 @@ _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _PRIMARY = re.compile(rb"\bPRIMARY\s+KEY\b", re.IGNORECASE)
 _NUMBERED = re.compile(rb"`([^`]+)`[^`,]*?\bAUTO_INCREMENT\b(?!\s*=)", re.IGNORECASE)
-# The first column of a key. InnoDB counts only in such a column; MyISAM also in a later one, for each group apart.
+# The first column of a key. InnoDB allows AUTO_INCREMENT only there; MyISAM also in a later one, counting per group.
 _LEADING = re.compile(
     rb"(?<!FOREIGN )\b(?:KEY|INDEX|UNIQUE)\b\s*(?:`[^`]*`\s*)?(?:USING \w+\s*)?\(\s*`([^`]+)`", re.IGNORECASE
 )
@@ -36,16 +36,16 @@ _COLUMN_LIST = re.compile(rb"\s*\(([^)]+)\)")
 _TYPE_BYTES = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
 _KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
 
-# What a statement is said to be before one sees its first two words.
+# Clauses that are removed before a statement is classified by its first two words.
 _WHO = rb"(?:`[^`]*`|'[^']*'|[\w.%-]+)"
 _DEFINER = re.compile(rb"\bDEFINER\s*=\s*" + _WHO + rb"(?:\s*@\s*" + _WHO + rb")?", re.IGNORECASE)
 _BESIDES = re.compile(
     rb"/\*M?!\d*|\*/|\bALGORITHM\s*=\s*\w+|\bSQL\s+SECURITY\s+\w+|\bOR\s+REPLACE\b|\bAGGREGATE\b|\bTEMPORARY\b",
     re.IGNORECASE,
 )
-# These name tables, and stay behind when those are moved: they are made (again) where the tables come to.
+# These objects refer to tables but do not move with them, so they are created again in the target database.
 CODE = {"VIEW", "TRIGGER", "PROCEDURE", "FUNCTION", "EVENT"}
-# Rights, and what concerns a whole server.
+# Statements about privileges or the whole server.
 _OF_SERVER = {"GRANT", "REVOKE", "FLUSH", "CHANGE", "START", "STOP", "RESET", "PURGE", "INSTALL", "UNINSTALL", "KILL"}
 _OF_SESSION = {"LOCK", "UNLOCK", "BEGIN", "COMMIT", "ROLLBACK"}
 _SERVER_SETTING = re.compile(rb"\b(?:GLOBAL|PERSIST|PERSIST_ONLY|GTID_\w+|SQL_LOG_BIN|WSREP_\w+)\b", re.IGNORECASE)
@@ -58,13 +58,13 @@ _SETTINGS = re.compile(
     rb"|\b(?:TABLESPACE|(?:DATA|INDEX)\s+DIRECTORY)\s*=?\s*(?:`[^`]*`|'[^']*')",
     re.IGNORECASE | re.DOTALL,
 )
-# Languages by whose rules MySQL 8 sorts, and MariaDB 11.8 does not; it has the order for all languages together.
+# Language-specific collations that MySQL 8 has and MariaDB 11.8 lacks. The language-neutral one replaces them.
 _COLLATION = re.compile(
     rb"\butf8mb4_(?:bg|bs|gl|ja|mn_cyrl|nb|nn|ru|sr_latn|zh)_0900_(ai_ci|as_cs)(?:_ks)?\b", re.IGNORECASE
 )
 
 _TABLE_COLLATION = re.compile(rb"\bCOLLATE=(\w+)", re.IGNORECASE)
-# Galera's members disagree on whether a comment with this version is code. No dump has one.
+# Galera's members disagree on whether a comment with this version is code. No genuine dump has one.
 _DISPUTED_COMMENT = re.compile(rb"(/\*M?)(!0?99997)")
 
 
@@ -73,31 +73,31 @@ def default_of(collation: str) -> str:
     return f"{collation.partition('_')[0]}={collation}"
 
 
-def name_in(found: re.Match[bytes]) -> str:
-    """Return the name that a pattern has found."""
-    return (found["quoted"] or found["bare"]).decode(errors="replace")
+def name_in(match: re.Match[bytes]) -> str:
+    """Return the quoted or bare name that a pattern matched."""
+    return (match["quoted"] or match["bare"]).decode(errors="replace")
 
 
 def rows_in(insert: bytes) -> int:
-    """Return how many rows a statement brings."""
+    """Return the number of rows in an INSERT statement."""
     return len(_BETWEEN_ROWS.findall(_STRING.sub(b"", insert))) + 1
 
 
-def _fits(kind: bytes, width: bytes, text: bytes) -> bool:
-    size = len(text.decode(errors="surrogateescape")) if kind.endswith(b"char") else len(text)
-    return size <= int(width or _TYPE_BYTES.get(kind, size))
+def _fits(column_type: bytes, width: bytes, text: bytes) -> bool:
+    size = len(text.decode(errors="surrogateescape")) if column_type.endswith(b"char") else len(text)
+    return size <= int(width or _TYPE_BYTES.get(column_type, size))
 
 
-def texts(pieces: Iterable[bytes], table: str) -> Iterator[bytes]:
-    """Yield the texts in the rows of a table. Raises DumpError."""
-    for each in statements(pieces):
-        if (found := _INSERT.match(each.text)) and name_in(found) == table:
-            yield from texts_in(each.text)
+def texts(chunks: Iterable[bytes], table: str) -> Iterator[bytes]:
+    """Yield the string values in the rows of a table. Raises DumpError."""
+    for statement in statements(chunks):
+        if (match := _INSERT.match(statement.text)) and name_in(match) == table:
+            yield from texts_in(statement.text)
 
 
 def _without_disputed_comment(statement: Statement) -> Statement:
-    """Refuse such a comment, which privileges cannot confine in a real import: that has to be replicated."""
-    # In a string the backslash changes nothing. If the server sees no string there, it makes an ordinary comment.
+    """Raise DumpError for a disputed comment. A real import is replicated, so privileges cannot confine one."""
+    # The backslash changes nothing inside a string. If the server sees no string there, it makes a plain comment.
     text, escaped = _DISPUTED_COMMENT.subn(rb"\1\\\2", statement.text)
     if escaped and _DISPUTED_COMMENT.search(_STRING.sub(b"", statement.text)):
         raise DumpError(f"line {statement.line} has a comment that no dump has. It was not run. Who made this file?")
@@ -105,7 +105,7 @@ def _without_disputed_comment(statement: Statement) -> Statement:
 
 
 class Translation:
-    """Goes through a dump from its beginning, and knows what it has seen. ``counts``: rows, too, which takes time."""
+    """Rewrites a dump's statements in order, and records its contents. ``counts``: also count rows, which is slow."""
 
     def __init__(self, *, counts: bool = True, edit: Edit | None = None) -> None:
         self._counts, self._edit = counts, edit
@@ -118,153 +118,159 @@ class Translation:
 
     @property
     def collation(self) -> str:
-        """The collation of most tables so far; "" if they name none."""
+        """The most common table collation so far, or "" if no table names one."""
         return next((name for name, _ in self._collations.most_common(1)), "")
 
-    def steps(self, pieces: Iterable[bytes]) -> Iterator[Statement]:
-        """Yield what is to be run. Raises DumpError for a dump that is not whole, or has more than one database."""
+    def steps(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
+        """Yield the statements to run. Raises DumpError if the dump is incomplete or has more than one database."""
         end_check = EndCheck()
-        for each in statements(pieces):
-            end_check.feed(each)
-            if not each.text.startswith((b"--", b"#")) and (text := self._translated(each)):
-                yield _without_disputed_comment(Statement(text, each.line))
+        for statement in statements(chunks):
+            end_check.feed(statement)
+            if not statement.text.startswith((b"--", b"#")) and (text := self._translated(statement)):
+                yield _without_disputed_comment(Statement(text, statement.line))
         end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{default_of(self.collation)}"}}'
-            what = f"the database's collation (new tables that name only a character set get it with {parameter})"
-            self.contents.note(what, self.collation)
+            message = f"the database's collation (new tables that name only a character set get it with {parameter})"
+            self.contents.note(message, self.collation)
         for table in sorted(self._without_key):
             self.contents.note(f"had no primary key and got one, the invisible column {ROW}", table)
 
     def _translated(self, statement: Statement) -> bytes:
-        """Return a statement as it is run; nothing for one that is not."""
+        """Return a statement as it should be run, or b"" to skip it."""
         text = statement.text
-        if found := _INSERT.match(text):
-            self.contents.add(name_in(found), rows_in(text) if self._counts else 0)
-            return self._edited(found, self._edit) if self._edit else text
-        verb, what = words(text)
-        if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or what in ("DATABASE", "SCHEMA")):
+        if match := _INSERT.match(text):
+            self.contents.add(name_in(match), rows_in(text) if self._counts else 0)
+            return self._edited(match, self._edit) if self._edit else text
+        verb, object_type = words(text)
+        if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or object_type in ("DATABASE", "SCHEMA")):
             self._choose(statement)
             return b""
-        if verb in _OF_SESSION or (verb, what) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
+        if verb in _OF_SESSION or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
             return b""
-        if verb in _OF_SERVER or what in ("USER", "ROLE", "SERVER", "TABLESPACE"):
-            self.contents.note("left out, as the application has its own user", f"{verb} {what}")
+        if verb in _OF_SERVER or object_type in ("USER", "ROLE", "SERVER", "TABLESPACE"):
+            self.contents.note("left out, as the application has its own user", f"{verb} {object_type}")
             return b""
-        if (verb, what) == ("CREATE", "EVENT"):
+        if (verb, object_type) == ("CREATE", "EVENT"):
             self.contents.note(
                 "loaded, but no scheduler runs them: give the application a job with schedule", "events"
             )
-        if (verb, what) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
+        if (verb, object_type) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
             self.contents.views.add(name_in(view))
         if verb == "SET":
             return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._sorted(text)
-        text = self._sorted(_DEFINER.sub(b"", text) if what in CODE else text)
-        return self._table(verb, text) if what == "TABLE" else text
+        text = self._sorted(_DEFINER.sub(b"", text) if object_type in CODE else text)
+        return self._table(verb, text) if object_type == "TABLE" else text
 
     def _edited(self, insert: re.Match[bytes], edit: Edit) -> bytes:
-        table, listed = name_in(insert), _COLUMN_LIST.match(insert.string, insert.end())
-        known = self._columns.get(table, {})
-        names = [each.strip().strip(b"`") for each in listed[1].split(b",")] if listed else list(known)
-        fits = {place: known[name] for place, name in enumerate(names) if name in known}
-        return with_texts(insert.string, lambda text, place: edit(table, text, fits.get(place, lambda _: True)))
+        table, column_list = name_in(insert), _COLUMN_LIST.match(insert.string, insert.end())
+        column_checks = self._columns.get(table, {})
+        names = (
+            [name.strip().strip(b"`") for name in column_list[1].split(b",")] if column_list else list(column_checks)
+        )
+        fits = {position: column_checks[name] for position, name in enumerate(names) if name in column_checks}
+        return with_texts(insert.string, lambda text, position: edit(table, text, fits.get(position, lambda _: True)))
 
     def _choose(self, statement: Statement) -> None:
-        found = _USE.search(_BESIDES.sub(b" ", statement.text))
-        name = name_in(found) if found else self._database
+        match = _USE.search(_BESIDES.sub(b" ", statement.text))
+        name = name_in(match) if match else self._database
         if self._database and name != self._database:
-            why = f"the dump has several databases, {self._database} and {name} (line {statement.line})"
-            raise DumpError(f"{why}: make one of the application's database alone")
+            problem = f"the dump has several databases, {self._database} and {name} (line {statement.line})"
+            raise DumpError(f"{problem}: make one of the application's database alone")
         self._database = name
 
     def _sorted(self, text: bytes) -> bytes:
-        """Return a text with collations that MariaDB has."""
+        """Return ``text`` with unsupported collations replaced by ones that MariaDB has."""
         return _COLLATION.sub(self._collation, text)
 
-    def _collation(self, found: re.Match[bytes]) -> bytes:
-        new = b"utf8mb4_0900_" + found[1]
+    def _collation(self, match: re.Match[bytes]) -> bytes:
+        replacement = b"utf8mb4_0900_" + match[1]
         self.contents.note(
-            "sorting that MariaDB lacks, and what takes its place", f"{_text(found[0])} → {_text(new)}"
+            "sorting that MariaDB lacks, and what takes its place", f"{_text(match[0])} → {_text(replacement)}"
         )
-        return new
+        return replacement
 
     def _table(self, verb: str, text: bytes) -> bytes:
-        """Return a statement that makes, changes or drops a table."""
+        """Rewrite a statement that creates, alters or drops a table."""
         if verb == "DROP":
-            if found := _DROP.search(text):
-                self.contents.rows.pop(name_in(found), None)
-                self._without_key.discard(name_in(found))
+            if match := _DROP.search(text):
+                self.contents.rows.pop(name_in(match), None)
+                self._without_key.discard(name_in(match))
             return text
         if verb == "ALTER":
-            found = _ALTER.search(text)
-            return b"" if _KEYS.search(text) else self._altered(text, found) if found else text
-        if not (found := _CREATE.search(text)):
+            match = _ALTER.search(text)
+            return b"" if _KEYS.search(text) else self._altered(text, match) if match else text
+        if not (match := _CREATE.search(text)):
             return text
-        name = name_in(found)
+        name = name_in(match)
         self.contents.add(name, 0)
         self._collations.update(map(_text, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
-        head, text = text[: found.end()], _SETTINGS.sub(self._setting(name), text[found.end() :])
+        head, text = text[: match.end()], _SETTINGS.sub(self._setting(name), text[match.end() :])
         self._leading[name], self._columns[name] = set(), {}
-        for column, kind, width in _COLUMN.findall(_STRING.sub(b"", text)):
-            self._columns[name].setdefault(column, partial(_fits, kind.lower(), width))
+        for column, column_type, width in _COLUMN.findall(_STRING.sub(b"", text)):
+            self._columns[name].setdefault(column, partial(_fits, column_type.lower(), width))
         text = self._key(name, text) + text
         return head + self._counter_key(name, text, b"KEY") + text
 
     def _setting(self, table: str) -> Callable[[re.Match[bytes]], bytes]:
-        def change(found: re.Match[bytes]) -> bytes:
-            if found["kept"]:
-                return found[0]
-            if found["engine"] and found["engine"].lower() != b"innodb":
+        def change(match: re.Match[bytes]) -> bytes:
+            if match["kept"]:
+                return match[0]
+            if match["engine"] and match["engine"].lower() != b"innodb":
                 self.contents.note("became InnoDB, which alone is copied to all servers", table)
-            return b"ENGINE=InnoDB" if found["engine"] else b""
+            return b"ENGINE=InnoDB" if match["engine"] else b""
 
         return change
 
     def _key(self, table: str, columns: bytes) -> bytes:
-        """Return the primary key that a new table lacks; some dumps add it when the rows are there."""
-        bare = _STRING.sub(b"", columns)
-        if _PRIMARY.search(bare):
+        """Return a primary key clause for a new table without one. Some dumps add the key only after the rows."""
+        without_strings = _STRING.sub(b"", columns)
+        if _PRIMARY.search(without_strings):
             return b""
-        if found := _NUMBERED.search(bare):
-            return b"PRIMARY KEY (`" + found[1] + b"`), "
+        if match := _NUMBERED.search(without_strings):
+            return b"PRIMARY KEY (`" + match[1] + b"`), "
         self._without_key.add(table)
         return _ADDED
 
     def _counter_key(self, table: str, clauses: bytes, verb: bytes) -> bytes:
         """Return the key that InnoDB needs for an AUTO_INCREMENT column, if the table has none yet."""
-        bare, leading = _STRING.sub(b"", clauses), self._leading.setdefault(table, set())
-        leading.update(each.lower() for each in (*_LEADING.findall(bare), *_OWN_KEY.findall(bare)))
-        if not (found := _NUMBERED.search(bare)) or found[1].lower() in leading:
+        without_strings, leading = _STRING.sub(b"", clauses), self._leading.setdefault(table, set())
+        leading.update(
+            column.lower() for column in (*_LEADING.findall(without_strings), *_OWN_KEY.findall(without_strings))
+        )
+        if not (match := _NUMBERED.search(without_strings)) or match[1].lower() in leading:
             return b""
-        leading.add(found[1].lower())
+        leading.add(match[1].lower())
         self.contents.note("got a key on its AUTO_INCREMENT column, which now counts through the whole table", table)
-        return verb + b" (`" + found[1] + b"`), "
+        return verb + b" (`" + match[1] + b"`), "
 
-    def _altered(self, text: bytes, found: re.Match[bytes]) -> bytes:
-        """Return a change of a table, with the keys that it needs."""
-        name = name_in(found)
-        rest = self._instead_of_ours(name, text[found.end() :])
-        return text[: found.end()] + self._counter_key(name, rest, b"ADD KEY") + rest
+    def _altered(self, text: bytes, match: re.Match[bytes]) -> bytes:
+        """Return an ALTER TABLE statement with the key changes that it needs."""
+        name = name_in(match)
+        clauses = self._instead_of_ours(name, text[match.end() :])
+        return text[: match.end()] + self._counter_key(name, clauses, b"ADD KEY") + clauses
 
-    def _instead_of_ours(self, name: str, rest: bytes) -> bytes:
-        """Return the clauses of a change; when they bring a primary key, ours goes."""
+    def _instead_of_ours(self, name: str, clauses: bytes) -> bytes:
+        """Return the clauses of an ALTER TABLE, dropping the added `ROW` column if they supply a primary key."""
         if name not in self._without_key:
-            return rest
-        bare = _STRING.sub(b"", rest)
-        numbered = _NUMBERED.search(bare)
-        if not _PRIMARY.search(bare) and not numbered:
-            return rest
+            return clauses
+        without_strings = _STRING.sub(b"", clauses)
+        numbered = _NUMBERED.search(without_strings)
+        if not _PRIMARY.search(without_strings) and not numbered:
+            return clauses
         self._without_key.discard(name)
-        own = b"" if _PRIMARY.search(bare) or not numbered else b"ADD PRIMARY KEY (`" + numbered[1] + b"`), "
-        return _DROPPED + own + rest
+        key_clause = (
+            b"" if _PRIMARY.search(without_strings) or not numbered else b"ADD PRIMARY KEY (`" + numbered[1] + b"`), "
+        )
+        return _DROPPED + key_clause + clauses
 
 
 def words(text: bytes) -> tuple[str, str]:
-    """Return the first two words of a statement that say what it is."""
-    # A view or a trigger may be long, and says that at its beginning.
-    found = re.findall(rb"\w+", _BESIDES.sub(b" ", _DEFINER.sub(b" ", text[:2000])))[:2]
-    verb, what = (*(_text(each).upper() for each in found), "", "")[:2]
-    return verb, what
+    """Return a statement's verb and object type: its first two words apart from modifiers, in upper case."""
+    # A view or trigger may be long, and only its beginning matters.
+    tokens = re.findall(rb"\w+", _BESIDES.sub(b" ", _DEFINER.sub(b" ", text[:2000])))[:2]
+    verb, object_type = (*(_text(token).upper() for token in tokens), "", "")[:2]
+    return verb, object_type
 
 
 def _text(text: bytes) -> str:

@@ -1,6 +1,6 @@
-"""The text of a MySQL dump as statements. Nothing here is a command: what a client would do with a line is not known.
+"""Split a MySQL dump into statements. No line is ever executed as a client command.
 
-Dumps come from mysqldump, mariadb-dump, phpMyAdmin, Adminer and others, so line ends mean nothing.
+Dumps come from mysqldump, mariadb-dump, phpMyAdmin, Adminer and others, so line ends cannot be relied on.
 """
 
 import re
@@ -9,51 +9,51 @@ from functools import cache
 
 from holdfast.model.dump import Statement, Text
 
-# (No possessive groups, such as (…)*+: Python 3.11.2, which Debian 12 has, reads them wrongly.)
+# Avoid possessive groups such as (…)*+: Python 3.11.2 on Debian 12 matches them incorrectly.
 STRING = rb"""'[^'\\]*+(?:\\.[^'\\]*+)*'|"[^"\\]*+(?:\\.[^"\\]*+)*\""""
 _NAME = rb"`[^`]*+`"
 _DELIMITER = re.compile(rb"delimiter[ \t]+(\S+)", re.IGNORECASE)
-# A comment that is code for some servers.
+# Comments that some servers execute as code.
 _CODE = (b"/*!", b"/*M!")
-# The first line of mariadb-dump, which forbids the client's commands. It has no delimiter, and once had no M.
+# The first line of mariadb-dump, which disables client commands. It has no delimiter; older versions omit the M.
 SANDBOX = rb"/*M!999999\- enable the sandbox mode */"
 _SANDBOXES = (SANDBOX, SANDBOX.replace(b"M!", b"!"))
-# So much must be seen of what stops the search to know what it is.
+# This many bytes are needed to identify the token at which the scan stopped.
 _SIGN = 4
-# A text in a row; or a name or a double-quoted string, which may have a quote in it.
+# A string value in a row; or a name or double-quoted string, which may contain a single quote.
 _LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'|" + STRING, re.DOTALL)
 _ROW = re.compile(rb"(?:\)\s*,|\bVALUES?)\s*\(", re.IGNORECASE)
 _ESCAPED = re.compile(rb"\\.|''", re.DOTALL)
 _SPECIAL = re.compile(rb"[\\'\0\n\r\x1a]")
 _ESCAPES = {b"\\": rb"\\", b"'": rb"\'", b"\0": rb"\0", b"\n": rb"\n", b"\r": rb"\r", b"\x1a": rb"\Z"}
-_MEANINGS = {each: sign for sign, each in _ESCAPES.items()} | {rb"\t": b"\t", rb"\b": b"\b"}
-_MEANINGS |= {each: each for each in (rb"\%", rb"\_")}
+_MEANINGS = {escape: char for char, escape in _ESCAPES.items()} | {rb"\t": b"\t", rb"\b": b"\b"}
+_MEANINGS |= {escape: escape for escape in (rb"\%", rb"\_")}
 
 
 @cache
-def _plain(first: bytes) -> re.Pattern[bytes]:
-    """Return all that is passed over at once: up to what may be a comment, or the ``first`` sign of a delimiter."""
-    slash = rb"" if first == b"/" else rb"|/(?=[^*])"
-    parts = rb"[^'\"`/#" + re.escape(first) + rb"-]++", STRING, _NAME, rb"-(?=[^-])" + slash
+def _plain(delimiter_start: bytes) -> re.Pattern[bytes]:
+    """Return a pattern for text that can be skipped: up to a possible comment or the delimiter's first byte."""
+    slash = rb"" if delimiter_start == b"/" else rb"|/(?=[^*])"
+    parts = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++", STRING, _NAME, rb"-(?=[^-])" + slash
     return re.compile(rb"(?:" + rb"|".join(parts) + rb"){0,9999}", re.DOTALL)
 
 
-def statements(pieces: Iterable[bytes]) -> Iterator[Statement]:
-    """Yield the statements of a dump without what divides them. Raises DumpError when the last one has no end."""
-    text, delimiter = Text(pieces), b";"
+def statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
+    """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the last is cut off."""
+    text, delimiter = Text(chunks), b";"
     while True:
         text.skip_blanks()
         while len(text) < len(SANDBOX) and text.more():
             pass
         if not len(text):
             return
-        line, begin = text.line, text.buffer[text.at : text.at + len(b"delimiter")]
-        if begin.startswith(b"#") or _is_comment(begin):
+        line, head = text.line, text.buffer[text.at : text.at + len(b"delimiter")]
+        if head.startswith(b"#") or _is_comment(head):
             yield Statement(text.take_line(), line)
-        elif begin.lower() == b"delimiter":
-            found = _DELIMITER.match(text.take_line())
-            delimiter = found[1] if found else delimiter
-        elif text.buffer.startswith(_SANDBOXES, text.at) or (begin.startswith(b"/*") and not begin.startswith(_CODE)):
+        elif head.lower() == b"delimiter":
+            match = _DELIMITER.match(text.take_line())
+            delimiter = match[1] if match else delimiter
+        elif text.buffer.startswith(_SANDBOXES, text.at) or (head.startswith(b"/*") and not head.startswith(_CODE)):
             text.take_to(text.behind(b"*/", 2))
         else:
             statement = text.take_to(_end(text, delimiter))
@@ -63,48 +63,48 @@ def statements(pieces: Iterable[bytes]) -> Iterator[Statement]:
 
 
 def texts_in(insert: bytes) -> Iterator[bytes]:
-    """Yield the texts of a statement as the database would keep them."""
-    return (_unescaped(each[1]) for each in _LITERAL.finditer(insert) if each[1] is not None)
+    """Yield the string values of a statement, unescaped as the database would store them."""
+    return (_unescaped(match[1]) for match in _LITERAL.finditer(insert) if match[1] is not None)
 
 
 def with_texts(insert: bytes, change: Callable[[bytes, int], bytes]) -> bytes:
-    """Return a statement with other texts; ``change`` also gets each one's place in its row. The rest stays."""
-    column = done = 0
+    """Return a statement with each string value replaced by ``change(value, column index)``."""
+    column = offset = 0
 
-    def literal(found: re.Match[bytes]) -> bytes:
-        nonlocal column, done
-        *rows, between = _ROW.split(insert[done : found.start()])
-        column, done = (0 if rows else column) + between.count(b","), found.end()
-        if not found[1] or (new := change(old := _unescaped(found[1]), column)) == old:
-            return found[0]
-        return b"'" + _SPECIAL.sub(lambda sign: _ESCAPES[sign[0]], new) + b"'"
+    def replace_literal(match: re.Match[bytes]) -> bytes:
+        nonlocal column, offset
+        *rows, gap = _ROW.split(insert[offset : match.start()])
+        column, offset = (0 if rows else column) + gap.count(b","), match.end()
+        if not match[1] or (new_value := change(old_value := _unescaped(match[1]), column)) == old_value:
+            return match[0]
+        return b"'" + _SPECIAL.sub(lambda special: _ESCAPES[special[0]], new_value) + b"'"
 
-    return _LITERAL.sub(literal, insert)
+    return _LITERAL.sub(replace_literal, insert)
 
 
 def _unescaped(text: bytes) -> bytes:
-    return _ESCAPED.sub(lambda found: _MEANINGS.get(found[0], found[0][1:]), text)
+    return _ESCAPED.sub(lambda match: _MEANINGS.get(match[0], match[0][1:]), text)
 
 
 def _end(text: Text, delimiter: bytes) -> int:
-    """Return how long the statement at the front is; -1 when it has no end."""
-    plain, at = _plain(delimiter[:1]), 0
+    """Return the length of the first statement in ``text``, or -1 if it is not terminated."""
+    skip_pattern, offset = _plain(delimiter[:1]), 0
     while True:
-        at = text.pass_over(plain, at)
-        if len(text) - at < _SIGN and text.more():
+        offset = text.pass_over(skip_pattern, offset)
+        if len(text) - offset < _SIGN and text.more():
             continue
-        sign = text.buffer[text.at + at : text.at + at + max(_SIGN, len(delimiter))]
-        if sign.startswith(delimiter):
-            return at
-        if not sign or (sign[:1] in b"'\"`" and not text.more()):
+        lookahead = text.buffer[text.at + offset : text.at + offset + max(_SIGN, len(delimiter))]
+        if lookahead.startswith(delimiter):
+            return offset
+        if not lookahead or (lookahead[:1] in b"'\"`" and not text.more()):
             return -1
-        if sign.startswith(b"/*") and not sign.startswith(_CODE):
-            at = text.behind(b"*/", at + 2)
-        elif sign.startswith(b"#") or _is_comment(sign):
-            at = text.find(b"\n", at)
-        elif sign[:1] not in b"'\"`":
-            at += 1
-        if at < 0:
+        if lookahead.startswith(b"/*") and not lookahead.startswith(_CODE):
+            offset = text.behind(b"*/", offset + 2)
+        elif lookahead.startswith(b"#") or _is_comment(lookahead):
+            offset = text.find(b"\n", offset)
+        elif lookahead[:1] not in b"'\"`":
+            offset += 1
+        if offset < 0:
             return -1
 
 

@@ -1,4 +1,4 @@
-"""What only this engine can suffer, and the steps of its failover in its own words."""
+"""Faults specific to Galera, and the log messages that mark the steps of its failover."""
 
 from holdfast.components.galera.names import STATUS_UNIT, UNIT
 from holdfast.components.galera.spec import is_arbitrator
@@ -12,7 +12,7 @@ MILESTONES = (
     Milestone("elect", UNIT, r"New cluster view|view\(view_id\(PRIM"),
     Milestone("promote", STATUS_UNIT, r"asked to be the next"),
 )
-# The server starts without data, and gets a state transfer.
+# The server restarts without data, and receives a state transfer.
 _EMPTY = """
 systemctl kill --kill-whom=all --signal=KILL "$1"
 find /var/lib/mysql -mindepth 1 -delete
@@ -21,9 +21,9 @@ find /var/lib/mysql -mindepth 1 -delete
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name for context in contexts if not is_arbitrator(context)}
-    told = ("journalctl", "--quiet", "--output=cat", "--since=-60s", f"--unit={UNIT}")
-    shown = Evidence(told, said("has position -1", "the server found no data"), timeout_s=30.0)
+    data_hosts = {context.host.name for context in contexts if not is_arbitrator(context)}
+    journal_argv = ("journalctl", "--quiet", "--output=cat", "--since=-60s", f"--unit={UNIT}")
+    evidence = Evidence(journal_argv, said("has position -1", "the server found no data"), timeout_s=30.0)
     return (
         Fault(
             "galera-crash",
@@ -31,7 +31,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "leader",
             "another member takes the writes, and nothing acknowledged is lost",
             "MariaDB on {hosts} was killed by signal 9; systemd started it again",
-            on_each_host(known, lambda host: kill_unit(host, UNIT)),
+            on_each_host(data_hosts, lambda host: kill_unit(host, UNIT)),
             ("A1",),
         ),
         Fault(
@@ -40,7 +40,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "sync_standby",
             "it gets a copy from another member; customers notice nothing of that",
             "all data of MariaDB on {hosts} were deleted",
-            on_each_host(known, lambda host: Injection(host, (shell(_EMPTY, UNIT),), (), (shown,))),
+            on_each_host(data_hosts, lambda host: Injection(host, (shell(_EMPTY, UNIT),), (), (evidence,))),
             is_drill=True,
         ),
     )

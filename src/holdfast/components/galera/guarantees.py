@@ -21,14 +21,14 @@ LACKS = {
 
 
 def guarantees(_spec: Spec, layer: Layer) -> Guarantees:
-    """Return who takes writes, and the limits that an owner must know."""
+    """Return the layer's guarantees: its copies, its failover time, and the limitations that an owner must know."""
     options = GaleraOptions.of(layer)
     writers = "One server takes all writes" if options.writers == "one" else "Every server with data takes writes"
-    votes = f" Server {options.arbitrator} only votes and keeps no data." if options.arbitrator else ""
+    arbitrator_note = f" Server {options.arbitrator} only votes and keeps no data." if options.arbitrator else ""
     replication = Note(
         Topic.ARCHITECTURE,
         f"MariaDB with Galera serves applications written for MySQL. {writers}, and a write is confirmed once the "
-        f"others have received it. Without a majority of its servers, it neither reads nor writes.{votes}",
+        f"others have received it. Without a majority of its servers, it neither reads nor writes.{arbitrator_note}",
     )
     copies = tuple(host for host in layer.hosts if host != options.arbitrator)
     return Guarantees("MariaDB", copies, FAILOVER_S, (replication,), LACKS)

@@ -1,4 +1,4 @@
-"""What the database is called on its hosts: ports, units, paths, its secrets."""
+"""The names of the database's ports, units, paths and secrets on its hosts."""
 
 from holdfast.model.programs import LIBRARY
 
@@ -6,16 +6,16 @@ PORT, GROUP_PORT, IST_PORT, SST_PORT, STATUS_PORT = 3306, 4567, 4568, 4444, 9200
 UNIT, STATUS_UNIT = "mariadb.service", "galera-status.service"
 ARBITRATOR_UNIT, ARBITRATOR_FOLDER = "galera-arbitrator.service", "galera-arbitrator"
 VOTE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
-# The system user of all three.
+# The system user of all three units.
 USER = "mysql"
-# A database and its owner that are always there, for clients that are no application of the file.
+# An account and database that always exist, for clients that are not applications in the cluster file.
 ACCOUNT = "holdfast_drill"
-# The account of the other site; its database has the heartbeat.
+# The account that the other site uses; its database holds the heartbeat.
 REPLICATOR, SITE_UNIT = "holdfast_site", "galera-site.service"
 SECRETS = "galera"
 CONFIGURATION = "/etc/mysql"
 SETTINGS = f"{CONFIGURATION}/mariadb.conf.d/90-holdfast.cnf"
-# What a running server takes, too.
+# The parameters that can also be changed on a running server.
 PARAMETERS = f"{CONFIGURATION}/mariadb.conf.d/91-holdfast.cnf"
 INIT_FILE = f"{CONFIGURATION}/holdfast-init.sql"
 TLS = f"{CONFIGURATION}/tls"
@@ -26,38 +26,38 @@ LEAVING = "/run/mysqld/leaving.json"
 # Log lines about damage, for `service/corruption.py`.
 HINTS = "/run/mysqld/hints"
 SEEN_FOLDER = "galera"
-# What makes backups, and archives the binlog between them. Their record belongs to root, as the store does.
+# The units that make backups and archive the binlog between them. Their state belongs to root, like the store.
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"
 PROOF_TIMER, PROOF_UNIT = "galera-proof.timer", "galera-proof.service"
-# What gives a database without data those of its backups; `service/facts.py` says what the files mean.
+# The units that seed an empty database from its backups; `service/facts.py` explains the files.
 SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
 NOTE_FOLDER = "/var/lib/galera-archive"
 NOTE, SEEDED = f"{NOTE_FOLDER}/archive.json", f"{NOTE_FOLDER}/seeded"
 DATA = "/var/lib/mysql"
 PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
 COPY_SOCKET = f"{DATA}/.copies/open/socket"
-# The cluster's GTID domain; a member's own changes have another one.
+# The cluster's GTID domain. A member's local changes use a different one.
 DOMAIN = 1
 TOOL = f"{LIBRARY}/galera-tool"
-# What removes forged version flags from the data before an update.
+# The script that removes forged version flags from the data before an update.
 FLAGS = f"{LIBRARY}/galera-flags"
 
 
 def secret(account: str) -> str:
-    """Return the name of a user's password."""
+    """Return the name of the secret that holds an account's password."""
     return f"{SECRETS}/{account}"
 
 
 def tool(name: str, *arguments: str) -> tuple[str, ...]:
-    """Return how one of the programs is called."""
+    """Return the command line that runs one of the programs in `service/`."""
     return (TOOL, name, FACTS, *arguments)
 
 
 def replaced(database: str) -> str:
-    """Return the database that takes the tables which a dump replaces."""
+    """Return the name of the database that receives the old tables when a dump replaces them."""
     return f"{database}-replaced"
 
 
 def beside(database: str) -> str:
-    """Return the database into which dumps are loaded. No application is called so: their names have no ``-``."""
+    """Return the name of the database that dumps are loaded into. It is unique: application names have no ``-``."""
     return f"{database}-import"

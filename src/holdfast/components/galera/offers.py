@@ -1,4 +1,4 @@
-"""What clients must know of the database: how it is found, asked for its role, and spoken to."""
+"""The terms offered to clients: how to find the database, check a member's role, and connect."""
 
 from collections.abc import Mapping
 
@@ -13,7 +13,7 @@ from holdfast.model.templates import program, render
 
 
 def environment(login: SqlLogin) -> Mapping[str, str]:
-    """Return the variables by which an application finds its database: whole, or in pieces as PHP reads them."""
+    """Return an application's environment variables for its database: as URLs, and as separate values for PHP."""
     return {
         "DATABASE_URL": _url(login, login.leader_port),
         "DATABASE_REPLICA_URL": _url(login, login.replica_port),
@@ -27,11 +27,11 @@ def _url(login: SqlLogin, port: int) -> str:
 
 
 def sql(options: GaleraOptions) -> SqlTerms:
-    """Return what clients and their routers must know."""
-    every = options.writers == "all"
+    """Return the terms for clients and their routers."""
+    all_write = options.writers == "all"
     return SqlTerms(
         environment=environment,
-        leader=HttpCheck(STATUS_PORT, "/serves" if every else "/writer"),
+        leader=HttpCheck(STATUS_PORT, "/serves" if all_write else "/writer"),
         replica=HttpCheck(STATUS_PORT, "/replica"),
         account=ACCOUNT,
         secrets=SECRETS,
@@ -41,15 +41,15 @@ def sql(options: GaleraOptions) -> SqlTerms:
         dump_command=DUMP_COMMAND,
         import_account=tool("import_account"),
         max_sessions=int(parameters(options)[1]["max_connections"]),
-        all_write=every,
+        all_write=all_write,
         standalone=_standalone(options),
     )
 
 
 def _standalone(options: GaleraOptions) -> str:
-    """Return the program of a server for a staging copy, with those parameters that change what a statement means."""
-    given = {name: text.strip("'") for each in parameters(options) for name, text in each.items()}
-    meaning = (
+    """Return the script that runs a staging copy's server, with the parameters that affect SQL semantics."""
+    configured = {name: text.strip("'") for group in parameters(options) for name, text in group.items()}
+    semantic_prefixes = (
         "sql_mode",
         "character_set_",
         "collation_",
@@ -58,7 +58,11 @@ def _standalone(options: GaleraOptions) -> str:
         "log_bin_trust_",
         "system_versioning_",
     )
-    chosen = [f"--{name}={text}" for name, text in given.items() if name.startswith(meaning)]
-    # Production's temporary folder is out of its reach.
-    chosen += [each for each in copy_options(options) if each not in chosen and "tmpdir=" not in each]
-    return render(__package__, "standalone.sh.j2", parameters=chosen, force_key=given["innodb_force_primary_key"])
+    server_options = [f"--{name}={text}" for name, text in configured.items() if name.startswith(semantic_prefixes)]
+    # The staging server cannot access production's temporary folder.
+    server_options += [
+        option for option in copy_options(options) if option not in server_options and "tmpdir=" not in option
+    ]
+    return render(
+        __package__, "standalone.sh.j2", parameters=server_options, force_key=configured["innodb_force_primary_key"]
+    )

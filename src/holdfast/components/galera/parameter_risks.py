@@ -1,4 +1,4 @@
-"""Values of variables that MariaDB takes, but that cost data, uptime or secrets. Numbers are in its own units."""
+"""Variable values that MariaDB accepts but that endanger data, uptime or secrets. Numbers are in MariaDB's units."""
 
 from collections.abc import Iterator, Mapping
 
@@ -95,6 +95,6 @@ _STALE_READS = Risk("wsrep_sync_wait", one_of("0"), "with several writers, a rea
 
 
 def parameter_risks(layer: Layer, parameters: Mapping[str, Scalar], all_write: bool) -> Iterator[Finding]:
-    """Yield the harmful ones of valid parameters."""
+    """Yield a finding for each harmful parameter value. The parameters must already be valid."""
     values = {plain(name): (written(name, value) or "").strip("'").lower() for name, value in parameters.items()}
     return risky(layer, values, (*RISKS, _STALE_READS) if all_write else RISKS)

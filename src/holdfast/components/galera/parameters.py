@@ -1,4 +1,4 @@
-"""MariaDB's variables: what each takes, which of them a running server takes, and which belong to the cluster.
+"""MariaDB's variables: their valid values, which ones change without a restart, and which ones Holdfast manages.
 
 ``settings.txt`` is MariaDB 11.8's own catalogue, made by ``scripts/galera-settings``.
 """
@@ -14,10 +14,10 @@ from holdfast.model.templates import table
 _INTEGER = re.compile(r"([-+]?[0-9]+)([KMGTPE]?)", re.IGNORECASE)
 _REAL = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)")
 _BOOLEANS = {"on": "ON", "true": "ON", "1": "ON", "off": "OFF", "false": "OFF", "0": "OFF"}
-# One text is read by option files and by SQL, which do not agree on these.
+# The same text goes into option files and SQL, which treat these characters differently.
 _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 
-# What this component sets, by reason; and what rules it instead.
+# Why Holdfast manages a variable itself, and the hint for a user who sets it.
 _ADDRESSES = ("members and routers find each other by it", "remove it")
 _FILES = ("the programs that start the server look there", "remove it")
 _FIRST = ("it must be the same since the first start on all members", "remove it")
@@ -69,7 +69,7 @@ _OWNED = {
     "sync_binlog": _DURABILITY,
     "transaction_read_only": _REPLICATION,
 }
-# Of Galera's own variables these change nothing that failover or the other members hang on.
+# Galera's own variables that users may set: neither failover nor the other members depend on them.
 _FREE = {
     "wsrep_log_conflicts",
     "wsrep_max_ws_rows",
@@ -84,7 +84,7 @@ _FREE = {
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """One entry of the catalogue. ``at_start``: only a server that starts reads it."""
+    """A catalogue entry. ``at_start``: changing it needs a restart. ``least``, ``most``: the range of a number."""
 
     name: str
     kind: str
@@ -96,80 +96,85 @@ class Parameter:
 
 @cache
 def catalogue() -> Mapping[str, Parameter]:
-    """Return every variable of MariaDB that can stand in a file, by its name."""
-    return {each.name: each for each in (_entry(*line.split(" ", 3)) for line in table(__package__, "settings"))}
+    """Return every MariaDB variable that an option file can set, by name."""
+    return {
+        parameter.name: parameter
+        for parameter in (_entry(*line.split(" ", 3)) for line in table(__package__, "settings"))
+    }
 
 
-def _entry(name: str, kind: str, when: str, rest: str = "") -> Parameter:
+def _entry(name: str, kind: str, takes_effect: str, constraints: str = "") -> Parameter:
     if kind in ("enum", "set"):
-        return Parameter(name, kind, when == "restart", tuple(rest.split(",")))
-    least, most = map(float, rest.split() or (0, 0))
-    return Parameter(name, kind, when == "restart", (), least, most)
+        return Parameter(name, kind, takes_effect == "restart", tuple(constraints.split(",")))
+    minimum, maximum = map(float, constraints.split() or (0, 0))
+    return Parameter(name, kind, takes_effect == "restart", (), minimum, maximum)
 
 
 def plain(name: str) -> str:
-    """Return the name by which the catalogue knows a variable: capitals and the kind of dash do not matter."""
+    """Return a variable's name as the catalogue spells it: in lower case, with underscores."""
     return name.lower().replace("-", "_")
 
 
 def fault_of(name: str, value: Scalar) -> Wrong | None:
-    """Return what MariaDB would refuse, or the cluster would suffer from; None when it is right."""
-    known = catalogue().get(plain(name))
-    if known is None:
+    """Return the error if MariaDB would refuse a parameter or Holdfast manages it, otherwise None."""
+    parameter = catalogue().get(plain(name))
+    if parameter is None:
         return Wrong(f"MariaDB 11.8 has no variable {name[:60]!r} for files", meant(name, catalogue()), on_key=True)
-    if known.name.startswith("wsrep_") and known.name not in _FREE:
+    if parameter.name.startswith("wsrep_") and parameter.name not in _FREE:
         reason, hint = _REPLICATION
     else:
-        reason, hint = _CERTIFICATES if known.name.startswith("ssl_") else _OWNED.get(known.name, ("", ""))
+        reason, hint = _CERTIFICATES if parameter.name.startswith("ssl_") else _OWNED.get(parameter.name, ("", ""))
     if reason:
-        return Wrong(f"{known.name} is set by Holdfast: {reason}", hint, on_key=True)
-    return None if written(name, value) is not None else _refusal(known, str(value))
+        return Wrong(f"{parameter.name} is set by Holdfast: {reason}", hint, on_key=True)
+    return None if written(name, value) is not None else _refusal(parameter, str(value))
 
 
 def written(name: str, value: Scalar) -> str | None:
-    """Return a value as it stands in an option file and in a statement; None when MariaDB would refuse it."""
-    known = catalogue()[plain(name)]
+    """Format a value for option files and SQL statements. Returns None if MariaDB would refuse it."""
+    parameter = catalogue()[plain(name)]
     text = ("ON" if value else "OFF") if isinstance(value, bool) else str(value)
-    if known.kind in ("integer", "real"):
-        return _number(known, text)
-    word: str | None = text
-    if known.kind == "bool":
-        word = _BOOLEANS.get(text.lower())
-    elif known.kind == "enum":
-        word = next((each for each in known.values if each.lower() == text.lower()), None)
-    elif known.kind == "set":
-        word = None if _strange(known, text) else text
-    return None if word is None or _UNSAFE.search(word) else f"'{word}'"
+    if parameter.kind in ("integer", "real"):
+        return _number(parameter, text)
+    canonical: str | None = text
+    if parameter.kind == "bool":
+        canonical = _BOOLEANS.get(text.lower())
+    elif parameter.kind == "enum":
+        canonical = next((choice for choice in parameter.values if choice.lower() == text.lower()), None)
+    elif parameter.kind == "set":
+        canonical = None if _strange(parameter, text) else text
+    return None if canonical is None or _UNSAFE.search(canonical) else f"'{canonical}'"
 
 
-def _strange(known: Parameter, text: str) -> list[str]:
-    """Return the words of a list that are none of the variable's; one may be switched: ``mrr=on``."""
-    words = (each.partition("=")[0].strip() for each in text.split(","))
-    return [word for word in words if word and word.lower() not in {each.lower() for each in known.values}]
+def _strange(parameter: Parameter, text: str) -> list[str]:
+    """Return the items of a list that the variable does not accept. An item may have a switch: ``mrr=on``."""
+    items = (entry.partition("=")[0].strip() for entry in text.split(","))
+    return [item for item in items if item and item.lower() not in {choice.lower() for choice in parameter.values}]
 
 
-def _number(known: Parameter, text: str) -> str | None:
-    """Return a number without a suffix, which statements do not know; None when it is none, or out of range."""
-    if known.kind == "real":
-        return text if _REAL.fullmatch(text) and known.least <= float(text) <= known.most else None
-    found = _INTEGER.fullmatch(text)
-    if not found:
+def _number(parameter: Parameter, text: str) -> str | None:
+    """Return a number with its suffix expanded, as SQL has no suffixes. None if it is invalid or out of range."""
+    if parameter.kind == "real":
+        return text if _REAL.fullmatch(text) and parameter.least <= float(text) <= parameter.most else None
+    match = _INTEGER.fullmatch(text)
+    if not match:
         return None
-    number = int(found[1]) * 1024 ** " KMGTPE".index(found[2].upper() or " ")
-    return str(number) if known.least <= number <= known.most else None
+    number = int(match[1]) * 1024 ** " KMGTPE".index(match[2].upper() or " ")
+    return str(number) if parameter.least <= number <= parameter.most else None
 
 
-def _refusal(known: Parameter, text: str) -> Wrong:
-    """Say what a variable takes instead."""
-    if known.kind in ("integer", "real"):
-        hint = "units are K, M, G and T" if known.kind == "integer" and known.most > 1024**2 else ""
+def _refusal(parameter: Parameter, text: str) -> Wrong:
+    """Return an error that states which values the variable accepts."""
+    if parameter.kind in ("integer", "real"):
+        hint = "units are K, M, G and T" if parameter.kind == "integer" and parameter.most > 1024**2 else ""
         return Wrong(
-            f"{known.name} must be a number from {known.least:.15g} to {known.most:.15g}, not {text[:60]!r}", hint
+            f"{parameter.name} must be a number from {parameter.least:.15g} to {parameter.most:.15g}, "
+            f"not {text[:60]!r}",
+            hint,
         )
-    if known.kind == "string":
-        return Wrong(f"{known.name} must be one line without ' and \\", 'write " instead')
-    if known.kind == "set":
-        strange = next(iter(_strange(known, text)), text)
-        return Wrong(f"{known.name} knows no {strange[:60]!r}", meant(strange, known.values))
-    words = "ON or OFF" if known.kind == "bool" else ", ".join(known.values)
-    return Wrong(f"{known.name} must be {words}; not {text[:60]!r}", meant(text, known.values))
+    if parameter.kind == "string":
+        return Wrong(f"{parameter.name} must be one line without ' and \\", 'write " instead')
+    if parameter.kind == "set":
+        unknown_item = next(iter(_strange(parameter, text)), text)
+        return Wrong(f"{parameter.name} knows no {unknown_item[:60]!r}", meant(unknown_item, parameter.values))
+    choices = "ON or OFF" if parameter.kind == "bool" else ", ".join(parameter.values)
+    return Wrong(f"{parameter.name} must be {choices}; not {text[:60]!r}", meant(text, parameter.values))

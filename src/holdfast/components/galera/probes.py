@@ -1,4 +1,4 @@
-"""How a member is, as it tells routers and the others."""
+"""Health probes of a member. They read the same state that it reports to routers and to the other members."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -29,9 +29,9 @@ NOTED = f"""printf '{{"now": %s, "note": ' "$(date +%s)"; cat {NOTE} 2>/dev/null
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask for its state, and read what is noted of its backups."""
+    """Return the probes of a member's state and, if the database has backups, of its archive progress file."""
     if is_arbitrator(context):
-        # The folder is the service's: root follows no link there.
+        # The service owns the folder, so root must not follow links there.
         return (
             Probe("vote", ("dd", f"if={VOTE}", "iflag=nofollow", "status=none"), read_vote, units=(ARBITRATOR_UNIT,)),
         )
@@ -46,38 +46,48 @@ def probes(context: Context) -> tuple[Probe, ...]:
         convert=" ".join(tool("convert")),
     )
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
-    member = Probe("member", argv, read, units, REQUEST_S)
+    member_probe = Probe("member", argv, read, units, REQUEST_S)
     if not store_of(context):
-        return (member,)
-    return (member, Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)))
+        return (member_probe,)
+    return (
+        member_probe,
+        Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)),
+    )
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
-    """Ask the server whether it is the writer. It first catches up with its cluster: cut off, it does not answer."""
+    """Return the watch that asks the server whether it is the writer.
+
+    The server first catches up with its cluster, so a partitioned server does not answer.
+    """
     if is_arbitrator(context):
         return ()
     argv = ("mariadb", "--no-defaults", "--skip-ssl", "-BN", "--unbuffered", "--init-command=SET wsrep_sync_wait = 1")
-    question = "SELECT name = @@wsrep_node_name AND NOT @@read_only FROM holdfast.writer;"
+    query = "SELECT name = @@wsrep_node_name AND NOT @@read_only FROM holdfast.writer;"
     layer = context.layer.name
-    return (Watch(f"{layer} leader", f"leads the {layer}", argv, question, {"1": Held(True), "0": Held(False)}.get),)
+    return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, {"1": Held(True), "0": Held(False)}.get),)
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Two clusters: members that serve, and do not know each other."""
-    serving = {member.host: each.facts["members"] for member, each in readings.items() if each.role in SERVING}
-    apart = sorted(
+    """Report a split brain: pairs of serving members of which neither lists the other."""
+    serving = {
+        member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING
+    }
+    split_pairs = sorted(
         {
-            tuple(sorted((one, other)))
-            for one, known in serving.items()
-            for other, others in serving.items()
-            if one not in others.split(", ") and other not in known.split(", ")
+            tuple(sorted((host, other)))
+            for host, members in serving.items()
+            for other, other_members in serving.items()
+            if host not in other_members.split(", ") and other not in members.split(", ")
         }
     )
-    return tuple(f"{one} and {other} run two clusters: what one of them saves is lost" for one, other in apart)
+    return tuple(
+        f"{host} and {other} run two clusters: what one of them saves is lost" for host, other in split_pairs
+    )
 
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Say why a member cannot be replaced: only one that serves has all data for sure."""
+    """Return why a member cannot be replaced, or "". Only a serving member is certain to have all data."""
     if any(reading.role in SERVING for reading in others.values()):
         return ""
     return "no other member serves, so the newest data may be on its disk alone"

@@ -1,4 +1,4 @@
-"""What the answers of its probe mean."""
+"""Turn the output of the probes into readings."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -8,55 +8,59 @@ from holdfast.model import backup_status as status
 from holdfast.model.probes import APPLY, Output, Reading, State, object_in
 from holdfast.model.warnings import Code, Warned, by_code
 
-# `wsrep_local_state` of one that gives a copy to another, and of one that has all changes.
+# `wsrep_local_state` of a member that gives a state transfer, and of a member that has all changes.
 _DONOR, _SYNCED = 2, 4
 
 
 def read_member(
     output: Output, force: str = "", convert: str = "", rebuild: str = "", is_alone: bool = False
 ) -> Reading:
-    """Read what a member tells of itself. ``force``, ``convert`` and ``rebuild`` are commands for remedies.
+    """Read the state that a member reports. ``force``, ``convert`` and ``rebuild`` are commands for remedies.
 
-    ``is_alone``: it cannot be rebuilt, so corruption is only a warning, for which no health gate waits.
+    A member that ``is_alone`` cannot be rebuilt, so its corruption is only a warning and blocks no health gate.
     """
-    said = object_in(output.stdout)
-    found = _add_integrity(_read_member(output, said, force, convert), said, rebuild, is_alone)
-    if not found.role and "cluster" in said and said.get("position", -1) >= 0:
-        # For `recovery.py`: who has the last commit.
-        found = replace(found, facts={**found.facts, "history": said["cluster"], "position": str(said["position"])})
-    if "handed_over" in said and not found.role:
-        found = replace(found, facts={**found.facts, "handed_over": said["handed_over"] or "never"})
-    if said.get("why") == "does not run":
-        found = replace(found, facts={**found.facts, "server": "stopped"})
-    if "restore" not in said:
-        return found
-    # How far the restore is that was begun there last.
-    restore = f"{said['restore']['since']} {said['restore']['phase']}"
-    return replace(found, facts={**found.facts, "restore": restore})
+    state = object_in(output.stdout)
+    reading = _add_integrity(_read_member(output, state, force, convert), state, rebuild, is_alone)
+    if not reading.role and "cluster" in state and state.get("position", -1) >= 0:
+        # `recovery.py` finds the member with the last commit by these.
+        reading = replace(
+            reading, facts={**reading.facts, "history": state["cluster"], "position": str(state["position"])}
+        )
+    if "handed_over" in state and not reading.role:
+        reading = replace(reading, facts={**reading.facts, "handed_over": state["handed_over"] or "never"})
+    if state.get("why") == "does not run":
+        reading = replace(reading, facts={**reading.facts, "server": "stopped"})
+    if "restore" not in state:
+        return reading
+    # The phase of the last restore that began on this member.
+    restore = f"{state['restore']['since']} {state['restore']['phase']}"
+    return replace(reading, facts={**reading.facts, "restore": restore})
 
 
-def _read_member(output: Output, said: dict[str, Any], force: str, convert: str) -> Reading:
-    if output.exit_code or "phase" not in said:
-        words = output.stderr.strip().splitlines()
-        return Reading(State.DOWN, reason=f"does not tell how it is: {words[0] if words else 'no answer'}")
-    if said["phase"] == "ready":
-        return _waiting(said, force)
-    if said["phase"] != "runs":
-        starts = str(said["why"]).startswith("starts")
-        return Reading(State.STARTING if starts else State.DOWN, reason=said["why"], lasting=starts)
-    facts = {"members": ", ".join(said["members"]), "position": str(said["position"])}
-    if said["state"] not in (_DONOR, _SYNCED) or not said["role"]:
-        why = ", and ".join(filter(None, ("gets the changes that it lacks", said.get("trouble"))))
-        return Reading(State.STARTING, reason=why, facts=facts, lasting=True)
-    applying = said.get("applying") and f"all writes wait while it applies {said['applying']}"
-    if wrong := "; ".join(filter(None, (said.get("trouble"), applying))):
+def _read_member(output: Output, state: dict[str, Any], force: str, convert: str) -> Reading:
+    if output.exit_code or "phase" not in state:
+        error_lines = output.stderr.strip().splitlines()
+        return Reading(
+            State.DOWN, reason=f"does not tell how it is: {error_lines[0] if error_lines else 'no answer'}"
+        )
+    if state["phase"] == "ready":
+        return _waiting(state, force)
+    if state["phase"] != "runs":
+        is_starting = str(state["why"]).startswith("starts")
+        return Reading(State.STARTING if is_starting else State.DOWN, reason=state["why"], lasting=is_starting)
+    facts = {"members": ", ".join(state["members"]), "position": str(state["position"])}
+    if state["state"] not in (_DONOR, _SYNCED) or not state["role"]:
+        reason = ", and ".join(filter(None, ("gets the changes that it lacks", state.get("trouble"))))
+        return Reading(State.STARTING, reason=reason, facts=facts, lasting=True)
+    applying = state.get("applying") and f"all writes wait while it applies {state['applying']}"
+    if problems := "; ".join(filter(None, (state.get("trouble"), applying))):
         remedy = "it stands aside by itself if the others are well; a change that all have to make cannot be ended"
-        return Reading(State.DEGRADED, said["role"], wrong, facts, remedy=remedy)
-    return Reading(State.OK, said["role"], facts=facts, warnings=by_code(_unsafe(said.get("tables", {}), convert)))
+        return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
+    return Reading(State.OK, state["role"], facts=facts, warnings=by_code(_unsafe(state.get("tables", {}), convert)))
 
 
 def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_alone: bool) -> Reading:
-    """Add damage and drift. Accounts are only a warning: no gate must wait for what only a person can remove."""
+    """Add corruption and drift. Account drift only warns: it needs a person, so it must not block a gate."""
     warnings, drift = dict(reading.warnings), state.get("drift", {})
     if settings := drift.get("settings"):
         warnings[Code.SETTINGS_DRIFT] = f"{', '.join(settings)}: {APPLY} resets that"
@@ -82,61 +86,68 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_
 
 
 def _unsafe(tables: Mapping[str, Any], convert: str) -> Iterator[Warned]:
-    way = f"as root on the writer: {convert}"
+    remedy = f"as root on the writer: {convert}"
     if names := tables.get("unreplicated"):
-        yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {way}"
+        yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {remedy}"
     if names := tables.get("keyless"):
-        yield Code.TABLE_WITHOUT_KEY, f"no primary key in {', '.join(names)}: a large change stops all writes; {way}"
+        yield (
+            Code.TABLE_WITHOUT_KEY,
+            f"no primary key in {', '.join(names)}: a large change stops all writes; {remedy}",
+        )
 
 
 def read_vote(output: Output) -> Reading:
-    """Read what the arbitrator has noted of itself."""
-    why = object_in(output.stdout).get("why")
-    if output.exit_code or why is None:
+    """Read the arbitrator's state file."""
+    reason = object_in(output.stdout).get("why")
+    if output.exit_code or reason is None:
         return Reading(State.DOWN, reason="the arbitrator does not run")
-    return Reading(State.STARTING, reason=why) if why else Reading(State.OK, "arbitrator")
+    return Reading(State.STARTING, reason=reason) if reason else Reading(State.OK, "arbitrator")
 
 
 def read_archive(output: Output) -> Reading:
-    """Read the record of backups. Their faults are grave warnings: the member serves as well without them."""
-    found = object_in(output.stdout)
-    if output.exit_code or "now" not in found:
+    """Read the archive progress file. Backup failures are grave warnings only, since the member still serves."""
+    document = object_in(output.stdout)
+    if output.exit_code or "now" not in document:
         return Reading(State.UNKNOWN, reason=f"its backups: {output.stderr.strip() or 'nothing was said'}")
-    note = found["note"]
-    tests = [(f"on {place}", each) for place, each in note.get("proofs", {}).items()]
-    facts = {name: str(note[name]) for name in ("newest_backup", "given", "opened") if note.get(name)}
-    warnings = by_code((*_backups(note, float(found["now"])), *status.failed_restore_tests(tests)))
+    progress = document["note"]
+    tests = [(f"on {place}", test) for place, test in progress.get("proofs", {}).items()]
+    facts = {name: str(progress[name]) for name in ("newest_backup", "given", "opened") if progress.get(name)}
+    warnings = by_code((*_backups(progress, float(document["now"])), *status.failed_restore_tests(tests)))
     return Reading(State.OK, facts=facts | status.proven(tests), warnings=warnings)
 
 
-def _backups(note: Mapping[str, Any], now: float) -> Iterator[Warned]:
-    yield from status.stalled(note.get("at", 0), now)
-    if (places := note.get("places")) and not any(each["backup"] or each["why"] for each in places.values()):
+def _backups(progress: Mapping[str, Any], now: float) -> Iterator[Warned]:
+    yield from status.stalled(progress.get("at", 0), now)
+    if (places := progress.get("places")) and not any(
+        archived["backup"] or archived["why"] for archived in places.values()
+    ):
         yield Code.NO_BACKUP_YET, "there is no backup yet"
-    for place, each in note.get("places", {}).items():
-        if each["why"]:
-            where = f"the repository on {place}"
-            yield from status.not_archived("the binlog", where, each.get("since", 0), now, each["why"])
-        if each.get("gap"):
-            what = f"the binlog on {place} has a gap, and nothing after it can be restored from there"
-            yield Code.ARCHIVING_FAILING, f"{what} until the next backup: holdfast backup run makes one"
-        yield from status.overdue(f"on {place}", each["backup"], now)
-    for place, why in note.get("backup", {}).get("wrong", {}).items():
-        yield from status.failed(f"on {place}", why)
+    for place, archived in progress.get("places", {}).items():
+        if archived["why"]:
+            destination = f"the repository on {place}"
+            yield from status.not_archived("the binlog", destination, archived.get("since", 0), now, archived["why"])
+        if archived.get("gap"):
+            problem = f"the binlog on {place} has a gap, and nothing after it can be restored from there"
+            yield Code.ARCHIVING_FAILING, f"{problem} until the next backup: holdfast backup run makes one"
+        yield from status.overdue(f"on {place}", archived["backup"], now)
+    for place, reason in progress.get("backup", {}).get("wrong", {}).items():
+        yield from status.failed(f"on {place}", reason)
 
 
-def _seeded(note: Mapping[str, Any], why: str) -> Reading:
-    """Say how far a member is that gets the first data of its cluster."""
-    if "failed" in note:
-        return Reading(State.DOWN, reason=why, remedy="it tries again by itself, until the backups answer")
-    return Reading(State.STARTING, reason=why, lasting="restores" in note)
+def _seeded(seeding: Mapping[str, Any], reason: str) -> Reading:
+    """Return the reading of a member that is seeding an empty cluster from the backups."""
+    if "failed" in seeding:
+        return Reading(State.DOWN, reason=reason, remedy="it tries again by itself, until the backups answer")
+    return Reading(State.STARTING, reason=reason, lasting="restores" in seeding)
 
 
-def _waiting(said: dict[str, Any], force: str) -> Reading:
-    """Say for whom a member waits, and what helps when that one will never come."""
-    facts = {"position": str(said["position"])}
-    if "seed" in said:
-        return _seeded(said["seed"], said["why"])
+def _waiting(state: dict[str, Any], force: str) -> Reading:
+    """Return the reading of a member that waits to start, with a remedy if another member does not answer."""
+    facts = {"position": str(state["position"])}
+    if "seed" in state:
+        return _seeded(state["seed"], state["why"])
     remedy = f"bring it back; if it is gone for good, as root on this host: {force}, which says what would be lost"
-    missing = "which does not answer" in said["why"]
-    return Reading(State.DOWN, reason=said["why"], facts=facts, remedy=remedy if missing else "it goes on by itself")
+    is_member_missing = "which does not answer" in state["why"]
+    return Reading(
+        State.DOWN, reason=state["why"], facts=facts, remedy=remedy if is_member_missing else "it goes on by itself"
+    )

@@ -16,83 +16,86 @@ from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Pending, Task
 
-# `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than it has itself.
+# Longer than the time that `service/restore.py` gives a member to stop (`STOP_TIMEOUT_S`).
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
-# How far a restore is, as the member tells that gets the data.
+# Phases of a restore, as the restoring member reports them.
 HELD, RESTORED, DONE = "restores", "restored", "done"
 
 
 def search(_context: Context, wanted: str) -> Search:
-    """Find a recovery target: an ISO time, or one of the words of `model.restore`."""
+    """Return the search for a recovery target. ``wanted`` is an ISO time, or a keyword of `model.restore`."""
     return Search(tool("recovery_target", wanted), read_moments)
 
 
 def read_moments(output: Output) -> tuple[RecoveryTarget, ...]:
-    """Read what `service/recovery_target.py` found. Raises NoRecoveryTargetError."""
+    """Parse the output of `service/recovery_target.py`. Raises NoRecoveryTargetError."""
     if output.exit_code:
         raise NoRecoveryTargetError(
             output.stderr.strip() or "no recovery target was found; does holdfast plan show changes?"
         )
-    return tuple(_moment(note) for note in json.loads(output.stdout))
+    return tuple(_moment(job) for job in json.loads(output.stdout))
 
 
-def _moment(note: dict[str, Any]) -> RecoveryTarget:
-    begun = datetime.fromtimestamp(float(note.get("until", note["since"])), UTC) if note["phase"] else None
-    at = datetime.fromtimestamp(note["at"], UTC) if note["at"] else None
-    target = () if note.get("given_up") else (json.dumps(note["goal"]),)
-    return RecoveryTarget(at, note["what"], begun, json.dumps(note), target)
+def _moment(job: dict[str, Any]) -> RecoveryTarget:
+    begun = datetime.fromtimestamp(float(job.get("until", job["since"])), UTC) if job["phase"] else None
+    at = datetime.fromtimestamp(job["at"], UTC) if job["at"] else None
+    target = () if job.get("given_up") else (json.dumps(job["goal"]),)
+    return RecoveryTarget(at, job["what"], begun, json.dumps(job), target)
 
 
 def restore(
     contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: RecoveryTarget
 ) -> tuple[Task, ...]:
-    """Have one member get the data while all go on; then all stop, the writer last, and start with these data."""
-    contexts = tuple(each for each in contexts if not is_arbitrator(each))
-    note = json.loads(moment.note)
-    writer = next((each.host.name for each in contexts if readings[each.member].role == "writer"), "")
-    note = {"host": restored_first(contexts, readings, writer)} | note
-    one = next((each for each in contexts if each.host.name == note["host"]), contexts[0])
-    if note.get("given_up"):
-        return (_undo(one, note),)
-    last = _last_to_stop({each.host.name: readings[each.member] for each in contexts}, note)
-    # The one of an earlier attempt archives too: if it has lost power, nobody knows yet what it has.
-    archiving, note = {last, note.get("former")}, note | {"former": last}
-    ordered = sorted(contexts, key=lambda each: (each is not one, each.host.name == last))
+    """Return the tasks of a restore.
+
+    One member restores the data while the cluster runs. Then all stop, the writer last, and start with that data.
+    """
+    contexts = tuple(context for context in contexts if not is_arbitrator(context))
+    job = json.loads(moment.note)
+    writer = next((context.host.name for context in contexts if readings[context.member].role == "writer"), "")
+    job = {"host": restored_first(contexts, readings, writer)} | job
+    restorer = next((context for context in contexts if context.host.name == job["host"]), contexts[0])
+    if job.get("given_up"):
+        return (_undo(restorer, job),)
+    last_host = _last_to_stop({context.host.name: readings[context.member] for context in contexts}, job)
+    # The last host of an earlier attempt archives too: after a power cut its position is not known yet.
+    archiving_hosts, job = {last_host, job.get("former")}, job | {"former": last_host}
+    ordered = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
     holds = (
-        _hold(each, one, note | {"former": each.host.name} if each.host.name in archiving else note)
-        for each in ordered
+        _hold(context, restorer, job | {"former": context.host.name} if context.host.name in archiving_hosts else job)
+        for context in ordered
     )
-    return (_prepare(one, note), *holds, _finish(one, note, contexts))
+    return (_prepare(restorer, job), *holds, _finish(restorer, job, contexts))
 
 
-def _last_to_stop(readings: Mapping[str, Reading], note: Mapping[str, Any]) -> str:
+def _last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
     """Return the host whose binlog will have the last commit. That may change while a restore is interrupted."""
-    if serving := [name for name, each in readings.items() if each.role]:
+    if serving := [name for name, reading in readings.items() if reading.role]:
         # The restoring host stops first, and another one takes the writes then.
-        return max(serving, key=lambda name: (name != note["host"], readings[name].role == "writer"))
-    stopped = {
-        name: int(each.facts["position"])
-        for name, each in readings.items()
-        if each.facts.get("history") == note["left"]
+        return max(serving, key=lambda name: (name != job["host"], readings[name].role == "writer"))
+    positions = {
+        name: int(reading.facts["position"])
+        for name, reading in readings.items()
+        if reading.facts.get("history") == job["left"]
     }
-    former: str = note.get("former", "")
-    return max(stopped, key=lambda name: (stopped[name], name == former), default=former)
+    former: str = job.get("former", "")
+    return max(positions, key=lambda name: (positions[name], name == former), default=former)
 
 
-def _phase(reading: Reading, note: Mapping[str, Any]) -> str:
-    """Return how far a restore is on the host that gets the data, "" when it has not begun there."""
+def _phase(reading: Reading, job: Mapping[str, Any]) -> str:
+    """Return the phase of this restore on the restoring host, or "" if it has not begun there."""
     since, _, phase = reading.facts.get("restore", "").partition(" ")
-    return phase if since == note["since"] else ""
+    return phase if since == job["since"] else ""
 
 
-def _prepare(one: Context, note: Mapping[str, Any]) -> Task:
+def _prepare(restorer: Context, job: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        return [] if _phase(readings[one.member], note) else [one.member]
+        return [] if _phase(readings[restorer.member], job) else [restorer.member]
 
     return Task(
-        one.member,
-        tool("restore", "prepare", json.dumps(note)),
-        what=f"{one.member.name} gets the data of that moment from the backups, beside the database",
+        restorer.member,
+        tool("restore", "prepare", json.dumps(job)),
+        what=f"{restorer.member.name} gets the data of that moment from the backups, beside the database",
         why="the database goes on meanwhile; if this fails, nothing has changed",
         interrupts="",
         pending=pending,
@@ -100,59 +103,59 @@ def _prepare(one: Context, note: Mapping[str, Any]) -> Task:
     )
 
 
-def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
-    last = context.host.name == note["former"]
+def _hold(context: Context, restorer: Context, job: Mapping[str, Any]) -> Task:
+    is_last = context.host.name == job["former"]
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        phase, own = _phase(readings[one.member], note), readings[context.member]
-        # A power cut stops it as well, with binlog that nobody else has. A host that is gone can archive nothing.
-        owes_binlog = last and own.facts.get("handed_over", note["since"]) != note["since"]
-        # One that somebody has stopped must be started: the restored member waits for its answer.
-        held = phase == HELD and not (own.role or own.timed_out or owes_binlog or own.facts.get("server"))
+        phase, reading = _phase(readings[restorer.member], job), readings[context.member]
+        # A power cut also stops a member, with binlog that no other has. A host that is down cannot archive.
+        owes_binlog = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
+        # A server that was stopped by hand must be started: the restored member waits for its answer.
+        held = phase == HELD and not (reading.role or reading.timed_out or owes_binlog or reading.facts.get("server"))
         return [] if held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(
         context.member,
-        tool("restore", "hold", json.dumps(note)),
-        what=f"{context.member.name} stops" + (", as the last one" if last else ""),
+        tool("restore", "hold", json.dumps(job)),
+        what=f"{context.member.name} stops" + (", as the last one" if is_last else ""),
         why="nobody may write or read what is about to be replaced",
-        interrupts="the database is away until it is restored" if last else "",
+        interrupts="the database is away until it is restored" if is_last else "",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
 
 
-def _finish(one: Context, note: Mapping[str, Any], contexts: tuple[Context, ...]) -> Task:
+def _finish(restorer: Context, job: Mapping[str, Any], contexts: tuple[Context, ...]) -> Task:
     return Task(
-        one.member,
-        tool("restore", "finish", json.dumps(note)),
-        what=f"{one.member.name} starts the cluster with the restored data; the others get a copy from it",
+        restorer.member,
+        tool("restore", "finish", json.dumps(job)),
+        what=f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it",
         why="what they had before counts for nothing from then on",
         interrupts="",
-        pending=_not_there(one, note, [each.member for each in contexts]),
+        pending=_not_there(restorer, job, [context.member for context in contexts]),
         timeout_s=FINISH_TIMEOUT_S,
     )
 
 
-def _not_there(one: Context, note: Mapping[str, Any], members: list[Member]) -> Pending:
-    """Members that do not serve the restored data; whoever is copied for hours will."""
+def _not_there(restorer: Context, job: Mapping[str, Any], members: list[Member]) -> Pending:
+    """Return the check for members that do not serve the restored data yet. A long state transfer counts as done."""
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        if _phase(readings[one.member], note) != DONE:
-            return [one.member]
-        return [each for each in members if not readings[each].role and not readings[each].lasting]
+        if _phase(readings[restorer.member], job) != DONE:
+            return [restorer.member]
+        return [member for member in members if not readings[member].role and not readings[member].lasting]
 
     return pending
 
 
-def _undo(one: Context, note: Mapping[str, Any]) -> Task:
+def _undo(restorer: Context, job: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        reading = readings[one.member]
-        return [one.member] if reading.timed_out or _phase(reading, note) not in ("", DONE) else []
+        reading = readings[restorer.member]
+        return [restorer.member] if reading.timed_out or _phase(reading, job) not in ("", DONE) else []
 
     return Task(
-        one.member,
-        tool("restore", "undo", json.dumps(note)),
+        restorer.member,
+        tool("restore", "undo", json.dumps(job)),
         what="the restore that has not ended is given up",
         why="the cluster goes on with the data that it had",
         interrupts="",

@@ -1,4 +1,4 @@
-"""The parameters of a member: our defaults, and those of the user over them, by when a server reads them."""
+"""A member's parameters: our defaults overridden by the user's, split into start-up and dynamic ones."""
 
 import re
 from collections.abc import Mapping
@@ -10,29 +10,30 @@ from holdfast.model.thresholds import connection_limit
 
 DEFAULTS: Mapping[str, str] = {
     "max_connections": "500",
-    # A forgotten transaction keeps its locks, and old rows of all tables.
+    # A forgotten transaction holds its locks, and keeps old row versions of all tables.
     "idle_transaction_timeout": "600",
-    # Applications make triggers and functions in their own databases. Rows are copied, not statements: that is safe.
+    # Applications create triggers and functions in their own databases. Row-based replication makes that safe.
     "log_bin_trust_function_creators": "ON",
-    # As MySQL has it: large rows that came from there must go in.
+    # MySQL's default: large rows that are imported from MySQL must fit.
     "max_allowed_packet": "67108864",
     # Without a key, the other members read the whole table for each row that changes, and all writes wait for that.
     "innodb_force_primary_key": "ON",
-    # Other members run a schema change with these two. If they were stricter than its session, they would refuse it.
+    # Other members apply schema changes with these two. Values stricter than the original session's would fail there.
     "innodb_strict_mode": "OFF",
     "system_versioning_alter_history": "KEEP",
     # Temporary tables are not replicated, and need no key.
     "default_tmp_storage_engine": "Aria",
-    # Clients that leave without a word are no news.
+    # Do not log clients that disconnect without closing their session.
     "log_warnings": "1",
-    # What others wrote is written here by so many at a time.
+    # Threads that apply the writes of other members.
     "wsrep_slave_threads": "4",
 }
 # With several writers a transaction first waits for what the others have committed, or it would miss a row that was
 # just acknowledged. 7: before reads, updates and inserts. 0 is written too: a reload resets no variable of Galera's.
 _SYNC_WAIT = {"one": "0", "all": "7"}
-# What a replayed statement makes, or needs, beyond what its binlog event says. Not what only refuses statements, such
-# as innodb_force_primary_key: it may have been off when they ran. Nor memory, logs and timeouts: a copy has its own.
+# Parameters that affect the result or success of a replayed statement, and are not in its binlog event. Excluded
+# are those that only reject statements, such as innodb_force_primary_key, which may have been off when they ran; and
+# memory, logs and timeouts, which a copy sets itself.
 _SHAPES_DATA = re.compile(
     r"aria_block_size|block_encryption_mode|(character_set|collation)_(server|collations)|column_compression_.*"
     r"|default_(regex_flags|week_format)|div_precision_increment|explicit_defaults_for_timestamp|ft_m.._word_len"
@@ -43,20 +44,20 @@ _SHAPES_DATA = re.compile(
 
 
 def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, str]]:
-    """Return what a server reads at its start only, and what it takes while it runs; sorted, as files have it."""
+    """Return the start-up parameters and the dynamic ones, each sorted and formatted for an option file."""
     derived = {"wsrep_sync_wait": _SYNC_WAIT[options.writers]}
     if options.sets_buffer_pool:
         derived["innodb_buffer_pool_size"] = options.buffer_pool_size
-    wanted = {**DEFAULTS, **derived, **{plain(name): value for name, value in options.parameters.items()}}
+    merged = {**DEFAULTS, **derived, **{plain(name): value for name, value in options.parameters.items()}}
     if options.mutual_trust:
-        everybody = int(written("max_connections", wanted["max_connections"]) or 0)
-        wanted.setdefault("max_user_connections", connection_limit(everybody))
-    texts = {name: literal(written(name, value) or "") for name, value in sorted(wanted.items())}
+        max_connections = int(written("max_connections", merged["max_connections"]) or 0)
+        merged.setdefault("max_user_connections", connection_limit(max_connections))
+    texts = {name: literal(written(name, value) or "") for name, value in sorted(merged.items())}
     at_start = {name: text for name, text in texts.items() if catalogue()[name].at_start}
     return at_start, {name: text for name, text in texts.items() if name not in at_start}
 
 
 def copy_options(options: GaleraOptions) -> tuple[str, ...]:
     """Return the parameters that a restored copy shares with the members, as options of its server."""
-    every = (each for group in parameters(options) for each in group.items())
-    return tuple(f"--{name}=" + text.strip("'") for name, text in every if _SHAPES_DATA.fullmatch(name))
+    all_parameters = (parameter for group in parameters(options) for parameter in group.items())
+    return tuple(f"--{name}=" + text.strip("'") for name, text in all_parameters if _SHAPES_DATA.fullmatch(name))

@@ -1,4 +1,4 @@
-"""What a member has besides in a cluster with two sites; `service/site.py` does the work."""
+"""A member's additional parts in a cluster with two sites; `service/site.py` does the work."""
 
 import json
 
@@ -11,7 +11,7 @@ from holdfast.model.templates import render
 
 SITE_MODULES = ("replication", "site", "site_restore", "standby")
 SETTINGS = f"{CONFIGURATION}/site.json"
-# The domains in between are those of a site's members.
+# The domains in between belong to the members of a site.
 DOMAINS_PER_SITE = 100
 
 
@@ -27,15 +27,15 @@ def report_of(context: Context) -> str:
 
 def site_parts(context: Context, version: str) -> tuple[Part, ...]:
     """Return the service that follows the term; ``version``: the digest of its programs."""
-    other, layer = context.spec.other, context.layer
-    if not other:
+    other_site, layer = context.spec.other, context.layer
+    if not other_site:
         return ()
     settings = {
         "layer": layer.name,
         "site": context.host.site,
         "near": [host.name for host in context.peers],
-        "far": {name: other.host(name).address for name in other.layers[layer.name].hosts},
-        "far_domain": domain_of(other),
+        "far": {name: other_site.host(name).address for name in other_site.layers[layer.name].hosts},
+        "far_domain": domain_of(other_site),
         "password": value(secret(REPLICATOR)),
     }
     service = render(
@@ -55,7 +55,7 @@ def site_parts(context: Context, version: str) -> tuple[Part, ...]:
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
-    """Drop the other site's account, and the heartbeat: its term would hold up the first one of later sites."""
+    """Drop the other site's account, and the heartbeat, whose term would block the first term of future sites."""
     statements = (
         f"DROP USER IF EXISTS {REPLICATOR}",
         f"DROP DATABASE IF EXISTS {REPLICATOR}",

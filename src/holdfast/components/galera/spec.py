@@ -1,4 +1,4 @@
-"""The options of a database layer served by Galera, and what is wrong or weak about it."""
+"""The options of a Galera database layer, with their validation and weaknesses."""
 
 from collections.abc import Iterator
 from typing import Annotated, Literal
@@ -13,7 +13,7 @@ from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong
 from holdfast.model.spec import Finding, Layer, Options, Problem, Spec
 
-# Silence of the writer's host until the next one takes writes.
+# Time from the loss of the writer's host until the next writer accepts writes.
 FAILOVER_S = 8.0
 LEAST_HOSTS = 3
 _UNITS = {"mb": "M", "gb": "G"}
@@ -49,7 +49,7 @@ class GaleraOptions(Options):
 
     @property
     def copies_itself(self) -> bool:
-        """It does: the log of one member goes on where that of another ends, which only itself can tell."""
+        """Always true: only this engine can determine where one member's log continues that of another."""
         return True
 
     def memory_bytes(self, host: str) -> int:
@@ -58,29 +58,29 @@ class GaleraOptions(Options):
         return 0 if host == self.arbitrator else megabytes * 2**20
 
     def memory_percent(self, host: str) -> int:
-        """Return the buffer pool's part, unless the file gives a size."""
+        """Return the buffer pool's share of the memory; 0 if the cluster file sets its size."""
         return 0 if host == self.arbitrator or self.sets_buffer_pool else 40
 
     @property
     def sets_buffer_pool(self) -> bool:
-        """Whether the file gives the size of the buffer pool."""
+        """Whether the cluster file sets the size of the buffer pool."""
         return "buffer_pool" in self.model_fields_set
 
     @property
     def buffer_pool_size(self) -> str:
-        """The memory as MariaDB wants it."""
+        """The size of the buffer pool in MariaDB's notation."""
         return self.buffer_pool[:-2] + _UNITS[self.buffer_pool[-2:]]
 
 
 def is_arbitrator(context: Context) -> bool:
-    """Tell whether a member only votes."""
+    """Return whether a member only votes."""
     return context.host.name == GaleraOptions.of(context.layer).arbitrator
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse two hosts, which cannot tell who is cut off, a misplaced arbitrator, and wrong parameters."""
-    hosts, path = len(layer.hosts), ("layers", layer.name)
-    if hosts == LEAST_HOSTS - 1:
+    """Reject two hosts, which have no majority after a split, a misplaced arbitrator, and invalid parameters."""
+    host_count, path = len(layer.hosts), ("layers", layer.name)
+    if host_count == LEAST_HOSTS - 1:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
         yield Problem((*path, "hosts"), message, "give it three hosts; one may be its arbitrator")
     arbitrator = GaleraOptions.of(layer).arbitrator
@@ -89,34 +89,34 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     elif arbitrator and arbitrator not in layer.hosts:
         message = f"{arbitrator} is no host of {layer.name}"
         yield Problem((*path, "arbitrator"), message, f"name one of {', '.join(layer.hosts)}")
-    elif arbitrator and hosts == 1:
+    elif arbitrator and host_count == 1:
         message = "an arbitrator keeps no data, and there is no other host"
         yield Problem((*path, "arbitrator"), message, "give the layer three hosts")
     yield from _parameters(layer)
 
 
 def _parameters(layer: Layer) -> Iterator[Problem]:
-    earlier: set[str] = set()
+    seen_names: set[str] = set()
     for name, value in GaleraOptions.of(layer).parameters.items():
-        wrong = fault_of(name, value)
-        if plain(name) in earlier:
-            wrong = Wrong(f"{name} is given twice: MariaDB minds no capitals", "remove one", on_key=True)
-        earlier.add(plain(name))
-        if wrong:
-            yield Problem(("layers", layer.name, "parameters", name), wrong.message, wrong.hint, wrong.on_key)
+        mistake = fault_of(name, value)
+        if plain(name) in seen_names:
+            mistake = Wrong(f"{name} is given twice: MariaDB minds no capitals", "remove one", on_key=True)
+        seen_names.add(plain(name))
+        if mistake:
+            yield Problem(("layers", layer.name, "parameters", name), mistake.message, mistake.hint, mistake.on_key)
 
 
 def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Name harmful parameters, and a buffer pool that is too small."""
+    """Report harmful parameters, and a buffer pool that is too small."""
     options = GaleraOptions.of(layer)
     yield from parameter_risks(layer, options.parameters, options.writers == "all")
     if max(map(options.memory_bytes, layer.hosts)) < 32 * 2**20:
-        what = f"with {options.buffer_pool}, nearly every query reads from disk, and large transactions fail"
-        yield Finding(what, f"layers.{layer.name}.buffer_pool", "write 256mb or more")
+        message = f"with {options.buffer_pool}, nearly every query reads from disk, and large transactions fail"
+        yield Finding(message, f"layers.{layer.name}.buffer_pool", "write 256mb or more")
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return what the death of members costs: a majority goes on."""
+    """Return the outage that a loss of members causes. A majority keeps running."""
     if len(loss.left) == len(context.peers):
         return NONE
     if 2 * len(loss.left) <= len(context.peers):

@@ -1,4 +1,4 @@
-"""What MariaDB and Galera say when a member cannot start or go on, and when the writes move."""
+"""Log lines of MariaDB and Galera that show that a member cannot start or continue, or that the writer changed."""
 
 from holdfast.components.galera.names import DATA, STATUS_UNIT, UNIT
 from holdfast.model.diagnosis import Rank, Symptom

@@ -1,4 +1,4 @@
-"""GlusterFS: a folder that is the same on all hosts of an application, kept by three of them."""
+"""GlusterFS: a folder shared by all hosts of an application, and replicated on three hosts."""
 
 from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place, rebuild, survive
 from holdfast.components.gluster.faults import faults

@@ -1,4 +1,4 @@
-"""The folder on one host: its brick, if it has one, and what mounts it."""
+"""The shared folder's parts on one host: its brick, if it has one, and the mount."""
 
 import json
 from collections.abc import Iterator
@@ -28,7 +28,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
-# That of a brick is below those that the kernel gives to outgoing connections.
+# The brick's port is below the kernel's range of ephemeral ports.
 PORT, BRICK_PORT, WITNESS_PORT = 24007, 24010, 24011
 SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
 RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
@@ -54,21 +54,21 @@ PURPOSE = SharedFolderTerms.kind
 MADE_WITHIN_S = 240.0
 
 OPTIONS = {
-    # Whoever has a certificate for this purpose: there is an authority for it alone.
+    # Any certificate is accepted, because this purpose has its own authority.
     "auth.ssl-allow": "*",
     "client.ssl": "on",
     "server.ssl": "on",
-    # Two of three must have a change, or nobody takes it.
+    # A change fails unless two of three bricks have it.
     "cluster.quorum-type": "auto",
-    # A power cut of all servers can stop a rename half way: else that name would give errors until somebody chose.
+    # A power cut of all servers can interrupt a rename. Otherwise that name would give errors until manual repair.
     "cluster.favorite-child-policy": "majority",
-    # What one round of healing has left waits for the next; by default for ten minutes.
+    # The interval between rounds of self-heal; the default is ten minutes.
     "cluster.heal-timeout": "10",
-    # So long all wait for a server that says nothing; the default is 42 s.
+    # All clients wait this long for a silent server; the default is 42 s.
     "network.ping-timeout": "3",
-    # With it, only close() reports a write that failed, and PHP ignores what close() says.
+    # With write-behind only close() reports a failed write, and PHP ignores the result of close().
     "performance.write-behind": "off",
-    # Servers tell clients of a change, so a file that was read before is opened without asking any server.
+    # Servers notify clients of changes, so a file that was read before is opened without a round trip.
     "features.cache-invalidation": "on",
     "features.cache-invalidation-timeout": "600",
     "performance.cache-invalidation": "on",
@@ -76,7 +76,7 @@ OPTIONS = {
     "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
     # A brick logs every name that is too long, 7 kB each, to the database's disk. Clients log to the journal.
     "diagnostics.brick-log-level": "CRITICAL",
-    # What a dead host had locked is free after 6 s; by default others wait for it for 40 s.
+    # The locks of a dead host are released after 6 s; the default is 40 s.
     "server.keepalive-time": "3",
     "server.keepalive-interval": "1",
     "server.keepalive-count": "3",
@@ -91,21 +91,21 @@ WRITE_BEHIND = {
     "performance.aggregate-size": "1MB",
     "performance.write-behind-window-size": "4MB",
 }
-# With these on, whoever gets a lock may not see what the last holder wrote.
+# With these caches on, the next holder of a lock may not see what the previous holder wrote.
 CACHES = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """The hosts that keep the files, and those of applications that use them."""
-    return tuple(sorted({*layer.hosts, *(host for site in users(spec, layer) for host in site.hosts)}))
+    """Return the hosts that store the files, and the hosts of the applications that use them."""
+    return tuple(sorted({*layer.hosts, *(host for app in users(spec, layer) for host in app.hosts)}))
 
 
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Offers the mounted folder to applications on the same host; its servers talk to all members."""
-    keeps = host.name in layer.hosts
-    ports = (PORT, BRICK_PORT, WITNESS_PORT) if keeps else ()
+    """Offer the mounted folder to applications on the same host, and open the servers' ports to all members."""
+    has_brick = host.name in layer.hosts
+    ports = (PORT, BRICK_PORT, WITNESS_PORT) if has_brick else ()
     terms = SharedFolderTerms(MOUNT, bulk_load=(BRICK_PROGRAM, "load"))
-    if keeps:
+    if has_brick:
         brick, is_current = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
         terms = replace(terms, local_copy=brick, mounted=mounted(layer.name), is_current=is_current)
     return Declaration(
@@ -117,43 +117,43 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    keeps = context.host.name in context.layer.hosts
+    has_brick = context.host.name in context.layer.hosts
     facts = File(FACTS, _facts(context))
-    is_there = (PROGRAM, "has", mounted(context.layer.name))
+    check_argv = (PROGRAM, "has", mounted(context.layer.name))
     return (
         Package("glusterfs-client", MOUNT),
         Package("python3"),
         Package("socat"),
         *_certificate(context.host.name),
-        # With this file it encrypts what its servers and clients say about volumes, too.
+        # This file enables TLS for the management connections, too.
         File("/var/lib/glusterd/secure-access", ""),
         Directory(ROOT),
-        replace(facts, unit=SERVER, effect=Effect.RELOAD) if keeps else facts,
+        replace(facts, unit=SERVER, effect=Effect.RELOAD) if has_brick else facts,
         *package(__package__, PACKAGE, MODULES),
         launcher("gluster-tool", f"{PACKAGE} "),
         launcher("gluster-brick", f"{PACKAGE}.brick "),
         *_credentials(),
-        *(_server() if keeps else ()),
+        *(_server() if has_brick else ()),
         *_mount(context),
-        *(_steps(context) if keeps else ()),
-        Step("mount the shared folder", (PROGRAM, "mount", MOUNT), is_there, timeout_s=MADE_WITHIN_S),
+        *(_steps(context) if has_brick else ()),
+        Step("mount the shared folder", (PROGRAM, "mount", MOUNT), check_argv, timeout_s=MADE_WITHIN_S),
         *_folders(context),
     )
 
 
 def _certificate(host: str) -> Iterator[Part]:
-    """Yield the files in which it looks for its certificate, again for each connection."""
+    """Yield the certificate files, which the engine rereads for each connection."""
     contents = {"ca": f"pki/ca/{PURPOSE}.crt", "pem": f"pki/{PURPOSE}/{host}.crt", "key": f"pki/{PURPOSE}/{host}.key"}
     for kind, content in contents.items():
         yield File(f"/etc/ssl/glusterfs.{kind}", value(content), mode=0o600, sensitive=kind == "key")
 
 
 def _facts(context: Context) -> str:
-    """Return what the program must know: `service/facts.py` says what each word means."""
+    """Return the program's configuration as JSON; `service/facts.py` describes the keys."""
     layer, name = context.layer, context.spec.name
-    chosen = FolderOptions.of(layer)
-    options = OPTIONS | dict.fromkeys(CACHES, "off" if chosen.locking else "on")
-    if chosen.write_behind:
+    folder_options = FolderOptions.of(layer)
+    options = OPTIONS | dict.fromkeys(CACHES, "off" if folder_options.locking else "on")
+    if folder_options.write_behind:
         options |= WRITE_BEHIND
     facts = {
         "volume": layer.name,
@@ -183,8 +183,8 @@ def _server() -> Iterator[Part]:
         bricks=BRICKS,
     )
     yield systemd_drop_in(SERVER, drop_in)
-    for when, words in {"pre": "reindex --due", "post": "reindex"}.items():
-        yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)
+    for phase, arguments in {"pre": "reindex --due", "post": "reindex"}.items():
+        yield File(f"{HOOKS}/{phase}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {arguments}\n", mode=0o755)
     scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER, mount=MOUNT)
     yield File(f"{UNITS}/{SCRUB}", scrub)
     # The brick is compared with the others first.
@@ -204,38 +204,38 @@ def _credentials() -> Iterator[Part]:
 
 
 def _witness() -> Iterator[Part]:
-    """Yield what answers other servers before their bricks start, and takes bulk loads. It runs only on demand."""
+    """Yield the on-demand service that answers other servers before their bricks start, and receives bulk loads."""
     service = render(__package__, "witness@.service.j2", program=BRICK_PROGRAM, bricks=BRICKS)
     yield File(f"{UNITS}/{WITNESS}@.service", service)
     yield from running_unit(f"{WITNESS}.socket", render(__package__, "witness.socket.j2", port=WITNESS_PORT))
 
 
 def _mount(context: Context) -> Iterator[Part]:
-    """Yield the client. Nothing of it names a server, so it keeps its files open while hosts come and go."""
+    """Yield the client. Its configuration names no server, so files stay open while hosts are added and removed."""
     volume, listener = context.layer.name, f"{RELAY}.socket"
     yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
     text = render(__package__, "relay.socket.j2", socket=SOCKET)
     yield from running_unit(listener, text)
-    words = {"volume": volume, "relay": listener, "socket": SOCKET, "path": mounted(volume)}
-    text = render(__package__, "mount.service.j2", locking=FolderOptions.of(context.layer).locking, **words)
+    variables = {"volume": volume, "relay": listener, "socket": SOCKET, "path": mounted(volume)}
+    text = render(__package__, "mount.service.j2", locking=FolderOptions.of(context.layer).locking, **variables)
     yield from running_unit(MOUNT, text)
 
 
 def _steps(context: Context) -> Iterator[Part]:
-    """Yield what makes the volume, once for all, and what gives a new disk its files."""
+    """Yield the steps that create the volume, on the first host only, and this host's brick."""
     if context.host.name == context.layer.hosts[0]:
-        words = (PROGRAM, "volume")
-        yield Step("the volume of shared files", words, (*words, "--is-made"), timeout_s=MADE_WITHIN_S)
-    words = (PROGRAM, "copy")
-    yield Step("the copy of shared files", words, (*words, "--is-made"), timeout_s=MADE_WITHIN_S)
+        argv = (PROGRAM, "volume")
+        yield Step("the volume of shared files", argv, (*argv, "--is-made"), timeout_s=MADE_WITHIN_S)
+    argv = (PROGRAM, "copy")
+    yield Step("the copy of shared files", argv, (*argv, "--is-made"), timeout_s=MADE_WITHIN_S)
 
 
 def _folders(context: Context) -> Iterator[Part]:
-    """Yield what makes the folders of each application. A number is all that a shared folder knows of an owner."""
-    for site in users(context.spec, context.layer):
-        for name, path in shared(context.spec, site).items() if context.host.name in site.hosts else ():
-            words, is_there = (PROGRAM, "folder", MOUNT, path, str(owner(site))), (PROGRAM, "has", path)
-            yield Step(f"the shared folder {name} of {site.name}", words, is_there, timeout_s=MADE_WITHIN_S)
+    """Yield the steps that create each application's folders. A shared folder stores only the owner's UID."""
+    for app in users(context.spec, context.layer):
+        for name, path in shared(context.spec, app).items() if context.host.name in app.hosts else ():
+            argv, check_argv = (PROGRAM, "folder", MOUNT, path, str(owner(app))), (PROGRAM, "has", path)
+            yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=MADE_WITHIN_S)
 
 
 def data(context: Context) -> tuple[str, ...]:

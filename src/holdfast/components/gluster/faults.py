@@ -1,4 +1,4 @@
-"""What only this engine can suffer: too few copies to decide, and uploads without end."""
+"""Faults specific to this engine: loss of quorum, and endless uploads."""
 
 from holdfast.components.gluster.build import SERVER
 from holdfast.components.gluster.spec import MAJORITY
@@ -19,10 +19,10 @@ done
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    keepers = contexts[0].layer.hosts if contexts else ()
+    brick_hosts = contexts[0].layer.hosts if contexts else ()
 
     def injections(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(keep_down(host, SERVER) for host in keepers[:MAJORITY])
+        return tuple(keep_down(host, SERVER) for host in brick_hosts[:MAJORITY])
 
     def flood(host: str) -> Injection:
         folder = f"{mounted(contexts[0].layer.name)}/.drill-{host}"
@@ -46,7 +46,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "uploads are refused, and the database goes on",
             "uploads have filled the disks up to their limit",
-            on_each_host(keepers, flood),
+            on_each_host(brick_hosts, flood),
             hold_s=25.0,
             needs=("full_disk",),
             is_drill=True,

@@ -1,4 +1,4 @@
-"""Whether the folder is there, and whether all copies of its files are whole."""
+"""The probe that checks that the folder is mounted and that all bricks are complete."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -11,17 +11,19 @@ from holdfast.model.probes import Probe, Reading, State
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the client which copies it reaches, and the servers what waits to be copied."""
-    own = context.host.name if context.host.name in context.layer.hosts else ""
-    units = (SERVER, MOUNT) if own else (MOUNT,)
-    # For 3 s after a server's death nobody gets an answer.
-    return (Probe("folder", (PROGRAM, "status"), partial(read_folder, own=own), units=units, timeout_s=6.0),)
+    """Return the probe that reports the reachable bricks and the pending heals."""
+    brick_host = context.host.name if context.host.name in context.layer.hosts else ""
+    units = (SERVER, MOUNT) if brick_host else (MOUNT,)
+    # All requests block for 3 s after a server dies.
+    return (Probe("folder", (PROGRAM, "status"), partial(read_folder, own=brick_host), units=units, timeout_s=6.0),)
 
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Say why a member cannot be replaced: the files may be whole on its disk alone.
+    """Return the reason why a member cannot be replaced, or "". Its brick may be the only complete one.
 
-    Healing is no reason. It is reported only while every brick is in reach: a replacement has begun, and must go on.
+    Healing is no reason. It is reported only while every brick is reachable: a replacement has begun, and must go on.
     """
-    ill = [member.host for member, each in others.items() if each.state is not State.OK and not each.lasting]
-    return f"{' and '.join(ill)} may not have all shared files yet" if ill else ""
+    unhealthy_hosts = [
+        member.host for member, reading in others.items() if reading.state is not State.OK and not reading.lasting
+    ]
+    return f"{' and '.join(unhealthy_hosts)} may not have all shared files yet" if unhealthy_hosts else ""

@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Turn the output of the probe into a reading."""
 
 import json
 from typing import Any
@@ -8,10 +8,10 @@ from holdfast.model.progress import Progress
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import Code, Warnings
 
-# So many copies must be in reach; with fewer nothing is read or written. (A single server has one.)
+# With fewer reachable bricks nothing can be read or written. (A single server has only one.)
 MAJORITY = 2
 PAUSED = "healing is paused until the change of hosts is finished: run holdfast apply"
-# So long the folder is not called healthy after an unclean stop; a longer scrub must not hold up repairs.
+# How long a scrub after an unclean stop keeps the folder unhealthy. A longer scrub must not block repairs.
 SCRUB_WAIT_S = 180
 SCRUB_OVERDUE_S = 2 * 24 * 3600
 COMPARING = "the copies are being compared after an unclean stop"
@@ -19,7 +19,7 @@ SCRUB_UNIT = "holdfast-files-scrub"
 
 
 def read_folder(output: Output, own: str) -> Reading:
-    """Read which copies are in reach, and how many files wait to be copied. ``own``: this host if it keeps a copy."""
+    """Judge the reachable bricks and the pending heals. ``own``: this host's name if it has a brick, else ""."""
     if output.exit_code:
         return Reading(State.DOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
     answer = json.loads(output.stdout)
@@ -29,33 +29,35 @@ def read_folder(output: Output, own: str) -> Reading:
     if not answer["mounted"]:
         return Reading(State.DOWN, reason="the shared folder is not mounted")
     copies, waiting = answer["copies"], answer["waiting"]
-    near, far = ([name for name, reached in copies.items() if reached is wanted] for wanted in (True, False))
-    facts = {"copies": str(len(near)), "waiting": str(waiting)}
-    due, last = (answer.get("scrub", {}).get(each, {}) for each in ("due", "last"))
+    reachable, unreachable = (
+        [name for name, reached in copies.items() if reached is expected] for expected in (True, False)
+    )
+    facts = {"copies": str(len(reachable)), "waiting": str(waiting)}
+    due, last = (answer.get("scrub", {}).get(key, {}) for key in ("due", "last"))
     if last:
         facts |= {"scrubbed": f"{last['age_s'] / 3600:.0f} h ago", "healed": str(last["healed"])}
-    if len(near) < min(MAJORITY, len(copies)):
-        why = "fewer than two copies are in reach: no file can be read or written until one more is back"
-        return Reading(State.DOWN, reason=why, facts=facts)
-    if own and own not in near:
+    if len(reachable) < min(MAJORITY, len(copies)):
+        reason = "fewer than two copies are in reach: no file can be read or written until one more is back"
+        return Reading(State.DOWN, reason=reason, facts=facts)
+    if own and own not in reachable:
         return Reading(State.DEGRADED, reason="its own copy of the files is out of reach", facts=facts)
-    room = _room_warning(answer.get("used_percent", 0))
+    space_warning = _room_warning(answer.get("used_percent", 0))
     paused = PAUSED if answer.get("paused") else ""
-    if waiting and not far:
-        why = paused or f"{waiting} files are being copied to a server that was away"
+    if waiting and not unreachable:
+        reason = paused or f"{waiting} files are being copied to a server that was away"
         progress = Progress(left=waiting, unit="files")
-        return Reading(State.STARTING, reason=why, facts=facts, lasting=True, progress=progress)
-    if far:
-        missing = f"the brick on {far[0]} is unreachable: if one more fails, no file can be read or written"
-        return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing, **room})
+        return Reading(State.STARTING, reason=reason, facts=facts, lasting=True, progress=progress)
+    if unreachable:
+        missing = f"the brick on {unreachable[0]} is unreachable: if one more fails, no file can be read or written"
+        return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing, **space_warning})
     if last.get("differing"):
-        why = f"the copies of {last['differing']} files differ and none is known to be right: {last['example']}"
+        reason = f"the copies of {last['differing']} files differ and none is known to be right: {last['example']}"
         remedy = f"delete or restore them, then: holdfast exec {own} -- systemctl start {SCRUB_UNIT}"
-        return Reading(State.DEGRADED, reason=why, facts=facts, remedy=remedy)
+        return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
         return Reading(State.STARTING, reason=COMPARING, facts=facts, lasting=True)
     warnings = {Code.HEAL_PAUSED: paused} if paused else _durability_warning(answer) or _scrub_warning(due, last)
-    return Reading(State.OK, facts=facts, warnings={**warnings, **room})
+    return Reading(State.OK, facts=facts, warnings={**warnings, **space_warning})
 
 
 def _room_warning(used_percent: float) -> Warnings:

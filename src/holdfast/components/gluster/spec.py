@@ -1,4 +1,4 @@
-"""What a shared folder needs, and what its shape would cost."""
+"""The options of a shared folder, with their validation, weaknesses and outages."""
 
 from collections.abc import Iterator
 
@@ -10,10 +10,10 @@ from holdfast.model.note import Note, Topic
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 
-# Two of three decide: so neither side of a split takes what the other one refuses.
+# A quorum is two of three, so only one side of a network partition accepts writes.
 COPIES = 3
 MAJORITY = 2
-# Silence of a dead server until the others go on without it: measured 5.2 s.
+# Time from the death of a server until the others continue without it: measured 5.2 s.
 SILENCE_S = 6.0
 
 
@@ -28,7 +28,7 @@ class FolderOptions(SharedFolderOptions):
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Return what keeps the folder from being kept safely, or from being used."""
+    """Return the problems that make the folder unsafe or unusable."""
     return (*_hosts(spec, layer), *_users(spec, layer), *_write_behind(layer))
 
 
@@ -41,53 +41,53 @@ def _write_behind(layer: Layer) -> Iterator[Problem]:
 def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
     message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
     if len(layer.hosts) > COPIES:
-        three = ", ".join(spec.spread((), layer.hosts, COPIES))
-        hint = f"name three: hosts: [{three}]. Applications on all others use it, too"
+        suggested_hosts = ", ".join(spec.spread((), layer.hosts, COPIES))
+        hint = f"name three: hosts: [{suggested_hosts}]. Applications on all others use it, too"
         yield Problem(("layers", layer.name), message, hint)
     elif layer.hosts and len(layer.hosts) < COPIES and len(spec.hosts) > 1:
         yield Problem(("layers", layer.name), message, "two alone could not tell which of them is cut off")
 
 
 def _users(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    sites = users(spec, layer)
-    if layer.hosts and not sites:
+    apps = users(spec, layer)
+    if layer.hosts and not apps:
         hint = "name a folder under `files` of one, and not under `local`: files: [uploads]"
         yield Problem(("layers", layer.name), f"no application uses the folder {layer.name}", hint, on_key=True)
-    for site in sites:
-        for other in spec.of_kind(site.kind):
-            if other != site and owner(other) == owner(site):
-                message = f"the system users of {other.name} and {site.name} would have the same number"
+    for app in apps:
+        for other in spec.of_kind(app.kind):
+            if other != app and owner(other) == owner(app):
+                message = f"the system users of {other.name} and {app.name} would have the same number"
                 hint = "it follows from the name: give the new one another"
-                yield Problem(("layers", site.name), message, hint, on_key=True)
+                yield Problem(("layers", app.name), message, hint, on_key=True)
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Name a zone that takes the majority with it."""
+    """Report a zone that holds a majority of the bricks."""
     if crowded := spec.majority_zone(layer.hosts):
-        zone, where = crowded[0], ", ".join(crowded[1])
-        what = f"{where} share zone {zone}: without it no file of {layer.name} can be read or written"
-        yield Finding(what, where, "keep the files in three zones")
+        zone, host_names = crowded[0], ", ".join(crowded[1])
+        message = f"{host_names} share zone {zone}: without it no file of {layer.name} can be read or written"
+        yield Finding(message, host_names, "keep the files in three zones")
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return what the death of members costs."""
-    left = loss.left & set(context.layer.hosts)
-    if 2 * len(left) <= len(context.layer.hosts):
+    """Return the outage that a loss of members causes."""
+    surviving_hosts = loss.left & set(context.layer.hosts)
+    if 2 * len(surviving_hosts) <= len(context.layer.hosts):
         return Outage(LASTING, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
     return (
         Outage(SILENCE_S, "access to shared files pauses", impact=Impact.UPLOADS)
-        if len(left) < len(context.layer.hosts)
+        if len(surviving_hosts) < len(context.layer.hosts)
         else NONE
     )
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield for the design document why there are three copies, and what their backup depends on."""
-    copied = (
+    """Yield notes for the design document: why there are three copies, and what their backup depends on."""
+    replicated_text = (
         f"GlusterFS keeps the folder {layer.name} on {COPIES} servers and needs {MAJORITY} of them. Unlike one file "
         "server, it survives a failure; unlike object storage, it needs no change to the application."
     )
-    alone = f"GlusterFS keeps the folder {layer.name} on one server. Servers that are added later get a copy."
-    yield Note(Topic.ARCHITECTURE, copied if layer.hosts[1:] else alone)
+    single_text = f"GlusterFS keeps the folder {layer.name} on one server. Servers that are added later get a copy."
+    yield Note(Topic.ARCHITECTURE, replicated_text if layer.hosts[1:] else single_text)
     if spec.of_kind("backup") and spec.hosts[1:]:
         yield Note(Topic.BACKUPS, "Shared folders are not backed up while the application's first server is down.")

@@ -1,4 +1,4 @@
-"""HAProxy: leads visitors to an application that is well, and applications to the leader of their data."""
+"""HAProxy: routes visitors to a healthy application server, and applications to the leader of their data."""
 
 from holdfast.components.haproxy.build import build, check, declare, notes, place
 from holdfast.components.haproxy.faults import MILESTONES

@@ -1,14 +1,14 @@
-"""What the routers know of the way to the data: how long it was shut, and whether it is now."""
+"""Alerts and charts from the routers' metrics: whether the database is unreachable, and for how long it was."""
 
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart
 
 _LEADER = 'proxy=~"sql_leader.*"'
-# A router counts whole seconds (0.5 s are cut off), from when its checks have noticed: 1.25 s after a death.
+# A router counts whole seconds (0.5 s are lost), and starts when its checks notice: 1.25 s after a failure.
 _UNCOUNTED_S = 1.75
 _DOWN = f"increase(haproxy_backend_downtime_seconds_total{{{_LEADER}}}[2m])"
 _TIMES = f"increase(haproxy_backend_check_up_down_total{{{_LEADER}}}[2m])"
-# The name under which others tell how long customers could not write.
+# Other components use this recording rule to report how long customers could not write.
 RECORDS = {"holdfast_interruption_seconds": f"max({_DOWN} + {_UNCOUNTED_S} * ({_TIMES} > bool 0))"}
 ALERTS = (
     Alert(

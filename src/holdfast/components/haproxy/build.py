@@ -1,4 +1,4 @@
-"""Where the local router sits, what it offers, and the file and unit that make it."""
+"""The local router: its hosts, offers, configuration and unit."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -15,13 +15,13 @@ from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms, Terms
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
-# Of a database with a name of its own: one of so many pairs, which follows from the name.
+# A database with a custom name gets one of these pairs of ports, derived from the name.
 FIRST_PORT, PAIRS = 7000, 200
 # The same for its relay, if it has one.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # The same for caches, each with one port.
 FIRST_CACHE_PORT, CACHES = 20000, 6000
-# Visitors leave room for sessions with the data.
+# The limit for visitors, which leaves capacity for database and cache sessions.
 WEB_CONNECTIONS = 16384
 UNIT = "haproxy.service"
 CONFIG = "/etc/haproxy/haproxy.cfg"
@@ -35,17 +35,17 @@ CONNECT_MS = 250
 FAR_CONNECT_MS = 1000
 # How long a check waits for its answer, once it is connected.
 CHECK_S = 2
-# Longer than a database or a cache takes to have another leader.
+# Longer than a database or a cache takes to fail over.
 WAIT_MS = 5000
 # Left on each database server for its own programs, backups and administrators.
 RESERVED_SESSIONS = 10
-# Fewer for a host would not hold one usual connection pool.
+# A lower limit for a host would not fit a typical connection pool.
 LEAST_SESSIONS = 10
 
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """One server of a farm, as the template writes it."""
+    """One server of a backend, for the template."""
 
     name: str
     address: str
@@ -54,7 +54,7 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Cache:
-    """A cache as the template writes it: ``own`` is what its farm is called by beside those of others."""
+    """A cache, for the template. ``own``: the suffix of its backend's name; "" for the default cache."""
 
     own: str
     port: int
@@ -64,10 +64,10 @@ class Cache:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database as the template writes it: ``own`` is what its farms are called by beside those of others.
+    """A database, for the template. ``own``: the suffix of its backends' names; "" for the default database.
 
-    ``all_write``: every server in the order of the list takes writes. ``far``: those of the other site, which are
-    used only while one of them leads. ``sessions``: how many this host may have with one server at a time.
+    ``all_write``: every server takes writes, and they are tried in list order. ``far``: the other site's servers,
+    used only while one of them is the leader. ``sessions``: this host's limit of concurrent sessions per server.
     """
 
     own: str
@@ -82,32 +82,32 @@ class Database:
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Return the hosts of applications that have something to be routed to, and those where visitors are."""
-    data = spec.hosts_of("app") if spec.of_kind("database") or _caches(spec) else ()
-    return tuple(sorted({*data, *web.place(spec)}))
+    """Return the edge hosts, and the application hosts if there is a database, a cache or an edge."""
+    app_hosts = spec.hosts_of("app") if spec.of_kind("database") or _caches(spec) else ()
+    return tuple(sorted({*app_hosts, *web.place(spec)}))
 
 
 def ports_of(layer: Layer) -> tuple[int, int]:
-    """Return where clients on this host reach the leader of a database, and its replicas."""
+    """Return the local ports for the leader of a database, and for its replicas."""
     if layer.name == layer.kind:
         return LEADER_PORT, REPLICA_PORT
-    first = FIRST_PORT + 2 * layer.number_below(PAIRS)
-    return first, first + 1
+    leader_port = FIRST_PORT + 2 * layer.number_below(PAIRS)
+    return leader_port, leader_port + 1
 
 
 def relay_ports_of(layer: Layer) -> tuple[int, int]:
-    """Return the same for clients without TLS."""
-    first = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.number_below(PAIRS)
-    return first, first + 1
+    """Return the local leader and replica ports for clients without TLS."""
+    leader_port = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.number_below(PAIRS)
+    return leader_port, leader_port + 1
 
 
 def cache_port_of(layer: Layer) -> int:
-    """Return where clients on this host reach the primary of a cache."""
+    """Return the local port for the primary of a cache."""
     return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.number_below(CACHES)
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
-    """Refuse databases and caches whose names lead to the same ports."""
+    """Reject databases and caches whose names result in the same ports."""
     ports = [(layer, ports_of(layer)[0]) for layer in spec.of_kind("database")]
     ports += [(layer, cache_port_of(layer)) for layer in _caches(spec)]
     return tuple(
@@ -117,9 +117,9 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
             "give the new one another name",
             on_key=True,
         )
-        for number, (layer, port) in enumerate(ports)
-        for other, taken in ports[:number]
-        if port == taken
+        for index, (layer, port) in enumerate(ports)
+        for other, other_port in ports[:index]
+        if port == other_port
     )
 
 
@@ -129,15 +129,15 @@ def _used_databases(spec: Spec, host: str) -> tuple[Layer, ...]:
 
 
 def _caches(spec: Spec, host: str = "") -> tuple[Layer, ...]:
-    """Return the caches that have a leader, or those of them that applications of a host use."""
+    """Return the caches that have a leader; with ``host``, only those that its applications use."""
     if host and host not in spec.hosts_of("app"):
         return ()
-    found = (layer for layer in spec.of_kind("cache") if not isinstance(layer.options, ShardedOptions))
-    return tuple(layer for layer in found if not host or not layer.owner or host in spec.layers[layer.owner].hosts)
+    caches = (layer for layer in spec.of_kind("cache") if not isinstance(layer.options, ShardedOptions))
+    return tuple(layer for layer in caches if not host or not layer.owner or host in spec.layers[layer.owner].hosts)
 
 
 def notes(spec: Spec, _layer: Layer) -> Iterator[Note]:
-    """Yield for the design document how requests are balanced, and how health is checked."""
+    """Yield a note for the design document on how requests are balanced, and how health is checked."""
     if spec.of_kind("edge") and any(layer.hosts[1:] for layer in spec.of_kind("app")):
         yield Note(
             Topic.ARCHITECTURE,
@@ -147,30 +147,36 @@ def notes(spec: Spec, _layer: Layer) -> Iterator[Note]:
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
-    """It uses every ``sql``, ``cache`` and ``http`` server, and offers the right one to its own host."""
+    """Need every ``sql``, ``cache`` and ``http`` server, and offer routes to them on the local host."""
     offers: list[Offer[Terms]] = []
     needs: list[Need] = []
     ports: list[int] = []
     for layer in _used_databases(spec, host.name):
         leader_port, replica_port = ports_of(layer)
-        plain = relay_ports_of(layer) if layer in relays.relayed(spec, host.name) else ()
-        offers.append(Offer(LocalSqlTerms(replica_port, plain), leader_port, layer=layer.name))
+        relay_ports = relay_ports_of(layer) if layer in relays.relayed(spec, host.name) else ()
+        offers.append(Offer(LocalSqlTerms(replica_port, relay_ports), leader_port, layer=layer.name))
         needs.append(Need("sql", layer.name, optional=True))
         if spec.sites:
             needs.append(Need("sql", layer.name, scope="other site", optional=True))
-        ports += (replica_port, *plain)
+        ports += (replica_port, *relay_ports)
     for layer in _caches(spec, host.name):
         offers.append(Offer(LocalCacheTerms(), cache_port_of(layer), layer=layer.name))
         needs.append(Need("cache", layer.name, optional=True))
     if spec.of_kind("metrics"):
         offers.append(Offer(MetricsTerms(ALERTS, RECORDS, CHARTS), METRICS_PORT))
-    sites = web.declare(spec, host)
-    return Declaration((*offers, *sites.offers), (*needs, *sites.needs), sites.peers, tuple(ports), user=web.USER)
+    web_declaration = web.declare(spec, host)
+    return Declaration(
+        (*offers, *web_declaration.offers),
+        (*needs, *web_declaration.needs),
+        web_declaration.peers,
+        tuple(ports),
+        user=web.USER,
+    )
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host's router."""
-    edge = web.is_edge(context.spec, context.host)
+    is_edge = web.is_edge(context.spec, context.host)
     return (
         Package("haproxy"),
         Package("curl"),
@@ -179,23 +185,23 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_for_metrics(context.host.name) if context.spec.of_kind("metrics") else ()),
         File(SESSIONS_PROGRAM, _sessions(context.spec), unit=UNIT, effect=Effect.RELOAD),
         *((_servers_program(context),) if context.spec.of_kind("edge") else ()),
-        *(_for_visitors() if edge else ()),
+        *(_for_visitors() if is_edge else ()),
         File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(
             UNIT,
             render(
-                __package__, "haproxy.service.j2", run=web.RUN, inside=web.INSIDE, leave=web.LEAVE if edge else ""
+                __package__, "haproxy.service.j2", run=web.RUN, inside=web.INSIDE, leave=web.LEAVE if is_edge else ""
             ),
         ),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
         *_relays(context),
-        # An apply that was cut off may have left a server out of use; the next one puts it back first.
-        *((Step("all servers in use", (web.DRAIN, "back-all"), (web.DRAIN, "none-out")),) if edge else ()),
+        # An interrupted apply may have left a server drained; the next apply undrains it first.
+        *((Step("all servers in use", (web.DRAIN, "back-all"), (web.DRAIN, "none-out")),) if is_edge else ()),
     )
 
 
 def _relays(context: Context) -> Iterator[Part]:
-    programs = {each.need.layer: each.offer.terms.relay for each in context.bound(SqlTerms)}
+    programs = {binding.need.layer: binding.offer.terms.relay for binding in context.bound(SqlTerms)}
     if layers := relays.relayed(context.spec, context.host.name):
         yield User(relays.USER)
     for layer in layers:
@@ -206,13 +212,15 @@ def _relays(context: Context) -> Iterator[Part]:
 def _servers_program(context: Context) -> File:
     spec = context.spec
     edges = [spec.host(name).address for name in spec.hosts_of("edge")]
-    edge = web.is_edge(spec, context.host)
-    text = render(__package__, "servers.lua.j2", marks=web.MARKS, edge=edge, edges=edges, health_port=web.HEALTH_PORT)
+    is_edge = web.is_edge(spec, context.host)
+    text = render(
+        __package__, "servers.lua.j2", marks=web.MARKS, edge=is_edge, edges=edges, health_port=web.HEALTH_PORT
+    )
     return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
 
 def _for_visitors() -> tuple[Part, ...]:
-    """Return the programs that take application servers out of use."""
+    """Return the programs that drain application servers."""
     return (
         # For waiting until connections have ended.
         Package("iproute2"),
@@ -227,17 +235,17 @@ def _tls_file(name: str, content: str, *, secret: bool = False) -> File:
 
 
 def _for_metrics(host: str) -> tuple[File, ...]:
-    """Return what its own server shows, and whom that lets in. Whoever is checked wants no certificate."""
-    own = f"{value(f'pki/host/{host}.crt')}\n{value(f'pki/host/{host}.key')}\n"
-    return _tls_file("host.pem", own, secret=True), _tls_file("clients.crt", value("pki/ca/metrics.crt"))
+    """Return the certificate of the metrics endpoint, and the CA of its clients. Health checks need neither."""
+    pem = f"{value(f'pki/host/{host}.crt')}\n{value(f'pki/host/{host}.key')}\n"
+    return _tls_file("host.pem", pem, secret=True), _tls_file("clients.crt", value("pki/ca/metrics.crt"))
 
 
 def _sessions(spec: Spec) -> str:
-    # A connection that was begun just before has failed by then, too.
+    # By then a connection attempt that began just before has failed, too.
     connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
-    # A server that does not lead is asked as often as it may take to connect to it.
-    times = {"wait_ms": WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
-    return render(__package__, "sessions.lua.j2", check_s=CHECK_S, **times)
+    # A server that is not the leader is checked once per connect timeout.
+    timings = {"wait_ms": WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
+    return render(__package__, "sessions.lua.j2", check_s=CHECK_S, **timings)
 
 
 def _configuration(context: Context) -> str:
@@ -275,34 +283,38 @@ def _web(context: Context) -> str:
         sockets=web.SOCKETS,
         edge=web.is_edge(context.spec, context.host),
         applications=applications,
-        hosts=dict(sorted((server.host, server.address) for each in applications for server in each.servers)),
+        hosts=dict(
+            sorted((server.host, server.address) for application in applications for server in application.servers)
+        ),
     )
 
 
 def _cache(context: Context, layer: Layer) -> Cache:
-    bindings = tuple(each for each in context.bound(CacheTerms) if each.need.layer == layer.name)
-    checks = [_exchange(*each) for binding in bindings[:1] for each in binding.offer.terms.checks]
-    own = "" if layer.name == layer.kind else f"-{layer.name}"
-    return Cache(own, cache_port_of(layer), _servers(bindings), checks)
+    bindings = tuple(binding for binding in context.bound(CacheTerms) if binding.need.layer == layer.name)
+    checks = [_exchange(*exchange) for binding in bindings[:1] for exchange in binding.offer.terms.checks]
+    suffix = "" if layer.name == layer.kind else f"-{layer.name}"
+    return Cache(suffix, cache_port_of(layer), _servers(bindings), checks)
 
 
 def routed_databases(context: Context) -> Iterator[Database]:
-    """Yield the databases that this host leads to."""
+    """Yield the databases that this host routes to."""
     for layer in context.spec.of_kind("database"):
-        if bindings := [each for each in context.bound(SqlTerms) if each.need.layer == layer.name]:
+        if bindings := [binding for binding in context.bound(SqlTerms) if binding.need.layer == layer.name]:
             terms = bindings[0].offer.terms
-            own = "" if layer.name == layer.kind else f"-{layer.name}"
+            suffix = "" if layer.name == layer.kind else f"-{layer.name}"
             if terms.all_write:
-                bindings.sort(key=lambda each: each.host != context.host)
-            servers = _servers(each for each in bindings if each.host.site == context.host.site)
-            far = _servers(each for each in bindings if each.host.site != context.host.site)
-            most = share(terms.max_sessions, len(context.spec.hosts_of("app")))
-            yield Database(own, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write, far, most)
+                bindings.sort(key=lambda binding: binding.host != context.host)
+            servers = _servers(binding for binding in bindings if binding.host.site == context.host.site)
+            far = _servers(binding for binding in bindings if binding.host.site != context.host.site)
+            session_limit = share(terms.max_sessions, len(context.spec.hosts_of("app")))
+            yield Database(
+                suffix, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write, far, session_limit
+            )
 
 
-def share(max_sessions: int, hosts: int) -> int:
-    """Return how many sessions each of so many hosts may have, so that together they do not fill a server."""
-    return max(LEAST_SESSIONS, (max_sessions - RESERVED_SESSIONS) // hosts)
+def share(max_sessions: int, host_count: int) -> int:
+    """Return the session limit of each host, so that all hosts together do not exhaust a server."""
+    return max(LEAST_SESSIONS, (max_sessions - RESERVED_SESSIONS) // host_count)
 
 
 def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:
@@ -314,6 +326,6 @@ def _exchange(send: str, expect: str) -> tuple[str, str]:
 
 
 def _quoted(text: str) -> str:
-    """Return a text as a double-quoted word of HAProxy's configuration, escapes written out."""
+    """Return a text as a double-quoted, escaped word of HAProxy's configuration."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("$", "\\$")
     return '"' + escaped.replace("\r", "\\r").replace("\n", "\\n") + '"'

@@ -1,4 +1,4 @@
-"""The steps of a failover as this router sees them: when it leads clients to the new leader."""
+"""The router's milestone in a failover: the moment when it routes clients to the new leader."""
 
 from holdfast.components.haproxy.build import UNIT
 from holdfast.model.fault import Milestone

@@ -1,4 +1,4 @@
-"""Health of a router: whom it would send the next connection to."""
+"""The health of a router: the servers that it would send the next connection to."""
 
 from functools import partial
 
@@ -11,12 +11,15 @@ from holdfast.model.probes import REQUEST_S, Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the router's own statistics, over a socket that only root may open."""
+    """Query the router's statistics, over a socket that only root may open."""
     argv = ("curl", "-sS", "--unix-socket", STATISTICS, "http://localhost/;csv")
     drained = Probe("drained", ("sh", "-c", f"ls -A {DRAINED} 2>/dev/null; echo listed"), read_drained)
-    all_write = [f"sql_leader{each.own}" for each in routed_databases(context) if each.all_write]
-    own = Probe("haproxy", argv, partial(read_haproxy, all_write=all_write), (UNIT,), REQUEST_S)
-    found = (own, drained) if is_edge(context.spec, context.host) else (own,)
+    all_write = [f"sql_leader{database.own}" for database in routed_databases(context) if database.all_write]
+    statistics = Probe("haproxy", argv, partial(read_haproxy, all_write=all_write), (UNIT,), REQUEST_S)
+    router_probes = (statistics, drained) if is_edge(context.spec, context.host) else (statistics,)
     if units := tuple(map(unit, relayed(context.spec, context.host.name))):
-        return (*found, Probe("relays", ("systemctl", "is-active", *units), partial(read_relays, units=units), units))
-    return found
+        return (
+            *router_probes,
+            Probe("relays", ("systemctl", "is-active", *units), partial(read_relays, units=units), units),
+        )
+    return router_probes

@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Turn the output of the router's probes into readings."""
 
 import csv
 import io
@@ -6,46 +6,48 @@ from collections.abc import Collection, Sequence
 
 from holdfast.model.probes import Output, Reading, State
 
-# Farms of a database with a name of its own have that after a hyphen.
+# The backends of a layer with a custom name have that name appended after a hyphen.
 _NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 
 
 def read_haproxy(output: Output, all_write: Collection[str] = ()) -> Reading:
-    """Read the statistics: which servers of each farm are up. ``all_write``: farms in which every server leads."""
+    """Read which servers of each backend are up. ``all_write``: backends in which every server takes writes."""
     if output.exit_code or not output.stdout.startswith("# pxname"):
         return Reading(State.DOWN, reason=output.silence)
-    farms = _farms(output.stdout)
-    up = {farm: sorted(name for name, is_up in servers.items() if is_up) for farm, servers in farms.items()}
-    used = {farm: servers[:1] if farm in all_write else servers for farm, servers in up.items()}
-    wrong = "; ".join(sentence for farm in up if (sentence := _complaint(farm, used[farm], len(farms[farm]))))
-    facts = {_called(farm): ", ".join(servers) for farm, servers in up.items()}
-    # No illness of the balancer: the application says itself what ails it.
-    if out := _out_of_use(output.stdout):
-        facts["out of use"] = out
-    return Reading(State.DEGRADED if wrong else State.OK, reason=wrong, facts=facts)
+    backends = _farms(output.stdout)
+    up = {backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()}
+    used = {backend: servers[:1] if backend in all_write else servers for backend, servers in up.items()}
+    problems = "; ".join(
+        problem for backend in up if (problem := _complaint(backend, used[backend], len(backends[backend])))
+    )
+    facts = {_called(backend): ", ".join(servers) for backend, servers in up.items()}
+    # Not a fault of the balancer: the application's own probe reports the problem.
+    if unavailable := _out_of_use(output.stdout):
+        facts["out of use"] = unavailable
+    return Reading(State.DEGRADED if problems else State.OK, reason=problems, facts=facts)
 
 
-def _called(farm: str) -> str:
-    """Return a farm's name in speech: ``leader``, or ``newsdb leader`` of a database called newsdb."""
-    kind, _, layer = farm.partition("-")
+def _called(backend: str) -> str:
+    """Return a backend's name for display: ``leader``, or ``newsdb leader`` for a database called newsdb."""
+    kind, _, layer = backend.partition("-")
     return layer if layer and kind == "cache_primary" else f"{layer} {_NAMES[kind]}".strip()
 
 
 def _farms(text: str) -> dict[str, dict[str, bool]]:
-    """Return for every farm its servers (backups left out) and whether each is up."""
-    found: dict[str, dict[str, bool]] = {}
+    """Return for each backend its servers, except backup servers, and whether each is up."""
+    backends: dict[str, dict[str, bool]] = {}
     for row in csv.DictReader(io.StringIO(text.removeprefix("# "))):
         if (
             row["pxname"].partition("-")[0] in _NAMES
             and row["svname"] not in ("FRONTEND", "BACKEND")
             and row["bck"] == "0"
         ):
-            found.setdefault(row["pxname"], {})[row["svname"]] = _is_up(row["status"])
-    return found
+            backends.setdefault(row["pxname"], {})[row["svname"]] = _is_up(row["status"])
+    return backends
 
 
 def _is_up(status: str) -> bool:
-    # A server that is up while its check is paused shows the second.
+    # "no check" is the status of a server that is up while its check is paused.
     return status.startswith(("UP", "no check"))
 
 
@@ -59,32 +61,34 @@ def _out_of_use(text: str) -> str:
     )
 
 
-def _complaint(farm: str, up: list[str], total: int) -> str:
-    kind, _, layer = farm.partition("-")
+def _complaint(backend: str, up: list[str], total: int) -> str:
+    kind, _, layer = backend.partition("-")
     if kind == "sql_replicas":
         # A single server is the leader and has no replica.
         return "" if up or total == 1 else f"no {layer or 'database'} replica is reachable"
-    what = f"{layer or 'database'} leader" if kind == "sql_leader" else f"{layer or 'cache'} primary"
+    role = f"{layer or 'database'} leader" if kind == "sql_leader" else f"{layer or 'cache'} primary"
     if not up:
-        return f"no {what} is reachable"
-    return "" if len(up) == 1 else f"{' and '.join(up)} both say they are the {what}"
+        return f"no {role} is reachable"
+    return "" if len(up) == 1 else f"{' and '.join(up)} both say they are the {role}"
 
 
 def read_relays(output: Output, units: Sequence[str]) -> Reading:
     """Read the state of each relay's unit."""
     if len(states := output.stdout.split()) != len(units):
         return Reading(State.UNKNOWN, reason=output.silence)
-    if ended := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
-        return Reading(State.DEGRADED, reason=f"{ended[0]} does not run: applications without TLS have no database")
+    if inactive := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
+        return Reading(
+            State.DEGRADED, reason=f"{inactive[0]} does not run: applications without TLS have no database"
+        )
     return Reading(State.OK)
 
 
 def read_drained(output: Output) -> Reading:
-    """Read which servers an operator or an apply has taken out of use."""
-    *out, last = output.stdout.split() or [""]
-    if last != "listed":
+    """Read which servers an operator or an apply has drained."""
+    *drained, last_word = output.stdout.split() or [""]
+    if last_word != "listed":
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "the servers out of use cannot be listed")
-    if out:
-        names = ", ".join(out)
+    if drained:
+        names = ", ".join(drained)
         return Reading(State.DEGRADED, reason=f"taken out of use: {names}", facts={"drained": names})
     return Reading(State.OK)

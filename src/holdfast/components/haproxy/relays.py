@@ -1,6 +1,6 @@
-"""For applications that cannot use TLS: a relay in front of the routes to their database, which encrypts for them.
+"""Relays that encrypt database connections for applications that cannot use TLS, in front of the router.
 
-HAProxy cannot: a database agrees on TLS inside its own protocol. The database's engine brings the program.
+HAProxy cannot do this: a database negotiates TLS inside its own protocol. The database's engine supplies the program.
 """
 
 from holdfast.model.parts import File, Part, running_unit
@@ -13,9 +13,9 @@ AUTHORITY = "/etc/holdfast/ca.crt"
 
 
 def relayed(spec: Spec, host: str) -> tuple[Layer, ...]:
-    """Return the databases that an application of a host speaks to without TLS."""
-    here = [SiteOptions.of(each) for each in spec.of_kind("app") if host in each.hosts]
-    return tuple(layer for layer in spec.of_kind("database") if any(each.lacks_tls(layer.name) for each in here))
+    """Return the databases to which an application on a host connects without TLS."""
+    local_apps = [SiteOptions.of(app) for app in spec.of_kind("app") if host in app.hosts]
+    return tuple(layer for layer in spec.of_kind("database") if any(app.lacks_tls(layer.name) for app in local_apps))
 
 
 def unit(layer: Layer) -> str:
@@ -24,8 +24,12 @@ def unit(layer: Layer) -> str:
 
 
 def parts(layer: Layer, text: str, routes: dict[int, int]) -> tuple[Part, ...]:
-    """Return the relay of a database. ``text``: its program; ``routes``: its own ports, and where each leads."""
+    """Return the relay of a database. ``text``: its program. ``routes``: the target port for each listening port."""
     program = File(f"{LIBRARY}/{USER}-{layer.name}", text, mode=0o755)
-    command = (program.path, AUTHORITY, *(f"{own}:{to}" for own, to in routes.items()))
-    words = {"layer": layer.name, "user": USER, "command": command, "digest": digest((program,))}
-    return program, *running_unit(unit(layer), render(__package__, "relay.service.j2", **words))
+    command = (
+        program.path,
+        AUTHORITY,
+        *(f"{listen_port}:{target_port}" for listen_port, target_port in routes.items()),
+    )
+    variables = {"layer": layer.name, "user": USER, "command": command, "digest": digest((program,))}
+    return program, *running_unit(unit(layer), render(__package__, "relay.service.j2", **variables))

@@ -1,4 +1,4 @@
-"""What the routers say when nobody leads, or an application does not answer."""
+"""Log lines of the routers that show that there is no leader, or that an application does not answer."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

@@ -1,4 +1,4 @@
-"""Balancing the applications: the servers among which an edge host chooses, and what hosts say of their own."""
+"""Load balancing: the application servers that an edge host chooses from, and the health that each host reports."""
 
 from dataclasses import dataclass
 
@@ -8,23 +8,23 @@ from holdfast.model.parts import literal
 from holdfast.model.spec import Host, Spec
 from holdfast.model.terms import BalancerTerms, HttpTerms
 
-# Where hosts say how their applications are, and where the edges of other edge hosts come.
+# The port on which hosts report their applications' health, and the port for the edges on other hosts.
 HEALTH_PORT, WEB_PORT = 7902, 7906
 USER = "haproxy"
-# Where the edge of this host comes: one socket for any server, and one for each host of applications.
+# The sockets for this host's edge: one for any server, and one for each application host.
 SOCKETS = "/run/haproxy/web"
 DRAIN = "/usr/local/lib/holdfast/edge-drain"
 LEAVE = "/usr/local/lib/holdfast/edge-leave"
 RUN = "/run/holdfast-edge"
-# The same folder in the one that the balancer is shut in, and its marks as the balancer sees them.
+# The same folder inside the balancer's chroot, and the path of the markers as the balancer sees it.
 INSIDE, MARKS = "/var/lib/haproxy/edge", "/edge/drained"
-# Marks: a file named like a server says that nothing new goes there.
+# Marker files: a server gets no new requests while a file with its name exists here.
 DRAINED = f"{RUN}/drained"
-# Also a mark: servers are changed one by one, so two releases may be in use.
+# This marker exists while servers are changed one by one, so that two releases may be in use.
 CHANGING = f"{RUN}/changing"
 # A balancer that does not run gets no requests anyway.
 _TELL = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
-# Some programs know headers by this spelling only. The balancer would write all names in small letters.
+# Some programs recognise headers only in this spelling. The balancer would lowercase all names.
 SPELLINGS = (
     *("Accept", "Accept-Language", "Authorization", "Connection", "Content-Length", "Content-Type", "Cookie", "Host"),
     *("Origin", "Referer", "Sec-Fetch-Dest", "Sec-Fetch-Mode", "Sec-Fetch-Site", "Upgrade", "User-Agent"),
@@ -35,7 +35,7 @@ SPELLINGS = (
 
 @dataclass(frozen=True, slots=True)
 class WebServer:
-    """One server of an application. ``name``: its host's, while there is one application."""
+    """One server of an application. ``name``: the host's name, with a prefix if there are several applications."""
 
     name: str
     host: str
@@ -45,7 +45,7 @@ class WebServer:
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application as the template writes it. ``here``: its server on this host, None where it has none."""
+    """An application, for the template. ``here``: its server on this host, or None."""
 
     name: str
     health: str
@@ -55,68 +55,83 @@ class Application:
 
 
 def place(spec: Spec) -> tuple[str, ...]:
-    """Return the hosts that balance applications, and those that say how theirs are."""
+    """Return the hosts that balance applications, and the hosts that report the health of theirs."""
     return (*spec.hosts_of("edge"), *spec.hosts_of("app")) if spec.of_kind("edge") else ()
 
 
 def is_edge(spec: Spec, host: Host) -> bool:
-    """Say whether visitors come in at a host."""
+    """Return whether a host accepts visitors' connections."""
     return host.name in spec.hosts_of("edge")
 
 
 def declare(spec: Spec, host: Host) -> Declaration:
-    """An edge host uses all servers of applications, another one asks its own how they are."""
+    """Need all application servers on an edge host, and elsewhere only the local ones, for health checks."""
     if not spec.of_kind("edge"):
         return Declaration()
     peers = (Peer(HEALTH_PORT, "whether applications are well"),)
     if not is_edge(spec, host):
         return Declaration(needs=(Need("http", scope="here", first=False),), peers=peers)
-    # Applications come later: until the first is there, visitors get a 502.
+    # Applications start later: until the first one runs, visitors get a 502.
     return Declaration(
         (Offer(BalancerTerms(SOCKETS, CHANGING), WEB_PORT, trusting=True),), (Need("http", first=False),), peers
     )
 
 
 def servers(context: Context) -> dict[str, Binding[HttpTerms]]:
-    """Return every application server by the name that it has here: its host's, while there is one application."""
-    found = context.bound(HttpTerms)
-    several = len({each.server.component for each in found}) > 1
-    return {f"{each.server.component}.{each.host.name}" if several else each.host.name: each for each in found}
+    """Return every application server by name: the host's name, with a prefix if there are several applications."""
+    bindings = context.bound(HttpTerms)
+    has_several = len({binding.server.component for binding in bindings}) > 1
+    return {
+        f"{binding.server.component}.{binding.host.name}" if has_several else binding.host.name: binding
+        for binding in bindings
+    }
 
 
 def applications(context: Context) -> tuple[Application, ...]:
-    """Return the applications that this host knows, sorted."""
-    known = servers(context)
+    """Return the applications that this host is bound to, sorted by name."""
+    bindings = servers(context)
     return tuple(
-        _application(context, [pair for pair in known.items() if pair[1].server.component == name])
-        for name in sorted({each.server.component for each in known.values()})
+        _application(context, [pair for pair in bindings.items() if pair[1].server.component == name])
+        for name in sorted({binding.server.component for binding in bindings.values()})
     )
 
 
-def _application(context: Context, known: list[tuple[str, Binding[HttpTerms]]]) -> Application:
-    own = tuple(WebServer(name, each.host.name, each.host.address, each.offer.port) for name, each in known)
-    here = next((each for each in own if each.host == context.host.name), None)
-    asked = next((each for _, each in known if each.host == context.host), known[0][1])
-    terms = asked.offer.terms
-    return Application(asked.server.component, literal(terms.health), literal(terms.health_host), own, here)
+def _application(context: Context, bindings: list[tuple[str, Binding[HttpTerms]]]) -> Application:
+    web_servers = tuple(
+        WebServer(name, binding.host.name, binding.host.address, binding.offer.port) for name, binding in bindings
+    )
+    local_server = next((server for server in web_servers if server.host == context.host.name), None)
+    checked_binding = next((binding for _, binding in bindings if binding.host == context.host), bindings[0][1])
+    terms = checked_binding.offer.terms
+    return Application(
+        checked_binding.server.component, literal(terms.health), literal(terms.health_host), web_servers, local_server
+    )
 
 
 def drain(context: Context, server: Member) -> Drain | None:
-    """Take one application server out of use on this edge host, and put it back. Nothing is reloaded.
+    """Return the commands that drain and undrain one application server on this edge host, without a reload.
 
-    None for what is no application, and on a host that only asks how its own is.
+    Returns None if ``server`` is no application, or this is no edge host.
     """
-    known = next((each for each in servers(context).items() if each[1].server == server), None)
-    if known is None or not is_edge(context.spec, context.host):
+    named_binding = next((pair for pair in servers(context).items() if pair[1].server == server), None)
+    if named_binding is None or not is_edge(context.spec, context.host):
         return None
-    name, binding = known
-    where = f"{binding.host.address}:{binding.offer.port}"
-    return Drain((DRAIN, "out", name, where), (DRAIN, "back", name), settle_s=0)
+    name, binding = named_binding
+    address = f"{binding.host.address}:{binding.offer.port}"
+    return Drain((DRAIN, "out", name, address), (DRAIN, "back", name), settle_s=0)
 
 
 def drain_host(context: Context) -> Drain | None:
-    """Have this host tell all edge hosts that its applications want no new requests; what has begun goes on."""
-    checks = [f"here_{each.name}/{one}" for each in applications(context) if each.here for one in ("first", "second")]
+    """Return the commands that make all edge hosts stop and resume sending new requests to this host.
+
+    Requests in progress continue.
+    """
+    checks = [
+        f"here_{application.name}/{check_name}"
+        for application in applications(context)
+        if application.here
+        for check_name in ("first", "second")
+    ]
 
     def set_to(state: str) -> tuple[str, ...]:
         return ("sh", "-c", _TELL, "; ".join(f"set server {check} state {state}" for check in checks))

@@ -7,7 +7,7 @@ from holdfast.model.contract import Component, on_all_hosts
 component = Component(
     name="hardware",
     purpose="early warning of failing disks, memory and network cards",
-    place=on_all_hosts,  # A design does not know which ones are virtual.
+    place=on_all_hosts,  # The Design cannot distinguish virtual from physical hosts.
     build=build,
     probes=probes,
     # Moving work away from a failing disk takes an apply, so that disk must not stop one.

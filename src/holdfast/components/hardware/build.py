@@ -14,7 +14,7 @@ def build(_context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     service = render(__package__, "service.j2", library=LIBRARY, name=NAME, report=REPORT)
     return (
-        # Without smartd: where it finds no disk, it would be a failed unit.
+        # smartd is masked: on a host without disks that it supports, its unit would fail.
         Package("smartmontools", masked=True, physical_only=True),
         *package(__package__, "hardware"),
         File(f"/etc/systemd/system/{SERVICE}", service),

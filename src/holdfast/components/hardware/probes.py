@@ -1,4 +1,4 @@
-"""The last report of the timer. The probe itself asks no device: a dying disk can take minutes to answer."""
+"""Read the timer's last report. The probe itself queries no device: a dying disk can take minutes to answer."""
 
 from holdfast.components.hardware.build import REPORT, TIMER
 from holdfast.components.hardware.readings import read_report

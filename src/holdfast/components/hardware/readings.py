@@ -1,4 +1,4 @@
-"""What the report of a server's devices means."""
+"""Turn the report on a server's devices into a reading."""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -11,18 +11,18 @@ Device = Mapping[str, Any]
 
 # Three runs of the timer.
 STALE_S = 1800
-# New errors in a week that healthy devices have, too. Any other counter warns of the first one.
+# New errors per week that are normal for healthy devices. Any other counter warns at the first error.
 TOLERATED = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
-# Data that cannot be read now: these warn without growing.
+# Data that cannot be read now: these counters warn even if they do not grow.
 NEVER_NORMAL = ("pending sectors", "mismatched sectors")
-# These do so during a disk's first week here, until it is known that they stand still.
+# These warn without growth only during a disk's first week here, until they are known to be stable.
 DAMAGE = ("reallocated sectors", "uncorrectable errors", "media errors")
 WORN_PERCENT, WORN_WITHIN_DAYS = 90, 90
 # Most disks are specified up to 60 °C, most SSDs up to 70 °C.
 HOT_DISK_C, HOT_SSD_C, MARGIN_C = 60, 70, 5
-# A sound quartz stays within 100.
+# A healthy oscillator stays within 100 ppm.
 DRIFT_MAX_PPM = 200
-# What every server has, whether it tells of it or not.
+# Every server has these devices, whether or not it reports them.
 EXPECTED = ("disk", "memory", "sensor", "network card")
 
 _REPLACE = "check the backups (holdfast backup check), move leaders away (holdfast switchover), replace the part"
@@ -42,22 +42,30 @@ def read_report(output: Output) -> Reading:
     return _judged(report["devices"], report["disks_gone"])
 
 
-def _unavailable(why: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
-    return Reading(State.OK, "", f"not available here: {why}", facts, warnings, available=False)
+def _unavailable(reason: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
+    return Reading(State.OK, "", f"not available here: {reason}", facts, warnings, available=False)
 
 
 def _judged(devices: Sequence[Device], disks_gone: int) -> Reading:
-    facts = {name: text for each in devices for name, text in _facts(each)}
-    failing = [(Code.DEVICE_FAILING, _sentence(each, words)) for each in devices if (words := list(_symptoms(each)))]
+    facts = {name: text for device in devices for name, text in _facts(device)}
+    failing = [
+        (Code.DEVICE_FAILING, _sentence(device, symptoms))
+        for device in devices
+        if (symptoms := list(_symptoms(device)))
+    ]
     missing = [(Code.DISK_MISSING, f"{disks_gone} of last week's disks can no longer be read")] if disks_gone else []
     warnings = by_code([*failing, *missing])
-    if failures := [_sentence(each, each["failures"]) for each in devices if each["failures"]]:
+    if failures := [_sentence(device, device["failures"]) for device in devices if device["failures"]]:
         return Reading(State.DEGRADED, "", "; ".join(failures), facts, warnings, _REPLACE)
-    read = {each["kind"] for each in devices if not each["unreadable"]}
-    if "disk" not in read:
+    readable_kinds = {device["kind"] for device in devices if not device["unreadable"]}
+    if "disk" not in readable_kinds:
         return _unavailable("no disk gives SMART data", facts, warnings)
-    unseen = [kind for kind in EXPECTED if kind not in read] + [_name(each) for each in devices if each["unreadable"]]
-    return Reading(State.OK, "", f"not available here: {', '.join(unseen)}" if unseen else "", facts, warnings)
+    unavailable = [kind for kind in EXPECTED if kind not in readable_kinds] + [
+        _name(device) for device in devices if device["unreadable"]
+    ]
+    return Reading(
+        State.OK, "", f"not available here: {', '.join(unavailable)}" if unavailable else "", facts, warnings
+    )
 
 
 def _symptoms(device: Device) -> Iterator[str]:
@@ -86,9 +94,9 @@ def _hot_c(gauges: Mapping[str, float]) -> float:
 def _facts(device: Device) -> Iterator[tuple[str, str]]:
     """Yield every value by its name. Numbers become metrics, and a "share of" something gets a forecast."""
     name = _name(device)
-    for what, value in (device["counters"] | device["gauges"]).items():
+    for metric, value in (device["counters"] | device["gauges"]).items():
         # Without an exponent, or it would not count as a number.
-        yield f"{name}: {what}", f"{value:f}".rstrip("0").rstrip(".")
+        yield f"{name}: {metric}", f"{value:f}".rstrip("0").rstrip(".")
     if "wear" in device["gauges"]:
         yield f"share of rated writes ({name})", f"{device['gauges']['wear'] / 100:.2f}"
     if device["days_left"] is not None:
@@ -102,6 +110,6 @@ def _name(device: Device) -> str:
 
 
 def _sentence(device: Device, findings: Sequence[str]) -> str:
-    # Whoever swaps a disk asks for its serial number.
+    # The technician who swaps a disk needs its serial number.
     serial = f" (serial {device['serial']})" if device["serial"] else ""
     return f"{_name(device)}{serial} {' and '.join(findings)}"

@@ -1,4 +1,4 @@
-"""The floating address: on exactly one edge host, and on another within a second."""
+"""Keep the floating address on exactly one edge host, and move it to another within a second."""
 
 from holdfast.components.keepalived.build import build, check, declare, drain_host, outage, place
 from holdfast.components.keepalived.faults import MILESTONES, faults
@@ -6,8 +6,8 @@ from holdfast.components.keepalived.probes import probes, violations
 from holdfast.components.keepalived.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
-# No switchover: a restart sends priority 0 first, and another host takes the address at once. The holder
-# still comes last, so that the address moves once and not with every host.
+# No switchover: a restart first sends priority 0, so another host takes the address at once. The holder is
+# still changed last, so that the address moves only once.
 component = Component(
     name="keepalived",
     purpose="keeps the floating address on a working server",

@@ -1,4 +1,4 @@
-"""VRRP on every edge host."""
+"""Configure keepalived (VRRP) on every edge host."""
 
 import json
 from ipaddress import IPv4Address
@@ -15,39 +15,39 @@ from holdfast.model.terms import EntryTerms
 UNIT = "keepalived.service"
 CONFIG = "/etc/keepalived/keepalived.conf"
 INTERFACE, RELEASE, PROBE = f"{LIBRARY}/vip-interface", f"{LIBRARY}/vip-release", f"{LIBRARY}/vip-probe"
-# What looks after the host for keepalived: a service of its own.
+# A separate service that runs keepalived's health checks.
 PACKAGE = "vip_watch"
 WATCH_UNIT, WATCH_FACTS = "vip-watch.service", "/etc/holdfast/vip.json"
 RUN = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
 VRRP_PROTOCOL, PEER_PORT = 112, 7905
-# The first standby takes over after twelve silent adverts and the skew, 0.25 s; each further one 0.08 s later. With
-# the same timeout two become holder within a millisecond, and neighbours may remember the one that yields. Many
-# small steps and not three of 0.1 s: on links that lose 30 % each way three in a row are lost every other second.
+# The first standby takes over after twelve missed adverts plus the skew, 0.25 s; each further one 0.08 s later. With
+# equal timeouts two take over within a millisecond, and neighbours may cache the one that yields. Many short
+# intervals, not three of 0.1 s: with 30 % loss each way, three adverts in a row are lost every other second.
 ADVERT_INTERVAL_S = 0.02
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4
-# So long nobody has the address after its holder died: measured 0.5 to 0.8 s.
+# How long no host has the address after its holder died; measured: 0.5 to 0.8 s.
 MOVE_S = 1.0
-# A provider is asked within this time after that: the new holder must be sure of itself, and find out where it is.
+# Further time until the provider is called: the new holder first confirms its role and looks up its location.
 ASKING_S = 2.0
-# Who was silent for so long is no longer counted as one of the edge hosts, and a host that gave the address up, as
-# another was believed to hold it, tries again.
+# A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
+# another seemed to hold it tries again after this time.
 MEMORY_S = 90.0
-# So often the holder tells its neighbours again, by its place in line. Two that hold the address, as one is cut off
-# from the other but not from customers, must not speak in step: then the wrong one would always have the last word.
+# Interval of the holder's gratuitous ARP, by rank. Two holders that are cut off from each other, but not from
+# clients, must not announce in step: the wrong one could then always announce last.
 ANNOUNCED_EVERY_S = (2, 3, 5, 7, 11)
-# Points of the first host, what the holder has more than others, and what a failing check costs: a holder always
-# outweighs those who come back, and a failing one is outweighed by everybody (at least 20 against at most 20).
+# The first host's priority, the holder's bonus, and the penalty for a failed check. A holder always outranks a
+# returning host, and every healthy host outranks a failing one (at least 20 against at most 20).
 FIRST_PRIORITY, HOLDER_BONUS, CHECK_COST = 120, 100, 200
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """The edge hosts, when the spec asks for a floating address."""
+    """Return the edge hosts if the spec has a floating address."""
     return spec.hosts_of("edge") if spec.entry.vip else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Needs the edge on its own host (that is what it checks), and talks VRRP to its peers."""
+    """Declare a need for the local edge, which is health-checked, and the VRRP and UDP traffic between peers."""
     peers = (Peer(VRRP_PROTOCOL, "VRRP adverts", "vrrp"), Peer(PEER_PORT, "who holds the address?", "udp"))
     return Declaration(needs=(Need("entry", scope="here"),), peers=peers)
 
@@ -59,14 +59,14 @@ def move_s(spec: Spec) -> float:
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return what the death of members costs: the address moves."""
+    """Return the outage that a loss of members causes: the time to move the address, if any member is left."""
     if loss.left and not loss.missing:
         return Outage(move_s(context.spec), "the floating address moves")
     return Outage(LASTING, "no server holds the floating address")
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
-    """Refuse a promise for which the provider is too slow."""
+    """Reject an RTO that is shorter than the time to move the address through the provider."""
     takes_s, promised_s = move_s(spec), spec.promises.rto_s
     if not spec.entry.moved_by_provider or len(spec.hosts_of("edge")) == 1 or takes_s <= promised_s:
         return ()
@@ -76,12 +76,12 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
 
 
 def has_own_uplink(spec: Spec) -> bool:
-    """Return whether visitors may come in by another interface than that on which the hosts talk."""
+    """Return whether visitors may arrive on a different interface than traffic between the hosts."""
     return bool(spec.entry.interface) or IPv4Address(spec.entry.vip) not in spec.network
 
 
 def drain_host(context: Context) -> Drain | None:
-    """Give the address to another host, if there is one: a stop sends priority 0."""
+    """Return a drain that hands the address over (a stop sends priority 0); None if there is no other host."""
     drain = Drain(("systemctl", "stop", UNIT), ("systemctl", "start", "--no-block", UNIT))
     return drain if len(context.peers) > 1 else None
 
@@ -105,21 +105,21 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _watch(context: Context, values: dict[str, object]) -> tuple[Part, ...]:
-    """Return the service that tells keepalived what it would otherwise start processes for."""
-    facts = json.dumps(settings(context), indent=2, sort_keys=True) + "\n"
-    unit = render(__package__, "watch.service.j2", library=LIBRARY, name=PACKAGE, settings=WATCH_FACTS, **values)
-    # It may be away for a moment at any time: the address stays where it is.
+    """Return the parts of vip-watch, which runs the checks so that keepalived never has to fork."""
+    settings_json = json.dumps(settings(context), indent=2, sort_keys=True) + "\n"
+    unit_text = render(__package__, "watch.service.j2", library=LIBRARY, name=PACKAGE, settings=WATCH_FACTS, **values)
+    # A restart is harmless at any time: the address does not move.
     return (
         Package("python3"),
         *package(__package__, PACKAGE, unit=WATCH_UNIT, effect=Effect.RELOAD),
-        File(WATCH_FACTS, facts, unit=WATCH_UNIT, effect=Effect.RELOAD),
-        File(f"/etc/systemd/system/{WATCH_UNIT}", unit, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        File(WATCH_FACTS, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        File(f"/etc/systemd/system/{WATCH_UNIT}", unit_text, unit=WATCH_UNIT, effect=Effect.RELOAD),
         Unit(WATCH_UNIT),
     )
 
 
 def settings(context: Context) -> dict[str, object]:
-    """Return all that the service must know."""
+    """Return the settings of vip-watch."""
     terms = context.bound(EntryTerms)[0].offer.terms
     return {
         "folder": RUN,
@@ -144,7 +144,7 @@ def _tool(path: str, template: str, values: dict[str, object]) -> File:
 def _values(context: Context) -> dict[str, object]:
     vip = context.spec.entry.vip or ""
     entry = context.bound(EntryTerms)[0].offer
-    place_in_line = context.peers.index(context.host)
+    rank = context.peers.index(context.host)
     others = [host for host in context.peers if host.name != context.host.name]
     return {
         "host": context.host,
@@ -156,9 +156,9 @@ def _values(context: Context) -> dict[str, object]:
         "apart": has_own_uplink(context.spec),
         "moved_by_provider": context.spec.entry.moved_by_provider,
         "advert_interval_s": ADVERT_INTERVAL_S,
-        "silent_adverts": SILENT_ADVERTS + STEP_ADVERTS * place_in_line,
-        "announced_every_s": announced_every_s(place_in_line),
-        "priority": priority(place_in_line, len(context.peers)),
+        "silent_adverts": SILENT_ADVERTS + STEP_ADVERTS * rank,
+        "announced_every_s": announced_every_s(rank),
+        "priority": priority(rank, len(context.peers)),
         "holder_bonus": HOLDER_BONUS,
         "check_cost": CHECK_COST,
         "config": CONFIG,
@@ -170,19 +170,19 @@ def _values(context: Context) -> dict[str, object]:
     }
 
 
-def priority(place_in_line: int, hosts: int) -> int:
-    """Return the VRRP priority of the host at a place in the line of succession, 0 for the first.
+def priority(rank: int, host_count: int) -> int:
+    """Return the VRRP priority of the host at ``rank`` in the order of succession (0 is the first).
 
-    Never the same twice: with equal ones two standbys answer a farewell of the holder at the same moment.
+    Priorities are unique: two standbys with the same one would take over together when the holder resigns.
     """
-    return FIRST_PRIORITY - place_in_line * min(30, 100 // hosts)
+    return FIRST_PRIORITY - rank * min(30, 100 // host_count)
 
 
-def announced_every_s(place_in_line: int) -> int:
-    """Return how often the host at a place in the line of succession announces an address that it holds."""
-    return ANNOUNCED_EVERY_S[min(place_in_line, len(ANNOUNCED_EVERY_S) - 1)]
+def announced_every_s(rank: int) -> int:
+    """Return the interval at which the host at ``rank`` announces the address while it is the holder."""
+    return ANNOUNCED_EVERY_S[min(rank, len(ANNOUNCED_EVERY_S) - 1)]
 
 
 def router_id(vip: str) -> int:
-    """Return the VRRP router id (1 to 255): the last number of the address, so two clusters rarely share one."""
+    """Return the VRRP router ID (1 to 255): the last octet of the address, so two clusters rarely share one."""
     return int(vip.rsplit(".", 1)[-1]) or 255

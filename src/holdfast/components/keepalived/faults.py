@@ -1,4 +1,4 @@
-"""What only this engine can suffer: adverts lost while all else passes, announcements nobody hears."""
+"""Faults specific to keepalived: dropped VRRP adverts, and dropped gratuitous ARP."""
 
 from dataclasses import replace
 
@@ -10,7 +10,7 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
 _TABLE = "holdfast_drill_announce"
-# This engine's ARP packets do not pass the ARP filter of the kernel, so they are dropped where frames leave.
+# keepalived's ARP packets bypass the kernel's ARP filter, so they are dropped at egress.
 # Arguments: the file that names the interfaces, floating address, table.
 _SILENCE = """
 set -eu
@@ -25,7 +25,7 @@ MILESTONES = (Milestone("route", UNIT, r"Entering MASTER STATE"),)
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name: context for context in contexts}
+    by_host = {context.host.name: context for context in contexts}
     return (
         Fault(
             "keepalived-adverts",
@@ -33,7 +33,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the address stays where it is: the holder answers the others in another way",
             "VRRP (protocol 112) is blocked between {hosts} and the other edge hosts, all else passes",
-            lambda targets, _hypervisor: _deaf(known, targets),
+            lambda targets, _hypervisor: _deaf(by_host, targets),
             ("C11",),
         ),
         Fault(
@@ -42,37 +42,43 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "clients find the new holder as soon as their neighbour tables forget the old one",
             "the floating address moved, but neighbours still have the old holder's hardware address",
-            on_each_member(known, _silence),
+            on_each_member(by_host, _silence),
             ("C12",),
         ),
     )
 
 
-def _deaf(known: dict[str, Context], targets: Targets) -> tuple[Injection, ...]:
+def _deaf(by_host: dict[str, Context], targets: Targets) -> tuple[Injection, ...]:
     return tuple(
         _unheard_by(name, senders, name in targets.hosts)
-        for name in known
-        if (senders := _unheard(known, targets, name))
+        for name in by_host
+        if (senders := _unheard(by_host, targets, name))
     )
 
 
-def _unheard_by(host: str, senders: tuple[str, ...], holds: bool) -> Injection:
+def _unheard_by(host: str, senders: tuple[str, ...], is_holder: bool) -> Injection:
     rules = tuple(f"ip saddr {sender} ip protocol 112 counter drop" for sender in senders)
-    made = drop_packets(host, "adverts", rules, ())
-    # As long as one host holds the address nobody else sends adverts: there may be nothing to drop.
-    return replace(made, evidence=tuple(replace(each, read=read_rules) for each in made.evidence)) if holds else made
+    injection = drop_packets(host, "adverts", rules, ())
+    # Only the holder sends adverts, so its own filter may have nothing to drop.
+    return (
+        replace(injection, evidence=tuple(replace(evidence, read=read_rules) for evidence in injection.evidence))
+        if is_holder
+        else injection
+    )
 
 
 def read_rules(output: Output) -> str:
-    """Read a table whose rules may have nothing to drop: they must be there."""
-    there = output.exit_code == 0 and '"rule"' in output.stdout
-    return read_dropped(output) or ("no other host sends adverts" if there else "")
+    """Report the dropped adverts. If there were none to drop, the existence of the rules is the evidence."""
+    has_rules = output.exit_code == 0 and '"rule"' in output.stdout
+    return read_dropped(output) or ("no other host sends adverts" if has_rules else "")
 
 
-def _unheard(known: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
-    """Return whose adverts a host shall not hear: all others' if it is a target itself, else those of the targets."""
+def _unheard(by_host: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
+    """Return the addresses whose adverts ``host`` drops: all other hosts if it is a target, else the targets."""
     return tuple(
-        context.host.address for name, context in known.items() if name != host and {name, host} & set(targets.hosts)
+        context.host.address
+        for name, context in by_host.items()
+        if name != host and {name, host} & set(targets.hosts)
     )
 
 
@@ -80,12 +86,12 @@ def _silence(context: Context) -> Injection:
     vip = context.spec.entry.vip or ""
     heal = ("nft", f"add table netdev {_TABLE}; delete table netdev {_TABLE}")
     inject = shell(_SILENCE, INTERFACE_FILE, vip, _TABLE)
-    shown = Evidence(("nft", "--json", "list", "table", "netdev", _TABLE), read_silence)
-    return Injection(context.host.name, (inject,), (heal,), (shown,))
+    evidence = Evidence(("nft", "--json", "list", "table", "netdev", _TABLE), read_silence)
+    return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
 def read_silence(output: Output) -> str:
-    """Read the table: it must be there. Hosts that do not take the address over have nothing to announce."""
+    """Report the dropped announcements. Only a new holder sends any, so the table's existence is enough."""
     return read_dropped(output) or (
         "no announcement leaves" if output.exit_code == 0 and _TABLE in output.stdout else ""
     )

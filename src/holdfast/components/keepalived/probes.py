@@ -1,4 +1,4 @@
-"""Who holds the floating address."""
+"""Probe which host holds the floating address."""
 
 from collections.abc import Mapping
 
@@ -10,11 +10,11 @@ from holdfast.model.probes import Probe, Reading
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Whether keepalived runs, and whether the address is on an interface of this host."""
+    """Return the probe that checks whether keepalived runs and whether this host has the address."""
     return (Probe("vrrp", (PROBE,), read_vrrp, units=(UNIT, WATCH_UNIT)),)
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Two holders answer for one address: clients reach one or the other by chance."""
+    """Report a violation if several hosts hold the address: clients would reach one of them at random."""
     holders = [member.host for member, reading in sorted(readings.items()) if reading.role == HOLDER]
     return (f"the floating address is held by {' and '.join(holders)} at once",) if len(holders) > 1 else ()

@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Turn the output of keepalived's probe into a reading."""
 
 from holdfast.model.probes import Output, Reading, State
 
@@ -6,20 +6,21 @@ HOLDER, STANDBY = "holder", "standby"
 
 
 def read_vrrp(output: Output) -> Reading:
-    """Read ``unit=`` and ``watch=``, systemd's words, and ``address=``, the interface that has it (empty: none).
+    """Return the reading for the probe's ``key=value`` lines.
 
-    ``why=``: why this host must keep its hands off the address (empty: it need not).
+    ``unit``, ``watch``: the systemd states of keepalived and vip-watch. ``address``: the interface that has the
+    floating address, if any. ``why``: the reason why this host must not hold the address, if any.
     """
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if output.exit_code or "unit" not in facts:
         return Reading(State.UNKNOWN, reason=f"the host could not be asked: {output.stderr.strip() or 'no answer'}")
     role = HOLDER if facts.get("address") else STANDBY
     if facts["unit"] == "active" and facts.get("watch") == "active":
-        why = facts.pop("why", "")
-        return Reading(State.DEGRADED if why else State.OK, role, why, facts)
+        reason = facts.pop("why", "")
+        return Reading(State.DEGRADED if reason else State.OK, role, reason, facts)
     if facts["unit"] == "active":
-        why = "vip-watch does not run: the address would stay on this host although its edge does not answer"
-        return Reading(State.DEGRADED, role, why, facts)
+        reason = "vip-watch does not run: the address would stay on this host although its edge does not answer"
+        return Reading(State.DEGRADED, role, reason, facts)
     if facts["unit"] in ("activating", "reloading"):
         return Reading(State.STARTING, role, "keepalived is starting", facts)
     return Reading(State.DOWN, role, f"keepalived does not run ({facts['unit']})", facts)

@@ -1,4 +1,4 @@
-"""What keepalived says when the floating address moves."""
+"""Log messages that explain a move of the floating address."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

@@ -1,4 +1,4 @@
-"""A cache without copies: every server has a share of the keys, and clients speak to all of them."""
+"""A sharded cache without replication: each server holds a share of the keys, and clients connect to all servers."""
 
 from holdfast.components.memcached.build import build, declare
 from holdfast.components.memcached.faults import faults
@@ -6,7 +6,7 @@ from holdfast.components.memcached.probes import probes
 from holdfast.components.memcached.spec import MemcachedOptions, notes, weaknesses
 from holdfast.model.contract import Component, Drills, Rules
 
-# Not vital: an application makes what it does not find there, so a dead server costs customers time, not service.
+# Not vital: applications recompute missing entries, so a dead server slows the site down but causes no outage.
 component = Component(
     name="memcached",
     purpose="a cache: keeps disposable data in memory, so that pages load faster",

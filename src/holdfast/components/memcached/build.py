@@ -1,4 +1,4 @@
-"""One server on every host of the layer, none of which knows another."""
+"""Run an independent memcached server on every host of the layer."""
 
 from holdfast.components.memcached.spec import MemcachedOptions
 from holdfast.model.component import Context, Declaration, Offer
@@ -12,16 +12,16 @@ UNIT, PORT = "memcached.service", 11211
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """It offers its share of the cache to those who speak to all servers."""
+    """Offer this server as one shard of the cache."""
     return Declaration((Offer(CacheShardTerms(), PORT, trusting=True),))
 
 
 def build(context: Context) -> tuple[Part, ...]:
-    """Return the parts of one server. It reads its settings at its start only."""
+    """Return the parts of one server. memcached reads its settings only at start, so a change needs a restart."""
     options = MemcachedOptions.of(context.layer)
     settings = render(__package__, "memcached.conf.j2", host=context.host, port=PORT, megabytes=options.megabytes)
-    share = f"{PROGRAM} {context.layer.name}" if options.memory_percent(context.host.name) else ""
-    drop_in = render(__package__, "memcached.service.j2", share=share)
+    budget_command = f"{PROGRAM} {context.layer.name}" if options.memory_percent(context.host.name) else ""
+    drop_in = render(__package__, "memcached.service.j2", share=budget_command)
     return (
         Package("memcached", UNIT),
         File("/etc/memcached.conf", settings, unit=UNIT, effect=Effect.RESTART),

@@ -1,4 +1,4 @@
-"""What only this engine can suffer: it forgets everything at once, on all servers."""
+"""The fault specific to memcached: all servers are flushed at once."""
 
 from holdfast.components.injections import on_each_host
 from holdfast.components.memcached.build import PORT
@@ -34,11 +34,11 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _flush(host: str, address: str) -> Injection:
-    flush, ask = (("bash", "-c", script, "drill", address, str(PORT)) for script in (_FLUSH, ASK))
-    return Injection(host, (flush,), (), (Evidence(ask, read_flushed),))
+    flush, stats = (("bash", "-c", script, "drill", address, str(PORT)) for script in (_FLUSH, ASK))
+    return Injection(host, (flush,), (), (Evidence(stats, read_flushed),))
 
 
 def read_flushed(output: Output) -> str:
-    """Read how often the server was emptied."""
-    times = counters(output.stdout).get("cmd_flush", "0")
-    return f"its counter cmd_flush is at {times}" if times != "0" and not output.exit_code else ""
+    """Report how often the server was flushed; "" if never."""
+    flush_count = counters(output.stdout).get("cmd_flush", "0")
+    return f"its counter cmd_flush is at {flush_count}" if flush_count != "0" and not output.exit_code else ""

@@ -1,11 +1,11 @@
-"""Whether a server answers, and how full it is."""
+"""Probe whether a server answers, and how full it is."""
 
 from holdfast.components.memcached.build import PORT, UNIT
 from holdfast.components.memcached.readings import read_stats
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
-# To a server that refuses the connection, writing fails: what it said is read all the same. Arguments: address, port.
+# Ignores SIGPIPE, to read the error message of a server that rejects the connection. Arguments: address, port.
 ASK = r"""
 trap '' PIPE
 exec 3<> "/dev/tcp/$1/$2" || exit 1
@@ -15,5 +15,5 @@ cat <&3
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the server for its counters, as a client would."""
+    """Return the probe that requests the server's counters, as a client would."""
     return (Probe("stats", ("bash", "-c", ASK, "stats", context.host.address, str(PORT)), read_stats, units=(UNIT,)),)

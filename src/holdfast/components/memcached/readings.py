@@ -1,21 +1,26 @@
-"""What the answers of its probes mean."""
+"""Turn the output of memcached's probe into a reading."""
 
 from holdfast.model.probes import Output, Reading, State
 
 
 def counters(text: str) -> dict[str, str]:
-    """Return the counters of an answer to ``stats``."""
+    """Parse the response to ``stats`` into counters by name."""
     rows = (line.split(maxsplit=2) for line in text.splitlines() if line.startswith("STAT "))
     return {row[1]: row[2] for row in rows if len(row) == 3}
 
 
 def read_stats(output: Output) -> Reading:
-    """Read the counters; a server that is busy with others says so."""
+    """Return the reading for the response to ``stats``; a server that is out of connections is degraded."""
     if "Too many open connections" in output.stdout:
         return Reading(State.DEGRADED, reason="it refuses new clients: all its connections are in use")
-    found = counters(output.stdout)
-    if output.exit_code or "limit_maxbytes" not in found:
+    stats = counters(output.stdout)
+    if output.exit_code or "limit_maxbytes" not in stats:
         refused = "Connection refused" in output.stderr
         return Reading(State.DOWN, reason="nothing listens on its port" if refused else "it does not answer")
-    facts = {"items": "curr_items", "bytes": "bytes", "limit_bytes": "limit_maxbytes", "evictions": "evictions"}
-    return Reading(State.OK, facts={name: found[counter] for name, counter in facts.items()})
+    counter_by_fact = {
+        "items": "curr_items",
+        "bytes": "bytes",
+        "limit_bytes": "limit_maxbytes",
+        "evictions": "evictions",
+    }
+    return Reading(State.OK, facts={name: stats[counter] for name, counter in counter_by_fact.items()})

@@ -24,38 +24,42 @@ class MemcachedOptions(ShardedOptions):
     )
 
     def memory_bytes(self, _host: str) -> int:
-        """Return one server's part of the cache."""
+        """Return the cache size of one server."""
         return self.megabytes * 2**20
 
     def memory_percent(self, _host: str) -> int:
-        """Return a tenth, unless the file gives a size."""
+        """Return 10 %, or 0 if the cluster file sets ``maxmemory``."""
         return 0 if "maxmemory" in self.model_fields_set else 10
 
     @property
     def megabytes(self) -> int:
-        """The memory as memcached wants it."""
+        """``maxmemory`` in megabytes, the unit that memcached expects."""
         return int(self.maxmemory[:-2]) * _MEGABYTES[self.maxmemory[-2:]]
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return what is lost with a server, as there are no copies; and who else reads what an application keeps."""
-    hosts = len(layer.hosts)
-    share = f"1/{hosts} of the keys" if hosts > 1 else "all keys"
-    what = f"layer {layer.name} keeps no copies: losing or restarting a server loses {share}"
+    """Report the keys that are lost with a server, and applications that share the cache without isolation."""
+    host_count = len(layer.hosts)
+    share = f"1/{host_count} of the keys" if host_count > 1 else "all keys"
+    message = f"layer {layer.name} keeps no copies: losing or restarting a server loses {share}"
     remedy = "store only data there that the application can recreate"
-    lost = Finding(what, ", ".join(layer.hosts), remedy, severity="info")
-    options = {each.name: each.options for each in spec.layers.values()}
-    users = [name for name, each in options.items() if isinstance(each, SiteOptions) and each.uses(layer.name)]
+    data_loss = Finding(message, ", ".join(layer.hosts), remedy, severity="info")
+    options = {other.name: other.options for other in spec.layers.values()}
+    users = [
+        name
+        for name, layer_options in options.items()
+        if isinstance(layer_options, SiteOptions) and layer_options.uses(layer.name)
+    ]
     if len(users) < 2:
-        return (lost,)
-    what = (
+        return (data_loss,)
+    message = (
         f"{', '.join(users)} share {layer.name}, which asks for no password: each reads and changes what others keep"
     )
     remedy = "let one of them have it, and say in the others which cache they use: cache: none"
-    return lost, Finding(what, f"layers.{layer.name}", remedy)
+    return data_loss, Finding(message, f"layers.{layer.name}", remedy)
 
 
 def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:
-    """Yield for the design document what it does without: copies and encryption."""
+    """Yield notes for the design document: memcached has no replication, passwords or encryption."""
     yield Note(Topic.ARCHITECTURE, "Memcached keeps no copies: a failed server takes its share of the cache with it.")
     yield Note(Topic.SECURITY, "Memcached has neither passwords nor encryption. Only the firewall protects it.")

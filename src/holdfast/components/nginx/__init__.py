@@ -1,4 +1,4 @@
-"""The edge: TLS, HTTP/2, and the way to every application server."""
+"""The edge: terminates TLS and HTTP/2, and proxies requests to the application servers."""
 
 from holdfast.components.nginx.build import build, declare, drain_host
 from holdfast.components.nginx.faults import faults

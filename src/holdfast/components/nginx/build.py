@@ -1,4 +1,4 @@
-"""The edge of one edge host."""
+"""Build the parts of nginx on an edge host."""
 
 import re
 from dataclasses import asdict
@@ -33,22 +33,22 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_
 UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
-# Before the name of a staging copy.
+# The name of a staging copy is appended.
 PASSWORDS = "/etc/nginx/htpasswd-"
 RELOAD, RESTART = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
 VISITORS, HOLD = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
 # Limits of a restart: for requests in flight to finish, and for new connections to wait.
 DRAIN_S, HOLD_S = 2, 5
-# A mark: a reload or restart is about to come.
+# This file exists while a reload or restart is imminent.
 CLOSING = "/run/holdfast-edge/closing"
-# The first exists while this host's disk has no room for uploads. The second grows by a byte with each upload.
+# The first file exists while the disk is too full for uploads. The second grows by a byte with each upload.
 NO_ROOM, UPLOADED = "/run/holdfast-edge/no-room", "/run/holdfast-uploaded"
 ROOM, ROOM_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
-# A name of our own on the public port: it proves that port, and takes no path from the application.
+# An internal server name: health checks test the public port without taking a path from the application.
 LOCAL_NAME = "edge.holdfast.internal"
-# On this host only: where nothing is known, so that a copy is asked for.
+# A local server that answers 404 to everything, which makes nginx serve a stale cache entry.
 NOWHERE_PORT = 7903
-# How each request stands in the log: a JSON object a line.
+# The access log has one JSON object per line.
 ACCESS_LOG = LogFileTerms(
     name="http",
     path="/var/log/nginx/access.log",
@@ -57,36 +57,36 @@ ACCESS_LOG = LogFileTerms(
     text="{method} {host}{uri} {status} in {seconds} s for {client}",
 )
 LOG_SETTINGS, LOG_UNIT = "/etc/logrotate.d/nginx", "nginx-logrotate"
-# The log is rotated at the first size; all its files together are cut down to the second.
+# The size at which the log is rotated, and the limit for all log files together.
 LOG_FILE_MB, LOGS_MB = 100, 500
-# A reload gives transfers so long, and a stream may be silent for an hour.
+# How long transfers may continue after a reload, and how long a stream may be idle.
 FINISH_S, STREAM_S = 300, 3600
-# What pages are made of: see nginx.conf.
+# The kinds of static assets; see nginx.conf.
 FILES = ("code", "picture", "unsaid")
 UPLOADS_BYTES, UPLOADS_MIN = 4 * 1024**3, 8
 # Bodies of up to this size fit into a tenth of the memory of a server with 2 GB.
 IN_MEMORY_BYTES = 128 * 1024**2
 UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
-# So many reloads may have workers that finish at the same time.
+# The workers of at most this many earlier reloads may still be finishing their requests.
 OLD_RELOADS = 4
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Open to everybody on 443 and 80; reaches the applications through the balancers of the edge hosts."""
-    # What proves from its own host that the public port works, and the unit that must outlive its users.
+    """Offer the public ports 443 and 80, and require the edge hosts' balancers, which lead to the applications."""
+    # The local health check of the public port, and the unit that must outlive its dependents.
     terms = EntryTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
     entries = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
-    # Without an application nginx is still a sound server: it answers 502 until the first is there.
-    public = Need("public-certificate", optional=True, flow=False)
-    copies = (Need("staging", first=False, optional=True),) if spec.stagings else ()
-    needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public, *copies)
+    # nginx also works without an application: it answers 502 until one is up.
+    public_certificate = Need("public-certificate", optional=True, flow=False)
+    staging_needs = (Need("staging", first=False, optional=True),) if spec.stagings else ()
+    needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public_certificate, *staging_needs)
     offers, admissions = (*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), listeners.admissions(NginxOptions.of(layer))
-    declared = Declaration(offers, needs, ports=(NOWHERE_PORT,), user=USER, admissions=admissions)
-    return with_relay(declared) if spec.sites else declared
+    declaration = Declaration(offers, needs, ports=(NOWHERE_PORT,), user=USER, admissions=admissions)
+    return with_relay(declaration) if spec.sites else declaration
 
 
 def drain_host(_context: Context) -> Drain:
-    """Tell clients not to keep their connections: these would break when the floating address moves."""
+    """Return a drain that turns keep-alive off: open connections would break when the floating address moves."""
     return Drain(("install", "-D", "--mode=644", "/dev/null", CLOSING), ("rm", "-f", CLOSING), settle_s=2.0)
 
 
@@ -97,9 +97,9 @@ def build(context: Context) -> tuple[Part, ...]:
     drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS, restart=RESTART)
     return (
         Package("nginx"),
-        # So that no client takes all connections.
+        # Limits the connections per client.
         Package("nftables"),
-        # For a reload, which looks for old workers.
+        # The reload script looks for old workers.
         Package("procps"),
         *_upload_limit(),
         *_log_rotation(),
@@ -118,11 +118,17 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _restart(options: NginxOptions) -> tuple[Part, ...]:
-    words = {"closing": CLOSING, "restart": HOLD, "drain_s": DRAIN_S, "local_name": LOCAL_NAME, "unit": UNIT}
+    template_values = {
+        "closing": CLOSING,
+        "restart": HOLD,
+        "drain_s": DRAIN_S,
+        "local_name": LOCAL_NAME,
+        "unit": UNIT,
+    }
     return (
         Link(f"{FIREWALL_TABLES}/visitors.nft", VISITORS),
         File(HOLD, render(__package__, "restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S)),
-        File(RESTART, render(__package__, "restart.sh.j2", **words), mode=0o755),
+        File(RESTART, render(__package__, "restart.sh.j2", **template_values), mode=0o755),
     )
 
 
@@ -130,14 +136,14 @@ def _ipv6(server: listeners.Listeners) -> File:
     return _reloading(server.ipv6_file, render(__package__, "listen.conf.j2", listeners=server.ports))
 
 
-def _staging_password(copy: Binding[StagingTerms]) -> File:
-    """Read at each request. It is random, so a hash would add nothing."""
-    line = f"{VISITOR}:{{PLAIN}}{value(copy.offer.terms.secret)}\n"
-    return File(f"{PASSWORDS}{copy.server.component}", line, group=USER, mode=0o640, sensitive=True)
+def _staging_password(staging: Binding[StagingTerms]) -> File:
+    """Return the htpasswd file, which nginx reads per request. The password is random, so a hash adds nothing."""
+    line = f"{VISITOR}:{{PLAIN}}{value(staging.offer.terms.secret)}\n"
+    return File(f"{PASSWORDS}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
 
 
 def _upload_limit() -> tuple[Part, ...]:
-    """Return what looks at the disk after each upload: a timer alone would let gigabytes through."""
+    """Return the parts that check free space after each upload; a timer alone would let gigabytes through."""
     limits = {"uploads_until": UPLOADS_REFUSED_PERCENT, "small_until": DISK_NEARLY_FULL_PERCENT}
     script = render(__package__, "room.sh.j2", no_room=NO_ROOM, uploaded=UPLOADED, **limits)
     return (
@@ -148,8 +154,8 @@ def _upload_limit() -> tuple[Part, ...]:
 
 
 def _log_rotation() -> tuple[Part, ...]:
-    """Return what limits the access log: visitors make it grow, on the disk of the database."""
-    words = {
+    """Return the parts that cap the access log, which visitors can grow and which shares the database's disk."""
+    template_values = {
         "file_mb": LOG_FILE_MB,
         "log": ACCESS_LOG.path,
         "settings": LOG_SETTINGS,
@@ -158,8 +164,12 @@ def _log_rotation() -> tuple[Part, ...]:
     }
     return (
         Package("logrotate"),
-        File(LOG_SETTINGS, render(__package__, "logrotate.j2", all_mb=LOGS_MB, user=USER, unit=UNIT, **words)),
-        File(f"/etc/systemd/system/{LOG_UNIT}.service", render(__package__, "logrotate.service.j2", **words)),
+        File(
+            LOG_SETTINGS, render(__package__, "logrotate.j2", all_mb=LOGS_MB, user=USER, unit=UNIT, **template_values)
+        ),
+        File(
+            f"/etc/systemd/system/{LOG_UNIT}.service", render(__package__, "logrotate.service.j2", **template_values)
+        ),
         *running_unit(f"{LOG_UNIT}.timer", render(__package__, "logrotate.timer.j2")),
     )
 
@@ -169,19 +179,19 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "options": options,
         "routes": routes(context),
         "anything": anything(context),
-        "closed": sorted({each.server.component for each in context.bound(HttpTerms) if each.offer.terms.closed}),
+        "closed": sorted({app.server.component for app in context.bound(HttpTerms) if app.offer.terms.closed}),
         "copies": context.bound(StagingTerms),
         "passwords": PASSWORDS,
         "nowhere_port": NOWHERE_PORT,
         "closing": CLOSING,
         "no_room": NO_ROOM,
         "uploaded": UPLOADED,
-        "hosts": sorted({each.host.name for each in context.bound(HttpTerms)}),
+        "hosts": sorted({app.host.name for app in context.bound(HttpTerms)}),
         "stream_s": STREAM_S,
         **_balancers(context),
         **_page_caches(context),
         "files": FILES,
-        "names": sorted({domain for each in context.bound(HttpTerms) for domain in each.offer.terms.domains}),
+        "names": sorted({domain for app in context.bound(HttpTerms) for domain in app.offer.terms.domains}),
         "strict": not anything(context) and not options.http_proxies,
         "sites": listeners.of_sites(options),
         "unknown_names": listeners.of_unknown_names(options),
@@ -189,7 +199,7 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "on_disk": largest_body_bytes(options) > IN_MEMORY_BYTES,
         "below": below,
         "sensitive_path": SENSITIVE_PATH,
-        "edges": [each.address for each in context.peers if each != context.host],
+        "edges": [host.address for host in context.peers if host != context.host],
         "relay": relay_of(context),
         "finish_s": FINISH_S,
         "local_name": LOCAL_NAME,
@@ -198,11 +208,11 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
 
 
 def _balancers(context: Context) -> dict[str, object]:
-    """Return where the balancer of this host is, and those of others."""
-    found = context.bound(BalancerTerms)
-    own = next(each for each in found if each.host == context.host)
-    others = [(each.host.address, each.offer.port) for each in found if each != own]
-    return {"balancers": others, "sockets": own.offer.terms.sockets, "changing": own.offer.terms.changing}
+    """Return the template values for the local balancer and for the balancers of the other hosts."""
+    balancers = context.bound(BalancerTerms)
+    local = next(balancer for balancer in balancers if balancer.host == context.host)
+    others = [(balancer.host.address, balancer.offer.port) for balancer in balancers if balancer != local]
+    return {"balancers": others, "sockets": local.offer.terms.sockets, "changing": local.offer.terms.changing}
 
 
 def _page_caches(context: Context) -> dict[str, object]:
@@ -213,27 +223,27 @@ def _page_caches(context: Context) -> dict[str, object]:
 
 
 def _shown(context: Context) -> dict[str, object]:
-    """Return the certificate that visitors see, and where the edge hosts find what its authority asks for."""
-    public = {each.host.name: each for each in context.bound(PublicCertificateTerms)}
-    own = public.get(context.host.name)
-    if own is None:
+    """Return the paths of the served certificate, its key, and the folder of ACME challenge responses."""
+    by_host = {binding.host.name: binding for binding in context.bound(PublicCertificateTerms)}
+    local = by_host.get(context.host.name)
+    if local is None:
         return {"certificate": CERTIFICATE, "key": KEY, "challenges": ""}
-    return asdict(own.offer.terms)
+    return asdict(local.offer.terms)
 
 
 def certificate(context: Context) -> str:
-    """Return the file of the certificate that visitors see."""
+    """Return the path of the certificate that visitors see."""
     return str(_shown(context)["certificate"])
 
 
 def routes(context: Context) -> tuple[tuple[str, str], ...]:
-    """Return how a request's name and path lead to an application: patterns, wildcards last, long paths first."""
-    found = {
+    """Return (pattern of host and path, application) pairs in matching order: wildcards last, long paths first."""
+    entries = {
         (binding.offer.terms.path, domain, binding.server.component)
         for binding in context.bound(HttpTerms)
         for domain in binding.offer.terms.domains
     }
-    ordered = sorted(found, key=lambda each: (is_wildcard(each[1]), -len(each[0]), each))
+    ordered = sorted(entries, key=lambda entry: (is_wildcard(entry[1]), -len(entry[0]), entry))
     return tuple((_route(domain, path), name) for path, domain, name in ordered)
 
 
@@ -243,24 +253,24 @@ def _route(domain: str, path: str) -> str:
 
 
 def below(path: str) -> str:
-    """Return the pattern of a path and all that is below it."""
+    """Return a regular expression that matches a path and everything below it."""
     return f"^{re.escape(path.rstrip('/'))}(/|$)"
 
 
 def uploads(options: NginxOptions) -> int:
-    """Return how many large uploads one client may have under way, and all together on the disk: 4 GB, or some."""
+    """Return the limit of concurrent large uploads, per client and on disk: as many as fit in 4 GB, at least 8."""
     return max(UPLOADS_MIN, min(UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client))
 
 
 def largest_body_bytes(options: NginxOptions) -> int:
-    """Return the size of the largest request; 4 GB where there is no limit."""
-    found = re.fullmatch(r"(\d+)([kmg])", options.max_body_size)
-    return int(found[1]) * UNITS[found[2]] if found else UPLOADS_BYTES
+    """Return the maximum size of a request body; 4 GB if there is no limit."""
+    match = re.fullmatch(r"(\d+)([kmg])", options.max_body_size)
+    return int(match[1]) * UNITS[match[2]] if match else UPLOADS_BYTES
 
 
 def anything(context: Context) -> str:
-    """Return the application that answers to any name: the one that has none of its own; "" when there is none."""
-    return next((each.server.component for each in context.bound(HttpTerms) if not each.offer.terms.domains), "")
+    """Return the application that serves any host name because it has no domains; "" if there is none."""
+    return next((app.server.component for app in context.bound(HttpTerms) if not app.offer.terms.domains), "")
 
 
 def _reloading(path: str, content: str, mode: int = 0o644) -> File:
@@ -269,10 +279,10 @@ def _reloading(path: str, content: str, mode: int = 0o644) -> File:
 
 def _certificate(context: Context) -> tuple[Part, ...]:
     options = NginxOptions.of(context.layer)
-    declared = _users_own(options) if options.certificate else (_cluster_made(context),)
+    secrets = _users_own(options) if options.certificate else (_cluster_made(context),)
     name = "edge/own" if options.certificate else "pki/edge"
     return (
-        *declared,
+        *secrets,
         _reloading(CERTIFICATE, value(f"{name}.crt")),
         _reloading(KEY, value(f"{name}.key"), mode=0o600),
     )
@@ -281,10 +291,10 @@ def _certificate(context: Context) -> tuple[Part, ...]:
 def _relay_identity(context: Context) -> tuple[Part, ...]:
     if not (relay := relay_of(context)):
         return ()
-    own = f"pki/{PURPOSE}/{context.host.name}"
+    identity = f"pki/{PURPOSE}/{context.host.name}"
     return (
-        _reloading(relay.certificate, value(f"{own}.crt")),
-        _reloading(relay.key, value(f"{own}.key"), mode=0o600),
+        _reloading(relay.certificate, value(f"{identity}.crt")),
+        _reloading(relay.key, value(f"{identity}.key"), mode=0o600),
         _reloading(relay.authority, value(f"pki/ca/{PURPOSE}.crt")),
     )
 
@@ -294,15 +304,20 @@ def _users_own(options: NginxOptions) -> tuple[Part, ...]:
 
 
 def _addresses(site: Spec) -> tuple[str, ...]:
-    own = tuple(at for each in map(site.host, site.hosts_of("edge")) for at in (each.address, each.public) if at)
-    return (site.entry.vip, *own) if site.entry.vip else own
+    host_addresses = tuple(
+        address
+        for host in map(site.host, site.hosts_of("edge"))
+        for address in (host.address, host.public)
+        if address
+    )
+    return (site.entry.vip, *host_addresses) if site.entry.vip else host_addresses
 
 
 def _cluster_made(context: Context) -> Certificate:
     names = names_of(context.spec, context.layer)
-    sites = [context.spec.at(each.name) for each in context.spec.sites] or [context.spec]
+    sites = [context.spec.at(site.name) for site in context.spec.sites] or [context.spec]
     addresses = tuple(dict.fromkeys(address for site in sites for address in _addresses(site)))
-    # The short name is for people only, and X.509 allows 64 characters.
-    common = next(name for name in (*names, context.spec.name) if len(name) <= 64)
-    # One certificate for all edge hosts: a client must see the same one whoever holds the address.
-    return Certificate("pki/edge", common, (*names, LOCAL_NAME), addresses, browsers=True)
+    # The common name is only informative, and X.509 limits it to 64 characters.
+    common_name = next(name for name in (*names, context.spec.name) if len(name) <= 64)
+    # One certificate for all edge hosts, so that clients see the same one after the address moves.
+    return Certificate("pki/edge", common_name, (*names, LOCAL_NAME), addresses, browsers=True)

@@ -1,4 +1,4 @@
-"""What only this engine can suffer: dead workers, a wrong configuration, a full log disk, an expired certificate."""
+"""Faults specific to nginx: hung workers, a bad configuration, a full log disk, a flood, an expired certificate."""
 
 from holdfast.components.injections import expire_certificate, fill_disk, on_each_host, reload_unit, swap_file
 from holdfast.components.nginx.build import CERTIFICATE, CONFIG, KEY, UNIT
@@ -9,11 +9,11 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
 
 _LOGS = "/var/log/nginx"
-# The last line is one that no server understands.
+# Appends an unknown directive.
 _BREAK = """
 printf 'no_such_word_of_a_drill;\\n' >> "$1"
 """
-# Refused is what it should be: the old configuration goes on.
+# The reload is expected to fail: the old configuration stays in use.
 _RELOAD_ANYWAY = """
 systemctl reload "$1" || true
 """
@@ -21,7 +21,7 @@ _TEST_AND_ASK = """
 nginx -t 2>&1
 systemctl is-active "$1"
 """
-# A full disk of 64 KiB over the logs, and the log reopened there.
+# Mounts a full 64 KiB file system over the log folder, and makes nginx reopen its logs there.
 _FILL = """
 set -eu
 mountpoint --quiet "$1" || mount -t tmpfs -o size=64k,mode=755 drill "$1"
@@ -49,7 +49,7 @@ while read -r pid; do
     [ "$pid" = "$main" ] || kill -s "$1" "$pid" || [ ! -e "/proc/$pid" ]
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
-# Logged whole, 3,300 of these would take 250 MB. The last 3 % of a lab's disk are less.
+# Logged in full, 3,300 such requests would take 250 MB: more than the last 3 % of a lab's disk.
 _FLOOD = """
 import contextlib, http.client, itertools, ssl, sys, time
 link = http.client.HTTPSConnection("127.0.0.1", int(sys.argv[1]), context=ssl._create_unverified_context())
@@ -66,7 +66,7 @@ _FLOODED_PERCENT = 97
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name for context in contexts}
+    hosts = {context.host.name for context in contexts}
     return (
         Fault(
             "nginx-workers-hang",
@@ -74,7 +74,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the floating address moves to a host whose edge answers",
             "the edge of {hosts} takes connections and never answers: its workers are stopped",
-            on_each_host(known, _hang),
+            on_each_host(hosts, _hang),
             ("A7",),
         ),
         Fault(
@@ -83,7 +83,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the wrong configuration is refused and the old one goes on serving",
             "the configuration of nginx on {hosts} is wrong: a reload was refused, a restart would fail",
-            on_each_host(known, _wrong),
+            on_each_host(hosts, _wrong),
             ("F1",),
         ),
         Fault(
@@ -92,7 +92,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "requests are answered as before; only the log has a gap",
             "the disk with the access log of {hosts} is full",
-            on_each_host(known, _no_logs),
+            on_each_host(hosts, _no_logs),
             ("D2",),
         ),
         Fault(
@@ -101,7 +101,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "the access log fills no disk, and the database goes on",
             "somebody floods the edge with long requests",
-            on_each_host(known, _flood),
+            on_each_host(hosts, _flood),
             hold_s=50.0,
             needs=("full_disk",),
             is_drill=True,
@@ -112,7 +112,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_standby",
             "clients are served by the holder of the floating address, whose certificate is good",
             "the certificate of the edge on {hosts} has expired",
-            on_each_host(known, _expire),
+            on_each_host(hosts, _expire),
             ("E6",),
         ),
     )
@@ -124,38 +124,40 @@ def _hang(host: str) -> Injection:
 
 
 def read_workers(output: Output) -> str:
-    """Read the states of the workers."""
+    """Report the number of workers if all are stopped; otherwise ""."""
     states = output.stdout.split()
     stopped = bool(states) and set(states) == {"T"} and not output.exit_code
     return f"{len(states)} workers are stopped (state T)" if stopped else ""
 
 
 def _wrong(host: str) -> Injection:
-    shown = Evidence(shell(_TEST_AND_ASK, UNIT), read_refused)
-    return swap_file(host, CONFIG, (shell(_BREAK, CONFIG), shell(_RELOAD_ANYWAY, UNIT)), (reload_unit(UNIT),), shown)
+    evidence = Evidence(shell(_TEST_AND_ASK, UNIT), read_refused)
+    return swap_file(
+        host, CONFIG, (shell(_BREAK, CONFIG), shell(_RELOAD_ANYWAY, UNIT)), (reload_unit(UNIT),), evidence
+    )
 
 
 def read_refused(output: Output) -> str:
-    """Read what the engine says of the file on disk."""
+    """Report that ``nginx -t`` rejects the injected line; otherwise ""."""
     return (
         "the file on disk is refused: no_such_word_of_a_drill" if "no_such_word_of_a_drill" in output.stdout else ""
     )
 
 
 def _no_logs(host: str) -> Injection:
-    shown = Evidence(("df", "--block-size=1", "--output=fstype,avail", _LOGS), read_full)
-    return Injection(host, (shell(_FILL, _LOGS, UNIT),), (shell(_EMPTY, _LOGS, UNIT),), (shown,))
+    evidence = Evidence(("df", "--block-size=1", "--output=fstype,avail", _LOGS), read_full)
+    return Injection(host, (shell(_FILL, _LOGS, UNIT),), (shell(_EMPTY, _LOGS, UNIT),), (evidence,))
 
 
 def read_full(output: Output) -> str:
-    """Read ``df``: whether the drill's small disk lies there, and is full."""
-    last = output.stdout.splitlines()[-1].split() if output.stdout else []
-    return "0 bytes are left for logs" if output.exit_code == 0 and last == ["tmpfs", "0"] else ""
+    """Report from ``df`` that the drill's tmpfs is mounted and full; otherwise ""."""
+    last_row = output.stdout.splitlines()[-1].split() if output.stdout else []
+    return "0 bytes are left for logs" if output.exit_code == 0 and last_row == ["tmpfs", "0"] else ""
 
 
 def _flood(host: str) -> Injection:
-    stranger = python(_FLOOD, str(HTTPS_PORT))
-    return fill_disk(host, _FLOODED_PERCENT, stranger, "flooded", "over 3,300 requests of 39 kB were sent")
+    flood_argv = python(_FLOOD, str(HTTPS_PORT))
+    return fill_disk(host, _FLOODED_PERCENT, flood_argv, "flooded", "over 3,300 requests of 39 kB were sent")
 
 
 def _expire(host: str) -> Injection:

@@ -1,4 +1,4 @@
-"""The ports at which visitors come in: by IPv4 and IPv6, directly or through a TCP balancer."""
+"""The public ports of the edge: IPv4 and IPv6, direct or through a TCP load balancer."""
 
 from dataclasses import dataclass
 
@@ -12,28 +12,30 @@ _SOCKET = "default_server backlog=4096 so_keepalive=60s:10s:6"
 
 @dataclass(frozen=True, slots=True)
 class Listeners:
-    """What follows ``listen`` in one server. ``ipv6_file`` has the same for IPv6."""
+    """The arguments of the ``listen`` directives of one server block. ``ipv6_file`` has their IPv6 equivalents."""
 
     ports: tuple[str, ...]
     ipv6_file: str
 
     @property
     def ipv6_pattern(self) -> str:
-        """A pattern that matches `ipv6_file` only where the kernel has IPv6: without it, nginx would not start.
+        """A glob that matches `ipv6_file` only if the kernel has IPv6; otherwise that file would keep nginx down.
 
-        No program has to look before each start and reload, and a host may boot with another setting.
+        This needs no check before each start and reload, and stays correct if the host boots with another setting.
         """
         return f"/proc/sys/net/ipv[6]/../../../..{self.ipv6_file}"
 
 
 def of_sites(options: NginxOptions) -> Listeners:
-    """Return those of the server that has all sites."""
+    """Return the listeners of the server block that serves all sites."""
     plain = (str(HTTP_PORT), *((f"{PROXY_HTTP_PORT} proxy_protocol",) if options.proxy_protocol else ()))
-    return Listeners(tuple(f"{each} {_SOCKET}" for each in (*_tls(options), *plain)), f"{FOLDER}/ipv6-sites.conf")
+    return Listeners(
+        tuple(f"{listener} {_SOCKET}" for listener in (*_tls(options), *plain)), f"{FOLDER}/ipv6-sites.conf"
+    )
 
 
 def of_unknown_names(options: NginxOptions) -> Listeners:
-    """Return those of the server that refuses the handshake."""
+    """Return the listeners of the server block that rejects the TLS handshake for unknown names."""
     return Listeners(_tls(options), f"{FOLDER}/ipv6-unknown-names.conf")
 
 
@@ -42,11 +44,11 @@ def _tls(options: NginxOptions) -> tuple[str, ...]:
 
 
 def public_ports(options: NginxOptions) -> tuple[int, ...]:
-    """Return all ports at which visitors come in."""
-    return (HTTPS_PORT, HTTP_PORT, *(each.port for each in admissions(options)))
+    """Return all ports that accept visitors' connections."""
+    return (HTTPS_PORT, HTTP_PORT, *(admission.port for admission in admissions(options)))
 
 
 def admissions(options: NginxOptions) -> tuple[Admission, ...]:
-    """Return the ports for the PROXY protocol. A port with it takes nothing else, so 443 and 80 stay without."""
+    """Open the PROXY protocol's ports to trusted proxies. Such a port takes nothing else, so 443 and 80 are plain."""
     ports = (PROXY_HTTPS_PORT, PROXY_HTTP_PORT) if options.proxy_protocol else ()
     return tuple(Admission(port, options.trusted_proxies, "load balancers: PROXY protocol") for port in ports)

@@ -1,4 +1,4 @@
-"""The user's own certificate and key: which files they are."""
+"""List and validate the files that the user supplies: the certificate and keys."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -9,24 +9,24 @@ from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 
 def files(layer: Layer) -> Mapping[str, str]:
-    """Return the options that name a file of the user, with its path."""
+    """Return the paths of the user's files, by the option that names them."""
     options = NginxOptions.of(layer)
-    own = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
+    tls_files = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
     sections = {"announce": options.announce, "acme_dns": options.acme_dns}
-    return own | {f"{name}.key": each.key for name, each in sections.items() if each and each.key}
+    return tls_files | {f"{name}.key": section.key for name, section in sections.items() if section and section.key}
 
 
 def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -> tuple[Problem | Finding, ...]:
-    """Return what is wrong with the certificate and the keys, or soon will be."""
+    """Return current and upcoming problems with the certificate and the keys. ``texts``: the files, by option."""
     announce, dns = NginxOptions.of(layer).announce, NginxOptions.of(layer).acme_dns
-    forms = {"acme_dns.key": key_files.TSIG if dns and dns.server else key_files.ANY}
+    key_formats = {"acme_dns.key": key_files.TSIG if dns and dns.server else key_files.ANY}
     if announce:
-        forms["announce.key"] = (
+        key_formats["announce.key"] = (
             key_files.TSIG if announce.dns else key_files.TOKEN if announce.provider else key_files.ANY
         )
-    keys = key_files.malformed(layer, texts, forms)
+    key_problems = key_files.malformed(layer, texts, key_formats)
     if "certificate" not in texts:
-        return keys
+        return key_problems
     from holdfast.components.nginx.tls import faults
 
-    return (*keys, *faults(texts, layer, names_of(spec, layer), now))
+    return (*key_problems, *faults(texts, layer, names_of(spec, layer), now))

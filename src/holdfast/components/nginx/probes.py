@@ -1,4 +1,4 @@
-"""Whether the edge answers on its public port, and until when its certificate is good."""
+"""Probe whether the edge answers on its public port, and when its certificate expires."""
 
 from functools import partial
 
@@ -8,16 +8,16 @@ from holdfast.components.nginx.spec import NginxOptions
 from holdfast.model.component import Context
 from holdfast.model.probes import REQUEST_S, Probe
 
-# Each start of openssl takes as long as this whole question, so curl reads the certificate that it is shown anyway.
+# curl prints the served certificate: starting openssl would take as long as the whole probe.
 _SHOWN = "Uploads:%header{x-uploads}\nDate:%header{date}\n%{certs}"
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """One request through the public port, to a name that only this host may ask for."""
+    """Return the probe that requests the status page through the public port, under a name for local use only."""
     url = f"https://{LOCAL_NAME}/status"
-    # The user's own certificate does not bear our name, so only the handshake is checked here.
-    where = ("--insecure", "--resolve", f"{LOCAL_NAME}:443:127.0.0.1")
-    argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _SHOWN, *where, url)
+    # The user's own certificate lacks the internal name, so only the handshake is checked.
+    connect_options = ("--insecure", "--resolve", f"{LOCAL_NAME}:443:127.0.0.1")
+    argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _SHOWN, *connect_options, url)
     users_own = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
     read = partial(read_front, certificate=certificate(context), users_own=users_own)
     return (Probe("front", argv, read, (UNIT,), REQUEST_S),)

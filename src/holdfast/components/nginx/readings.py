@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Turn the output of nginx's probe into a reading."""
 
 import re
 from datetime import datetime
@@ -9,11 +9,11 @@ from holdfast.model.warnings import Code
 
 _ACTIVE = re.compile(r"Active connections: (\d+)")
 _TOTALS = re.compile(r"^ (\d+) (\d+) (\d+) $", re.MULTILINE)
-# The time, and the lifetime of the first certificate: in a chain that is the server's own.
+# The server's time, and the validity of the first certificate of the chain, which is the server's.
 _SHOWN = re.compile(r"(?ms)^Date:\w+, (.+?) GMT$.*?^Start date:(.+?) GMT$.*?^Expire date:(.+?) GMT$")
 # Long enough for the user to get a new one.
 WARN_USER_DAYS = 30
-# A certificate renews itself when a third of its lifetime is left. With this part left, that has failed for a while.
+# Automatic renewal starts with a third of the lifetime left. With this fraction left, it has been failing a while.
 WARN_LEFT = 0.28
 _WHY = {
     7: "nothing listens on port 443",
@@ -22,30 +22,30 @@ _WHY = {
 
 
 def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
-    """Read nginx's own counters, the time, and the end of the certificate that it shows.
+    """Return the reading for nginx's status counters and the expiry date of the served certificate.
 
-    ``certificate``: the file of it. Only the user can renew the user's own.
+    ``certificate``: the path of that certificate. ``users_own``: the user supplied it, and must renew it.
     """
     if output.exit_code:
         return Reading(State.DOWN, reason=_WHY.get(output.exit_code, output.stderr.strip() or "no answer"))
     active, totals = _ACTIVE.search(output.stdout), _TOTALS.search(output.stdout)
-    shown = _SHOWN.search(output.stdout)
-    if not active or not totals or not shown:
+    dates = _SHOWN.search(output.stdout)
+    if not active or not totals or not dates:
         return Reading(State.UNKNOWN, reason=f"another server answers on port 443 (not what {certificate} is for)")
     facts = {"connections": active.group(1), "requests": totals.group(3)}
     remedy = f"{'put the new files beside cluster.yaml and run ' if users_own else ''}holdfast apply"
-    now = datetime.strptime(shown[1], "%d %b %Y %H:%M:%S")
-    begin, end = (datetime.strptime(each, "%b %d %H:%M:%S %Y") for each in shown.groups()[1:])
-    days = (end - now).days
-    if days < 0:
+    now = datetime.strptime(dates[1], "%d %b %Y %H:%M:%S")
+    begin, end = (datetime.strptime(date, "%b %d %H:%M:%S %Y") for date in dates.groups()[1:])
+    days_left = (end - now).days
+    if days_left < 0:
         reason = f"the certificate has expired, browsers refuse it: {remedy}"
         return Reading(State.DEGRADED, reason=reason, facts=facts)
-    soon = f"the certificate that browsers see expires in {days} days: {remedy}"
+    expiry_warning = f"the certificate that browsers see expires in {days_left} days: {remedy}"
     if users_own:
-        facts["days until the certificate that browsers see ends"] = str(days)
-    is_overdue = days < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LEFT
-    expiring = days < WARN_USER_DAYS if users_own else is_overdue
-    warnings = {Code.CERTIFICATE_EXPIRING: soon} if expiring else {}
+        facts["days until the certificate that browsers see ends"] = str(days_left)
+    is_overdue = days_left < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LEFT
+    expiring = days_left < WARN_USER_DAYS if users_own else is_overdue
+    warnings = {Code.CERTIFICATE_EXPIRING: expiry_warning} if expiring else {}
     if "Uploads:refused" in output.stdout:
         warnings[Code.UPLOADS_REFUSED] = (
             f"it takes no uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full"

@@ -12,7 +12,7 @@ PURPOSE = RelayTerms.kind
 
 @dataclass(frozen=True, slots=True)
 class Relay:
-    """What the template needs. ``edges``: the addresses of the other site's edge hosts."""
+    """The relay's settings for the template. ``edges``: the addresses of the other site's edge hosts."""
 
     edges: tuple[str, ...]
     port: int = PORT
@@ -23,17 +23,17 @@ class Relay:
     standby: str = STANDBY
 
 
-def with_relay(declared: Declaration) -> Declaration:
-    """Return the declaration of an edge that also talks to the other site: either one may be in charge."""
+def with_relay(declaration: Declaration) -> Declaration:
+    """Add the relay to an edge's declaration, in both directions: either site may be in charge."""
     return replace(
-        declared,
-        offers=(*declared.offers, Offer(RelayTerms(), PORT)),
-        needs=(*declared.needs, Need(PURPOSE, scope="other site", first=False)),
+        declaration,
+        offers=(*declaration.offers, Offer(RelayTerms(), PORT)),
+        needs=(*declaration.needs, Need(PURPOSE, scope="other site", first=False)),
         identities=(PURPOSE,),
     )
 
 
 def relay_of(context: Context) -> Relay | None:
-    """Return the way to the other site; None when there is only one."""
-    edges = tuple(each.host.address for each in context.bound(RelayTerms))
+    """Return the relay to the other site; None if there is only one site."""
+    edges = tuple(binding.host.address for binding in context.bound(RelayTerms))
     return Relay(edges) if edges else None

@@ -1,4 +1,4 @@
-"""Options of the edge layer and what can be wrong with them."""
+"""Options of the edge layer, and their validation."""
 
 from collections.abc import Iterator
 from ipaddress import ip_network
@@ -68,41 +68,41 @@ class NginxOptions(EntryOptions):
 
     @property
     def hsts_s(self) -> int | None:
-        """For how many seconds browsers shall come encrypted only; None to say nothing."""
-        known = bool(self.acme or self.certificate) and self.plain_http == "redirect"
-        days = 365 if self.hsts_days is None and known else self.hsts_days
+        """The max-age of the HSTS header, in seconds; None if no header is sent."""
+        is_trusted_https = bool(self.acme or self.certificate) and self.plain_http == "redirect"
+        days = 365 if self.hsts_days is None and is_trusted_https else self.hsts_days
         return None if days is None else days * 86400
 
     @property
     def visited_as(self) -> str:
-        """The name that clients use; without one as for every edge."""
+        """The host name that clients use: ``server_name`` if it is set, else the default of all edges."""
         return self.server_name if self.server_name != "_" else super().visited_as
 
     @property
     def balanced(self) -> bool:
-        """One does if the file trusts a proxy."""
+        """Whether the edge is behind a load balancer, which is assumed if any proxy is trusted."""
         return bool(self.trusted_proxies)
 
     @property
     def http_proxies(self) -> tuple[str, ...]:
-        """The proxies that end TLS and write headers. Those that pass TCP on leave headers as visitors wrote them."""
+        """The trusted proxies that terminate TLS and set headers. TCP proxies pass visitors' headers on unchanged."""
         return () if self.proxy_protocol else self.trusted_proxies
 
 
 def names_of(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the names that a certificate must have, as far as the file tells."""
-    own = NginxOptions.of(layer).server_name
-    return tuple(dict.fromkeys((*((own,) if own != "_" else ()), *spec.domains)))
+    """Return the names from the cluster file that the certificate must cover."""
+    server_name = NginxOptions.of(layer).server_name
+    return tuple(dict.fromkeys((*((server_name,) if server_name != "_" else ()), *spec.domains)))
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Return what is wrong with the floating address, the certificate and the proxies."""
+    """Return the errors in the floating address, the certificate, the ACME challenge and the proxies."""
     return (*_address(spec, layer), *_certificate(layer), *_challenge(spec, layer), *_proxies(layer))
 
 
 def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    wrong = vip_fault(spec.by_site[0])
-    return (Problem(("layers", layer.name, "vip"), *wrong),) if wrong else ()
+    fault = vip_fault(spec.by_site[0])
+    return (Problem(("layers", layer.name, "vip"), *fault),) if fault else ()
 
 
 def _certificate(layer: Layer) -> Iterator[Problem]:
@@ -133,47 +133,47 @@ def _proxies(layer: Layer) -> Iterator[Problem]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Name a single edge, several without an address that moves, and options that harm visitors."""
+    """Report a single edge host, several hosts without failover, and options that harm visitors."""
     hosts, options = layer.hosts, NginxOptions.of(layer)
     if len(hosts) == 1:
         yield Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host")
     elif not options.vip and not options.balanced:
-        what = "no floating address: clients of an edge host that dies are not redirected to another one"
+        message = "no floating address: clients of an edge host that dies are not redirected to another one"
         remedy = "set vip to a floating address; or name a load balancer in trusted_proxies"
-        yield Finding(what, ", ".join(hosts), remedy)
+        yield Finding(message, ", ".join(hosts), remedy)
     if options.server_name != "_" and spec.domains and not covers(spec.domains, options.server_name.lower()):
-        what = f"visitors of {options.server_name} get a 404: no application has this domain"
+        message = f"visitors of {options.server_name} get a 404: no application has this domain"
         remedy = "add it to the domains of an application, or leave server_name out"
-        yield Finding(what, f"layers.{layer.name}.server_name", remedy)
-    for option, what, remedy in (*_unprotected(spec, layer), *_too_strict(options)):
-        yield Finding(what, f"layers.{layer.name}.{option}", remedy)
+        yield Finding(message, f"layers.{layer.name}.server_name", remedy)
+    for option, message, remedy in (*_unprotected(spec, layer), *_too_strict(options)):
+        yield Finding(message, f"layers.{layer.name}.{option}", remedy)
     announce, dns = options.announce, options.acme_dns
     scripts = {f"announce.{name}": getattr(announce, name, None) for name in ("command", "is_here", "dry_run")}
     for option, script in (*scripts.items(), ("acme_dns.command", dns.command if dns else None)):
         yield from script_findings(script or "", f"layers.{layer.name}.{option}")
     if announce and announce.command and announce.command in (announce.dry_run, announce.is_here):
-        what = "dry_run or is_here is the same as command: every host that runs it takes the traffic"
-        yield Finding(what, f"layers.{layer.name}.announce", "give them a command that only reads")
+        message = "dry_run or is_here is the same as command: every host that runs it takes the traffic"
+        yield Finding(message, f"layers.{layer.name}.announce", "give them a command that only reads")
     for option in ("announce.command", "announce.is_here"):
         if scripts[option] in ("true", "false", ":", "exit 0", "exit 1"):
-            what = "this never asks the provider, so traffic stays with a dead host"
-            yield Finding(what, f"layers.{layer.name}.{option}", "docs/how-to/announce.md has working commands")
+            message = "this never asks the provider, so traffic stays with a dead host"
+            yield Finding(message, f"layers.{layer.name}.{option}", "docs/how-to/announce.md has working commands")
 
 
 def _unprotected(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
-    """Yield option, harm and remedy where visitors lack encryption, or can pose as others."""
+    """Yield (option, harm, remedy) where visitors lack trusted encryption, or can forge their address."""
     options = NginxOptions.of(layer)
     if options.plain_http == "serve" and not options.http_proxies:
         yield "plain_http", "the site also answers without encryption, logins included", "remove it"
     for network in map(ip_network, options.trusted_proxies):
-        # The largest blocks of CDNs are smaller.
+        # Even the largest networks of CDNs are smaller than a /8.
         if network.prefixlen <= 8 and not network.is_private:
             yield "trusted_proxies", f"anybody in {network} can forge a visitor's address", "name only your balancer"
     for name in names_of(spec, layer) if options.acme and not options.acme_server else ():
-        top = name.rpartition(".")[2]
-        if top in _PRIVATE_DOMAINS or top == name or top.isdigit():
-            what = f"{name} is no public domain: Let's Encrypt will refuse the certificate"
-            yield "acme", what, "use public domains, or replace acme with certificate and key"
+        top_level_domain = name.rpartition(".")[2]
+        if top_level_domain in _PRIVATE_DOMAINS or top_level_domain == name or top_level_domain.isdigit():
+            message = f"{name} is no public domain: Let's Encrypt will refuse the certificate"
+            yield "acme", message, "use public domains, or replace acme with certificate and key"
     if options.acme.endswith(("@example.com", "@example.net", "@example.org")) and not options.acme_server:
         yield "acme", "Let's Encrypt refuses example addresses", "give your own mail address"
     if options.acme and not names_of(spec, layer):
@@ -185,10 +185,10 @@ def _unprotected(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
 
 
 def _too_strict(options: NginxOptions) -> Iterator[tuple[str, str, str]]:
-    """Yield option, harm and remedy for limits that ordinary visitors would hit."""
+    """Yield (option, harm, remedy) for limits that ordinary visitors would hit."""
     if options.requests_per_minute.get("/", 60) < 60:
-        what = "the limit for / counts every image and script: ordinary visitors get a 429"
-        yield "requests_per_minute", what, "limit only paths such as /login"
+        message = "the limit for / counts every image and script: ordinary visitors get a 429"
+        yield "requests_per_minute", message, "limit only paths such as /login"
     if options.connections_per_client < 50:
         yield "connections_per_client", "one browser can exceed this, and gets a 429", "write 200 or more"
     if options.read_timeout_s < 5:
@@ -198,7 +198,7 @@ def _too_strict(options: NginxOptions) -> Iterator[tuple[str, str, str]]:
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return what the death of members costs. The move of a floating address is counted where it is made."""
+    """Return the outage that a loss of members causes. The floating address's component accounts for its move."""
     options = NginxOptions.of(context.layer)
     if not loss.left:
         return Outage(LASTING, "no visitor gets in")
@@ -210,26 +210,28 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield for the design document how visitors find a working server, and who vouches for the certificate."""
+    """Yield notes for the design document: how visitors reach a working server, and who signs the certificate."""
     options = NginxOptions.of(layer)
     if options.vip:
-        way = f"Visitors use the floating address {options.vip}, which one of its servers holds at a time."
-        network = "The network lets an address move between servers (VRRP). Most clouds do not."
+        routing = f"Visitors use the floating address {options.vip}, which one of its servers holds at a time."
+        vrrp_assumption = "The network lets an address move between servers (VRRP). Most clouds do not."
         takes = options.announce.takes if options.announce else ""
-        provider = f"Your provider moves the address within {takes} when asked (`announce.takes`)."
-        yield Note(Topic.ASSUMPTIONS, provider if options.moved_by_provider else network)
+        provider_assumption = f"Your provider moves the address within {takes} when asked (`announce.takes`)."
+        yield Note(Topic.ASSUMPTIONS, provider_assumption if options.moved_by_provider else vrrp_assumption)
     elif options.balanced:
-        way = "Visitors arrive through a load balancer, which you set up at your provider."
+        routing = "Visitors arrive through a load balancer, which you set up at your provider."
         yield Note(
             Topic.ASSUMPTIONS,
             f"The load balancer does not fail, and it drops a dead server within {BALANCER_S:g} s. Set its health "
             "check accordingly: Holdfast neither configures nor tests it.",
         )
     elif len(spec.hosts) == 1:
-        way = "Visitors use the server's own address."
+        routing = "Visitors use the server's own address."
     else:
-        way = "There is no floating address and no load balancer, so nothing steers visitors away from a dead server."
-    yield Note(Topic.ARCHITECTURE, f"The edge, nginx, handles HTTPS. {way}")
+        routing = (
+            "There is no floating address and no load balancer, so nothing steers visitors away from a dead server."
+        )
+    yield Note(Topic.ARCHITECTURE, f"The edge, nginx, handles HTTPS. {routing}")
     if options.acme:
         yield Note(Topic.SECURITY, "The certificate for HTTPS renews itself (ACME).")
     elif options.certificate:

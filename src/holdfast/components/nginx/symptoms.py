@@ -1,4 +1,4 @@
-"""What visitors of the edge saw."""
+"""Access log lines that show failed requests."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

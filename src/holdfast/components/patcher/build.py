@@ -1,4 +1,4 @@
-"""The program that patches a host, what it must know, and the units that start it."""
+"""Install the patch program, its settings and its units on a host."""
 
 import json
 from collections.abc import Iterator
@@ -21,14 +21,14 @@ SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.servi
 
 
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Hosts ask each other how they are. Only those that run the dcs speak to it, for all others."""
+    """Declare the port for health queries between hosts. Only hosts of the dcs access it, on behalf of the others."""
     needs = (Need("dcs", first=False, flow=False),) if spec.patch_every else ()
     return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
     """Refuse a schedule in a cluster that has no dcs for its lock."""
-    if not spec.patch_every or any(each.kind == "dcs" or each.options.needs_dcs for each in spec.layers.values()):
+    if not spec.patch_every or any(layer.kind == "dcs" or layer.options.needs_dcs for layer in spec.layers.values()):
         return ()
     hosts = ", ".join(host.name for host in spec.hosts[: 3 if spec.hosts[2:] else 1])
     message = "hosts that patch themselves take turns by a lock in the dcs, and this cluster has none"
@@ -36,8 +36,8 @@ def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
 
 
 def build(context: Context) -> tuple[Part, ...]:
-    """Return the parts of one host. Nothing of them runs between two patches but for a look at the updates."""
-    keeps_lock = any(each.host == context.host for each in context.bound(DcsTerms))
+    """Return the parts of one host. Between patches, only the periodic check for updates runs."""
+    runs_dcs = any(binding.host == context.host for binding in context.bound(DcsTerms))
     return (
         Package("python3"),
         User(USER),
@@ -46,7 +46,7 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher("patch", "patch_tool "),
         *shared("holdfast.model.updates"),
         *_certificates(context.host.name, PURPOSE, USER),
-        *(_certificates(context.host.name, "dcs", "root") if keeps_lock else ()),
+        *(_certificates(context.host.name, "dcs", "root") if runs_dcs else ()),
         *_units(context),
     )
 
@@ -58,24 +58,30 @@ def _certificates(host: str, purpose: str, owner: str) -> Iterator[Part]:
 
 
 def _units(context: Context) -> Iterator[Part]:
-    every = context.spec.patch_every
-    words = {"program": PROGRAM, "state": STATE, "address": context.host.address, "port": PORT, "every": every}
+    schedule = context.spec.patch_every
+    template_values = {
+        "program": PROGRAM,
+        "state": STATE,
+        "address": context.host.address,
+        "port": PORT,
+        "every": schedule,
+    }
     for name in ("patch.service", "patch@.service", "patch-answers@.service", "patch-peers@.service"):
-        yield File(f"{UNITS}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **words))
-    # Enabled, but no `Unit`: it runs only while there is an order.
+        yield File(f"{UNITS}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **template_values))
+    # Enabled by a link, not as a `Unit`: it runs only while there is an order.
     yield Link(f"{UNITS}/multi-user.target.wants/{SERVICE}", f"{UNITS}/{SERVICE}")
     for name in (
         "patch-answers.socket",
         "patch-peers.socket",
         "patch-look.timer",
-        *(("patch.timer",) if every else ()),
+        *(("patch.timer",) if schedule else ()),
     ):
         unit = f"holdfast-{name}"
-        yield from running_unit(unit, render(__package__, f"{name}.j2", user=USER, **words))
+        yield from running_unit(unit, render(__package__, f"{name}.j2", user=USER, **template_values))
 
 
 def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
-    """Return what the program must know of its host: `service/state.py` says what each word means."""
+    """Return the program's settings and probes for this host; `service/state.py` documents the fields."""
     dcs = context.bound(DcsTerms)
     facts = {
         "host": context.host.name,
@@ -83,10 +89,10 @@ def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Par
         "port": PORT,
         "ssh_port": context.spec.ssh.port,
         "probes": PROBES,
-        "dcs": {each.host.name: f"{each.host.address}:{each.offer.port}" for each in dcs},
+        "dcs": {binding.host.name: f"{binding.host.address}:{binding.offer.port}" for binding in dcs},
         "gateway": dcs[0].offer.terms.gateway if dcs else "",
         "key": f"/holdfast-patch/{context.spec.name}",
-        "members": [_as_data(each) for each in neighbours if each.member != context.member],
+        "members": [_as_data(neighbour) for neighbour in neighbours if neighbour.member != context.member],
     }
     return (
         *probing(neighbours),
@@ -107,7 +113,7 @@ def _release_check(context: Context, neighbours: tuple[Neighbour, ...]) -> Itera
 
 def _as_data(neighbour: Neighbour) -> dict[str, Any]:
     task, drain = neighbour.switchover, neighbour.drain_host
-    found = {
+    record = {
         "name": neighbour.member.component,
         "vital": neighbour.vital,
         "application": neighbour.application,
@@ -117,4 +123,4 @@ def _as_data(neighbour: Neighbour) -> dict[str, Any]:
         "switchover": task and {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s},
         "drain": drain and asdict(drain),
     }
-    return {key: each for key, each in found.items() if each}
+    return {key: field_value for key, field_value in record.items() if field_value}

@@ -1,4 +1,4 @@
-"""Which updates are open, and how the last turn went. A timer asks apt; the probe only reads files."""
+"""Probe the pending updates and the result of the last turn. A timer queries apt; the probe only reads files."""
 
 from holdfast.components.patcher.build import SERVICE, STATE
 from holdfast.components.patcher.readings import read_patching
@@ -9,5 +9,5 @@ _SHOW = 'cd "$0" && date +%s && { grep -sH "" open.json turn.json result.json ||
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """The host's clock, and what the program has written down."""
+    """Return the probe that prints the host's time and the patcher's state files."""
     return (Probe("updates", ("sh", "-c", _SHOW, STATE), read_patching, units=(SERVICE,)),)

@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Turn the output of the patcher's probe into a reading."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -18,53 +18,65 @@ _KINDS = {
 
 
 def read_patching(output: Output) -> Reading:
-    """Read the time, and then a line ``NAME.json:CONTENT`` for each file that is there."""
+    """Return the reading for the probe's output: the Unix time, then ``NAME.json:CONTENT`` for each state file."""
     if output.exit_code:
-        why = f"cannot tell which updates are pending: {output.stderr.strip() or 'no answer'}"
-        return Reading(State.UNKNOWN, reason=why, remedy="holdfast apply")
+        reason = f"cannot tell which updates are pending: {output.stderr.strip() or 'no answer'}"
+        return Reading(State.UNKNOWN, reason=reason, remedy="holdfast apply")
     clock, *lines = output.stdout.splitlines()
     files = {name: json.loads(text) for name, _, text in (line.partition(".json:") for line in lines)}
-    found, result, phase = files.get("open"), files.get("result", {}), files.get("turn", {}).get("phase", "done")
+    open_updates, result, phase = (
+        files.get("open"),
+        files.get("result", {}),
+        files.get("turn", {}).get("phase", "done"),
+    )
     now_s = int(clock)
-    metrics = {"being patched": int(phase not in ("done", "failed"))} | (_metrics(found, now_s) if found else {})
+    metrics = {"being patched": int(phase not in ("done", "failed"))} | (
+        _metrics(open_updates, now_s) if open_updates else {}
+    )
     facts = {name: str(value) for name, value in metrics.items()}
     failure = result.get("failure", "").partition("\n")[0]
     if phase == "failed":
-        why = f"patching has stopped here: {failure or 'it is being tried again'}"
-        return Reading(State.DEGRADED, reason=why, facts=facts, remedy=result.get("remedy", ""))
+        reason = f"patching has stopped here: {failure or 'it is being tried again'}"
+        return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=result.get("remedy", ""))
     if phase != "done":
         return Reading(
             State.OK, facts=facts, warnings={Code.PATCH_IN_PROGRESS: f"this host is being patched ({phase})"}
         )
     missed = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
-    warnings = by_code([(Code.PATCH_MISSED, missed), *(_warnings(found, now_s) if found else ())])
-    return Reading(State.OK, "", "" if found else "it has not looked for updates yet", facts, warnings)
+    warnings = by_code([(Code.PATCH_MISSED, missed), *(_warnings(open_updates, now_s) if open_updates else ())])
+    return Reading(State.OK, "", "" if open_updates else "it has not looked for updates yet", facts, warnings)
 
 
-def _metrics(found: Mapping[str, Any], now_s: int) -> dict[str, int]:
-    counts = {f"{kind} vulnerabilities": sum(len(each[kind]) for each in found["holes"].values()) for kind in _KINDS}
-    return {"security updates": len(found["since_s"]), "days unpatched": _days_open(found, now_s)} | counts
+def _metrics(open_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
+    counts = {
+        f"{kind} vulnerabilities": sum(len(details[kind]) for details in open_updates["holes"].values())
+        for kind in _KINDS
+    }
+    return {
+        "security updates": len(open_updates["since_s"]),
+        "days unpatched": _days_open(open_updates, now_s),
+    } | counts
 
 
-def _days_open(found: Mapping[str, Any], now_s: int) -> int:
-    return max(0, int(now_s - min(found["since_s"].values(), default=now_s)) // DAY_S)
+def _days_open(open_updates: Mapping[str, Any], now_s: int) -> int:
+    return max(0, int(now_s - min(open_updates["since_s"].values(), default=now_s)) // DAY_S)
 
 
-def _warnings(found: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
-    if (days := int(now_s - found["fetched_s"]) // DAY_S) >= STALE_DAYS:
+def _warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
+    if (days := int(now_s - open_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
         yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast patch --check says why"
-    elif unknown := found.get("unknown"):
+    elif unknown := open_updates.get("unknown"):
         yield Code.PACKAGE_LISTS_STALE, f"{unknown}: apt-get update on that host says why"
-    if found["since_s"]:
-        days = _days_open(found, now_s)
+    if open_updates["since_s"]:
+        days = _days_open(open_updates, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
-        what = f"security updates pending for {age}: {_some(sorted(found['since_s']))}"
-        yield Code.SECURITY_UPDATES_PENDING, f"{what} (holdfast patch installs them)"
-    for kind, (code, words) in _KINDS.items():
-        if affected := {source: each for source, each in found["holes"].items() if each[kind]}:
-            names = [f"{name} in {source}" for source, each in affected.items() for name in each[kind]]
-            as_of = min(each["as_of"] for each in affected.values())
-            yield code, f"vulnerabilities {words}, as of {as_of}: {_some(names)}"
+        summary = f"security updates pending for {age}: {_some(sorted(open_updates['since_s']))}"
+        yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast patch installs them)"
+    for kind, (code, description) in _KINDS.items():
+        if affected := {source: details for source, details in open_updates["holes"].items() if details[kind]}:
+            names = [f"{name} in {source}" for source, details in affected.items() for name in details[kind]]
+            as_of = min(details["as_of"] for details in affected.values())
+            yield code, f"vulnerabilities {description}, as of {as_of}: {_some(names)}"
 
 
 def _some(names: list[str]) -> str:

@@ -1,4 +1,4 @@
-"""pgBackRest: backups of every database, and its WAL, in several repositories at once."""
+"""pgBackRest: back up every database and archive its WAL, to several repositories at once."""
 
 from holdfast.components.pgbackrest.build import build, data, declare, history, storage_keys
 from holdfast.components.pgbackrest.faults import faults

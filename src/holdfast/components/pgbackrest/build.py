@@ -1,4 +1,4 @@
-"""What a member offers to a database on its host, and the files and units that make it."""
+"""Declare a member's WAL archive for the databases on its host, and build its files and units."""
 
 import json
 from collections.abc import Iterable
@@ -25,36 +25,36 @@ REFILL, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
 REPOSITORY = "/var/lib/pgbackrest"
 FOLDER = "/etc/pgbackrest"
 TLS = f"{FOLDER}/tls"
-# How a host sees its own databases, with all repositories; and its own repository, with all databases.
+# Two configurations: this host's databases with all repositories, and its repositories with all databases.
 DATABASES, OWN = f"{FOLDER}/pgbackrest.conf", f"{FOLDER}/repository.conf"
 PUSH, FETCH, PROGRAM = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch", f"{LIBRARY}/pgbackrest-tool"
 PACKAGE = "pgbackrest_tool"
-# By database, what copies it beside production.
+# For each database, the settings for restoring a copy beside production.
 COPIED = f"{FOLDER}/copies.json"
 PROOF_UNIT, PROOF_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
 KEY = "backup/key"
-# Of each repository, which WAL it has got and which it has missed.
+# Records for each repository which WAL it has received and which it has missed.
 SPOOL = "/var/spool/pgbackrest"
-# Settings for another site's folder, which have keys in them.
+# Holds the settings for another site's folder, which contain keys.
 RUNTIME = "/run/pgbackrest"
-# A file for each repository that has missed WAL of a database, with the time since when.
+# One file for each repository that has missed WAL of a database, with the time of the first miss.
 MISSED = f"{SPOOL}/missed"
-# What the last upkeep found.
+# The results of the last upkeep run.
 NOTE = f"{SPOOL}/note.json"
-# What came of copying the cluster's state into each repository.
+# The results of uploading the cluster's state to each repository.
 SENT = f"{SPOOL}/state.json"
-# So full may the disk of a leader become by WAL that no repository takes.
+# WAL that no repository accepts may fill a leader's disk up to this level.
 FULL_PERCENT = 85
-# The last restore tests on this host.
+# The results of the last restore tests on this host.
 PROOFS = f"{SPOOL}/proofs.json"
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
-    """A member archives the WAL of the databases on its host, and talks to the other members over TLS."""
+    """Offer WAL archiving to the databases on this host, and declare the TLS traffic between members."""
     offer = Offer(ArchiveTerms(push=f"{PUSH} %p", fetch=f"{FETCH} %f %p", restore=PROGRAM), PORT)
     return Declaration(
         offers=(offer,) if host.name in logged_hosts(spec) else (),
-        # Of the databases only the terms are needed: the members themselves open their doors to each other.
+        # Only the databases' terms are needed, no connection: the members reach each other through their peer port.
         needs=(Need("wal", first=False, optional=True, flow=False),),
         peers=(Peer(PORT, "backups and log"),),
         identities=("archive",) if logged_hosts(spec) else (),
@@ -86,7 +86,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificates(host: str, user: str) -> Iterable[Part]:
-    # The server reads them again at a reload, and whoever connects at each start.
+    # The server rereads them on reload; clients read them at each start.
     for name, content in (
         ("ca.crt", "pki/ca/archive.crt"),
         ("host.crt", f"pki/archive/{host}.crt"),
@@ -106,13 +106,18 @@ def _certificates(host: str, user: str) -> Iterable[Part]:
 
 def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
     if local := here(context):
-        every = repositories(context.spec, context.layer)
-        yield _settings(DATABASES, context, user, every, local)
+        all_repositories = repositories(context.spec, context.layer)
+        yield _settings(DATABASES, context, user, all_repositories, local)
         yield Directory(MISSED, owner=user, group=user, mode=0o750)
-        for each in every:
-            yield Directory(f"{SPOOL}/{each.number}", owner=user, group=user, mode=0o750)
+        for repository in all_repositories:
+            yield Directory(f"{SPOOL}/{repository.number}", owner=user, group=user, mode=0o750)
             yield _settings(
-                f"{FOLDER}/push-{each.number}.conf", context, user, (each,), local, f"{SPOOL}/{each.number}"
+                f"{FOLDER}/push-{repository.number}.conf",
+                context,
+                user,
+                (repository,),
+                local,
+                f"{SPOOL}/{repository.number}",
             )
         for path, template in ((PUSH, "push.sh.j2"), (FETCH, "fetch.sh.j2")):
             text = render(
@@ -120,7 +125,7 @@ def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], u
                 template,
                 databases=local,
                 config=DATABASES,
-                numbers=[each.number for each in every],
+                numbers=[repository.number for repository in all_repositories],
                 program=PROGRAM,
                 folder=FOLDER,
                 spool=SPOOL,
@@ -129,43 +134,45 @@ def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], u
                 refill=REFILL,
             )
             yield File(path, text, mode=0o755)
-    if own := served(context.spec, context.layer, context.host.name):
-        yield _settings(OWN, context, user, own, databases)
-    for each in repositories(context.spec, context.layer):
-        for option, path in each.elsewhere.files.items() if each.elsewhere else ():
-            yield Secret(f"{each.secrets}/{option}", file=path)
-        if isinstance(each.elsewhere, Sftp):
+    if served_repositories := served(context.spec, context.layer, context.host.name):
+        yield _settings(OWN, context, user, served_repositories, databases)
+    for repository in repositories(context.spec, context.layer):
+        for option, path in repository.elsewhere.files.items() if repository.elsewhere else ():
+            yield Secret(f"{repository.secrets}/{option}", file=path)
+        if isinstance(repository.elsewhere, Sftp):
             yield Package("openssh-client")
-        for option in each.elsewhere.files if each.elsewhere else ():
-            content = value(f"{each.secrets}/{option}")
-            yield File.private(f"{_copied(each)}{option}", content, user)
+        for option in repository.elsewhere.files if repository.elsewhere else ():
+            content = value(f"{repository.secrets}/{option}")
+            yield File.private(f"{_copied(repository)}{option}", content, user)
 
 
-def _copied(each: Repository) -> str:
-    """Return what the paths of a repository's own files begin with."""
-    return f"{TLS}/{each.number}."
+def _copied(repository: Repository) -> str:
+    """Return the path prefix of a repository's credential files."""
+    return f"{TLS}/{repository.number}."
 
 
 def storage_keys(context: Context) -> str | None:
-    """Return the folder of those files; a member without a database to back up has none."""
+    """Return the folder with the storages' credentials; None if the member has no database to back up."""
     return TLS if context.bound(WalTerms) else None
 
 
 def here(context: Context) -> tuple[Binding[WalTerms], ...]:
     """Return the databases on a member's host."""
-    return tuple(each for each in context.bound(WalTerms) if each.host == context.host)
+    return tuple(database for database in context.bound(WalTerms) if database.host == context.host)
 
 
 def let_in(context: Context) -> dict[str, str]:
-    """Return by host whose backups and WAL it may have from a member: a database host its own, who keeps them all."""
+    """Return by client host the stanzas that it may access: all for a repository host, else its own databases."""
     databases = context.bound(WalTerms)
 
-    def concern(host: str) -> set[str]:
-        all_of_them = bool(served(context.spec, context.layer, host))
-        return {each.server.component for each in databases if all_of_them or each.host.name == host}
+    def databases_of(host: str) -> set[str]:
+        serves_repository = bool(served(context.spec, context.layer, host))
+        return {
+            database.server.component for database in databases if serves_repository or database.host.name == host
+        }
 
-    own = concern(context.host.name)
-    shared = {peer.name: sorted(own & concern(peer.name)) for peer in context.peers}
+    local = databases_of(context.host.name)
+    shared = {peer.name: sorted(local & databases_of(peer.name)) for peer in context.peers}
     return {host: ",".join(names) for host, names in shared.items() if names}
 
 
@@ -173,18 +180,18 @@ def _settings(
     path: str,
     context: Context,
     user: str,
-    kept: tuple[Repository, ...],
+    included_repositories: tuple[Repository, ...],
     databases: tuple[Binding[WalTerms], ...],
     spool: str = "",
 ) -> File:
-    """Return the settings of a host in one of its capacities; ``spool``: where it notes which WAL is archived."""
-    # The engine numbers the servers of a database, and takes the first for its own.
+    """Return a configuration file for some repositories and databases. ``spool``: the folder for archiving state."""
+    # pgBackRest numbers the servers of a database, and treats the first as the local one.
     servers = {
         name: sorted(
-            (each for each in databases if each.server.component == name),
-            key=lambda each: (each.host != context.host, each.host.name),
+            (database for database in databases if database.server.component == name),
+            key=lambda database: (database.host != context.host, database.host.name),
         )
-        for name in sorted({each.server.component for each in databases})
+        for name in sorted({database.server.component for database in databases})
     }
     text = render(
         __package__,
@@ -193,15 +200,17 @@ def _settings(
         clients=let_in(context),
         port=PORT,
         tls=TLS,
-        repositories=kept,
+        repositories=included_repositories,
         own=OWN,
         servers=servers,
         days=retention_days(BackupOptions.of(context.layer).keep),
         key=value(KEY),
         elsewhere={
-            each.number: settings(each.elsewhere, folder_of(context.spec), each.secrets, _copied(each))
-            for each in kept
-            if each.elsewhere
+            repository.number: settings(
+                repository.elsewhere, folder_of(context.spec), repository.secrets, _copied(repository)
+            )
+            for repository in included_repositories
+            if repository.elsewhere
         },
         spool=spool,
     )
@@ -209,41 +218,41 @@ def _settings(
 
 
 def _restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
-    """Return what restores a backup beside the databases of this host, once a week, on a night of its own."""
+    """Yield the parts of the weekly restore test of this host's databases; hosts take different nights."""
     local = here(context)
     if not local:
         return
     options = BackupOptions.of(context.layer)
-    every = sorted({each.host.name for each in databases})
-    other = folder_of(context.spec.other)
-    known = {
-        each.server.component: {
-            "program": each.offer.terms.copy,
-            "hosts": sum(other.server.component == each.server.component for other in databases),
-            "questions": {literal(name): literal(each) for name, each in options.check.items()},
-            **({"other_folder": other} if other else {}),
+    database_hosts = sorted({database.host.name for database in databases})
+    other_folder = folder_of(context.spec.other)
+    copy_settings = {
+        database.server.component: {
+            "program": database.offer.terms.copy,
+            "hosts": sum(binding.server.component == database.server.component for binding in databases),
+            "questions": {literal(name): literal(query) for name, query in options.check.items()},
+            **({"other_folder": other_folder} if other_folder else {}),
         }
-        for each in local
+        for database in local
     }
-    yield File(COPIED, json.dumps(known, indent=1, sort_keys=True) + "\n")
+    yield File(COPIED, json.dumps(copy_settings, indent=1, sort_keys=True) + "\n")
     service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_gate(context))
     yield File(f"/etc/systemd/system/{PROOF_UNIT}", service)
     timer = render(
-        __package__, "proof.timer.j2", when=restore_test_calendar(options.schedule, every, context.host.name)
+        __package__, "proof.timer.j2", when=restore_test_calendar(options.schedule, database_hosts, context.host.name)
     )
     yield from running_unit(PROOF_TIMER, timer)
 
 
 def _units(context: Context, user: str) -> Iterable[Part]:
-    own = served(context.spec, context.layer, context.host.name)
-    server = render(__package__, "server.service.j2", user=user, config=OWN if own else DATABASES)
+    served_repositories = served(context.spec, context.layer, context.host.name)
+    server = render(__package__, "server.service.j2", user=user, config=OWN if served_repositories else DATABASES)
     yield from running_unit(SERVER, server)
     if here(context):
         refill = render(__package__, "refill.service.j2", user=user, program=PROGRAM)
         path = render(__package__, "refill.path.j2", missed=MISSED)
         yield File(f"/etc/systemd/system/{REFILL}", refill)
         yield from running_unit(REFILL_PATH, path)
-    if own:
+    if served_repositories:
         schedule = BackupOptions.of(context.layer).schedule
         upkeep = render(
             __package__,
@@ -262,15 +271,17 @@ def _units(context: Context, user: str) -> Iterable[Part]:
 
 def data(context: Context) -> tuple[str, ...]:
     """Return the folder of this host's repository, if it has one."""
-    keeps = any(each.host == context.host.name for each in repositories(context.spec, context.layer))
-    return (REPOSITORY,) if keeps and logged_hosts(context.spec) else ()
+    has_repository = any(
+        repository.host == context.host.name for repository in repositories(context.spec, context.layer)
+    )
+    return (REPOSITORY,) if has_repository and logged_hosts(context.spec) else ()
 
 
 def history(context: Context) -> History | None:
-    """Return what a new repository gets from an old one. A backup made during the move stays behind; its WAL not."""
+    """Return the files to copy from an old repository to a new one. Of backups made during the move, only the WAL."""
     if not (databases := context.bound(WalTerms)):
         return None
-    # By suffix: files that are still being written have another.
+    # Matched by suffix, because files that are still being written have a different one.
     wal = ("archive/*/*/*.history", "archive/*/*/*/*.zst", "archive/*/*/*/*.backup")
     return History(
         REPOSITORY,
@@ -292,5 +303,5 @@ def history(context: Context) -> History | None:
 
 
 def _gate(context: Context) -> str:
-    """Return the file without which no backup is made or tried: only the site in charge has a WAL archive."""
+    """Return the file that must exist for backups and restore tests: only the site in charge archives WAL."""
     return IN_CHARGE if context.spec.sites else ""

@@ -1,4 +1,4 @@
-"""What only backups can suffer: a storage that is away, a wrong password, a damaged file, no room."""
+"""Faults specific to backups: an unavailable repository, a wrong password, a damaged file, a full disk."""
 
 from holdfast.components.injections import fill_disk, on_each_member, said, swap_file
 from holdfast.components.pgbackrest.build import OWN, PROGRAM, REPOSITORY
@@ -10,7 +10,7 @@ from holdfast.model.storage import repositories
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 _ORDERS = "orders go on, and nothing acknowledged is lost; the WAL that was missed is archived later"
-# A file in the place of the directory: whoever wants to write there is refused at once.
+# Replaces the directory with a file, so that every write fails at once.
 _AWAY = """
 set -eu
 [ -e "$1.before-drill" ] || mv "$1" "$1.before-drill"
@@ -20,7 +20,7 @@ _BACK = """
 [ -e "$1.before-drill" ] || exit 0
 rm -f "$1" && mv "$1.before-drill" "$1"
 """
-# The largest file of the newest backup, with 64 bytes in its middle turned round.
+# Changes 64 bytes in the middle of the largest file of the full backups.
 _DAMAGE = """
 set -eu
 file=$(find "$1"/backup/*/*F/ -type f ! -name 'backup.manifest*' -printf '%s %p\\n' | sort -n | tail -n 1)
@@ -41,13 +41,13 @@ rm "$1/damaged-by-drill" "$1/damaged-by-drill.name"
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of backups that are kept on hosts of the cluster."""
-    known = {context.host.name: context for context in contexts}
-    keepers = {
-        each.host: known[each.host]
-        for each in repositories(contexts[0].spec, contexts[0].layer)
-        if each.host and known[each.host].bound(WalTerms)
+    by_host = {context.host.name: context for context in contexts}
+    repository_hosts = {
+        repository.host: by_host[repository.host]
+        for repository in repositories(contexts[0].spec, contexts[0].layer)
+        if repository.host and by_host[repository.host].bound(WalTerms)
     }
-    if not keepers:
+    if not repository_hosts:
         return ()
 
     return (
@@ -57,7 +57,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             _ORDERS,
             "the directory of the backups on {hosts} cannot be opened",
-            on_each_member(keepers, _away),
+            on_each_member(repository_hosts, _away),
             ("G1",),
             hold_s=60.0,
         ),
@@ -67,7 +67,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             _ORDERS,
             "the password in the settings of the backups on {hosts} is not the one that they were made with",
-            on_each_member(keepers, _mislead),
+            on_each_member(repository_hosts, _mislead),
             ("G4",),
         ),
         Fault(
@@ -76,7 +76,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "reading the backups finds it, which happens by itself once a week",
             "a file of a backup on {hosts} is not as it was written: its disk may be failing",
-            on_each_member(keepers, _damage),
+            on_each_member(repository_hosts, _damage),
             ("G2",),
         ),
         Fault(
@@ -85,7 +85,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "the backup gives up, and the database goes on",
             "the disks of the repositories have no room for a backup",
-            on_each_member(keepers, _no_room),
+            on_each_member(repository_hosts, _no_room),
             needs=("full_disk",),
             is_drill=True,
         ),
@@ -93,33 +93,39 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _no_room(context: Context) -> Injection:
-    # Healing makes the backup: the cluster is not healthy while its last one has failed.
+    # Healing runs a backup, because the cluster is unhealthy while its last backup has failed.
     backup, percent = (PROGRAM, "run"), BACKUPS_REFUSED_PERCENT + 1
     return fill_disk(context.host.name, percent, backup, "kept for databases", "the backup was refused", backup)
 
 
 def _away(context: Context) -> Injection:
-    shown = Evidence(("stat", "--format=%F", REPOSITORY), said("regular", f"{REPOSITORY} cannot be opened"))
-    return Injection(context.host.name, (shell(_AWAY, REPOSITORY),), (shell(_BACK, REPOSITORY),), (shown,))
+    evidence = Evidence(("stat", "--format=%F", REPOSITORY), said("regular", f"{REPOSITORY} cannot be opened"))
+    return Injection(context.host.name, (shell(_AWAY, REPOSITORY),), (shell(_BACK, REPOSITORY),), (evidence,))
 
 
 def _mislead(context: Context) -> Injection:
     change = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", OWN)
-    shown = Evidence(
+    evidence = Evidence(
         _ask(context, "info"), said("unable to load", "the backups cannot be opened by this password"), 15.0
     )
-    return swap_file(context.host.name, OWN, (change,), (), shown)
+    return swap_file(context.host.name, OWN, (change,), (), evidence)
 
 
 def _damage(context: Context) -> Injection:
-    shown = Evidence(_ask(context, "--output=text", "verify"), said("invalid", "reading the backups finds it"), 60.0)
-    return Injection(context.host.name, (shell(_DAMAGE, REPOSITORY),), (shell(_MEND, REPOSITORY),), (shown,))
+    evidence = Evidence(
+        _ask(context, "--output=text", "verify"), said("invalid", "reading the backups finds it"), 60.0
+    )
+    return Injection(context.host.name, (shell(_DAMAGE, REPOSITORY),), (shell(_MEND, REPOSITORY),), (evidence,))
 
 
-def _ask(context: Context, *words: str) -> Argv:
-    """Return a command of the engine for the repository of a host, as the user whom it belongs to."""
+def _ask(context: Context, *arguments: str) -> Argv:
+    """Return a pgbackrest command for this host's repository, run as the repository's owner."""
     database = context.bound(WalTerms)[0]
     owner = database.offer.terms.system_user
-    number = next(each.number for each in repositories(context.spec, context.layer) if each.host == context.host.name)
-    engine = ("pgbackrest", f"--config={OWN}", f"--stanza={database.server.component}", f"--repo={number}")
-    return ("runuser", "-u", owner, "--", *engine, *words)
+    number = next(
+        repository.number
+        for repository in repositories(context.spec, context.layer)
+        if repository.host == context.host.name
+    )
+    base_argv = ("pgbackrest", f"--config={OWN}", f"--stanza={database.server.component}", f"--repo={number}")
+    return ("runuser", "-u", owner, "--", *base_argv, *arguments)

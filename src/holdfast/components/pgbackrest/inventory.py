@@ -1,4 +1,4 @@
-"""What the repositories have."""
+"""List the backups in the repositories."""
 
 import json
 from collections.abc import Mapping
@@ -16,40 +16,40 @@ KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
 
 
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
-    """Ask a member for all repositories that it reaches."""
-    places = {each.number: each.place for each in repositories(context.spec, context.layer)}
+    """Return the command and parser that list all repositories which a member can reach."""
+    places = {repository.number: repository.place for repository in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *listing_options(thorough, folder))
-    stanzas = frozenset(each.server.component for each in context.bound(WalTerms))
+    stanzas = frozenset(database.server.component for database in context.bound(WalTerms))
     return Inventory(argv, lambda output: read_inventory(output, places), stanzas)
 
 
 def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, ...]:
-    """Read what each repository says of each database; ``places``: where they are, by their numbers."""
+    """Parse the listing into one entry per database and repository. ``places``: their locations, by number."""
     if output.exit_code:
         return ()
-    # Until an edit of the file is applied, servers may have more repositories.
-    found = ((each["repository"], each) for each in json.loads(output.stdout))
+    # Until an edit of the cluster file is applied, servers may report repositories that it no longer has.
+    entries = ((entry["repository"], entry) for entry in json.loads(output.stdout))
     return tuple(
-        replace(_backups(each, places.get(number, f"repo{number}")), number=number) for number, each in found
+        replace(_backups(entry, places.get(number, f"repo{number}")), number=number) for number, entry in entries
     )
 
 
 def _backups(answer: dict[str, Any], place: str) -> Backups:
-    made = tuple(_backup(each) for each in answer["backups"])
+    backups = tuple(_backup(backup) for backup in answer["backups"])
     proven = time_of(answer["proven"]) if answer.get("proven") else None
-    if not made:
+    if not backups:
         return Backups(answer["stanza"], place, proven=proven, problem=answer["error"])
-    # What came after a gap that no backup has closed yet cannot be reached; the backup before it always can.
+    # Recovery cannot pass a gap that no backup has closed yet; the backup before the gap is always restorable.
     newest = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
     gaps = tuple((time_of(begin), time_of(end)) for begin, end in answer["gaps"] if end)
-    until, is_cut = max(time_of(newest), made[0].ended), len(gaps) < len(answer["gaps"])
+    until, is_cut = max(time_of(newest), backups[0].ended), len(gaps) < len(answer["gaps"])
     fault = answer.get("fault", "")
-    return Backups(answer["stanza"], place, made, until, gaps, proven, answer["error"], is_cut, fault=fault)
+    return Backups(answer["stanza"], place, backups, until, gaps, proven, answer["error"], is_cut, fault=fault)
 
 
 def _backup(answer: dict[str, Any]) -> Backup:
-    begun, ended = answer["timestamp"]["start"], answer["timestamp"]["stop"]
-    stored = answer["info"]["repository"]["delta"]
+    started, ended = answer["timestamp"]["start"], answer["timestamp"]["stop"]
+    stored_bytes = answer["info"]["repository"]["delta"]
     return Backup(
-        answer["label"], KINDS[answer["type"]], time_of(begun), time_of(ended), answer["info"]["size"], stored
+        answer["label"], KINDS[answer["type"]], time_of(started), time_of(ended), answer["info"]["size"], stored_bytes
     )

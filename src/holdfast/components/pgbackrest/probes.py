@@ -1,4 +1,4 @@
-"""Whether the WAL is archived, and whether backups are made."""
+"""Probe whether WAL is archived and backups are made."""
 
 from functools import partial
 
@@ -14,16 +14,16 @@ from holdfast.model.templates import render
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the leader's host for WAL that waits, and the host of a repository for its backups."""
+    """Return the probe that checks for unarchived WAL on a leader's host, and for backups on a repository host."""
     if not context.bound(WalTerms):
         return ()
-    own = served(context.spec, context.layer, context.host.name)
-    # The text itself travels: a file would be missing on servers that an older version has set up.
+    served_repositories = served(context.spec, context.layer, context.host.name)
+    # The script is sent inline: a file would be missing on servers that an older version set up.
     script = render(
         __package__,
         "probe.sh.j2",
         databases=here(context),
-        own=own,
+        own=served_repositories,
         standby=STANDBY if context.spec.sites else "",
         term=KEPT,
         note=NOTE,
@@ -34,5 +34,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
         spool=SPOOL,
         repositories=repositories(context.spec, context.layer),
     )
-    read = partial(read_backup, places={str(each.number): each.place for each in own})
-    return (Probe("backup", ("sh", "-c", script), read, units=(SERVER, UPKEEP) if own else (SERVER,)),)
+    read = partial(
+        read_backup, places={str(repository.number): repository.place for repository in served_repositories}
+    )
+    return (
+        Probe("backup", ("sh", "-c", script), read, units=(SERVER, UPKEEP) if served_repositories else (SERVER,)),
+    )

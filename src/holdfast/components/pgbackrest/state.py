@@ -1,4 +1,4 @@
-"""The cluster's own state in a storage elsewhere, for the day when no server is left."""
+"""Describe how to fetch the cluster's state from off-site storage when no server is left."""
 
 from holdfast.components.pgbackrest.spec import logged_hosts
 from holdfast.components.pgbackrest.storage import settings
@@ -12,17 +12,19 @@ SETTINGS = ("[global]", "log-level-file=off", "log-level-console=off", "log-leve
 
 
 def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
-    """Return the copies that are outside of the cluster; without a database of its own it makes none."""
-    every = repositories(spec, layer) if layer.hosts and logged_hosts(spec) else ()
-    return tuple(_copy(spec, each, each.elsewhere) for each in every if each.elsewhere)
+    """Return the off-site copies of the state. There are none unless the cluster has a database with WAL."""
+    all_repositories = repositories(spec, layer) if layer.hosts and logged_hosts(spec) else ()
+    return tuple(
+        _copy(spec, repository, repository.elsewhere) for repository in all_repositories if repository.elsewhere
+    )
 
 
-def _copy(spec: Spec, repository: Repository, elsewhere: Elsewhere) -> StateCopy:
+def _copy(spec: Spec, repository: Repository, offsite: Elsewhere) -> StateCopy:
     config, script, target = f"{FETCHED_IN}/pgbackrest.conf", f"{FETCHED_IN}/fetch", f"{FETCHED_IN}/state"
-    options = settings(elsewhere, folder_of(spec), repository.secrets, f"{FETCHED_IN}/")
+    options = settings(offsite, folder_of(spec), repository.secrets, f"{FETCHED_IN}/")
     files = {
-        config: "\n".join((*SETTINGS, *(f"repo1-{name}={word}" for name, word in options.items()), "")),
+        config: "\n".join((*SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),
         script: render(__package__, "state.sh.j2", config=config, folder=FETCHED_IN, target=target),
-        **{f"{FETCHED_IN}/{option}": value(f"{repository.secrets}/{option}") for option in elsewhere.files},
+        **{f"{FETCHED_IN}/{option}": value(f"{repository.secrets}/{option}") for option in offsite.files},
     }
-    return StateCopy(elsewhere.place, "pgbackrest", files, ("sh", script), target)
+    return StateCopy(offsite.place, "pgbackrest", files, ("sh", script), target)

@@ -1,4 +1,4 @@
-"""How the engine is told of a storage elsewhere."""
+"""pgBackRest's settings for off-site storages."""
 
 from collections.abc import Mapping
 
@@ -9,7 +9,7 @@ from holdfast.model.storage import S3, Elsewhere, Sftp
 def settings(place: Elsewhere, cluster: str, secrets: str, folder: str) -> Mapping[str, str]:
     """Return the engine's settings for an off-site repository.
 
-    ``secrets``: what the names of its values begin with; ``folder``: what the paths of its copied files do.
+    ``secrets`` is the name prefix of the storage's secrets, ``folder`` the path prefix of its credential files.
     """
     match place:
         case S3():
@@ -28,7 +28,7 @@ def _bucket(place: S3, cluster: str, secrets: str, folder: str) -> Mapping[str, 
         **({"storage-port": port} if port else {}),
         "s3-bucket": place.bucket,
         "s3-region": literal(place.region),
-        # Stores of one's own have no name for each bucket.
+        # Self-hosted stores have no DNS name for each bucket.
         "s3-uri-style": "host" if name.endswith(".amazonaws.com") else "path",
         "s3-key": literal(place.access_key),
         "s3-key-secret": value(f"{secrets}/secret_key"),

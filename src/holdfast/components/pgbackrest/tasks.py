@@ -1,4 +1,4 @@
-"""An operator's tasks: a backup, a restore test, a partial restore, a copy to look into."""
+"""An operator's tasks: a backup, a restore test, a partial restore, and a copy for inspection."""
 
 from datetime import datetime
 from pathlib import PurePosixPath
@@ -12,50 +12,56 @@ from holdfast.model.sql import WalTerms
 from holdfast.model.task import Task
 
 
-def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
-    """Make a full backup into every repository."""
-    tasks, why = [], "it is copied from a replica when there is one"
+def back_up(contexts: tuple[Context, ...], requested_at: datetime) -> tuple[Task, ...]:
+    """Return the tasks that make a full backup into every repository."""
+    tasks, reason = [], "it is copied from a replica when there is one"
     for context in contexts:
-        if (own := served(context.spec, context.layer, context.host.name)) and context.bound(WalTerms):
-            what = f"full backup of every database to {' and '.join(each.place for each in own)}"
-            tasks.append(backup_task(context.member, (PROGRAM, "run"), what, why, asked))
+        if (repositories := served(context.spec, context.layer, context.host.name)) and context.bound(WalTerms):
+            description = (
+                f"full backup of every database to {' and '.join(repository.place for repository in repositories)}"
+            )
+            tasks.append(backup_task(context.member, (PROGRAM, "run"), description, reason, requested_at))
     return tuple(tasks)
 
 
 def start_due(context: Context) -> tuple[str, ...] | None:
-    """Start the timer's unit now, if this host has it."""
+    """Return the command that starts the timer's unit now; None if this host does not have the unit."""
     has_unit = served(context.spec, context.layer, context.host.name) and context.bound(WalTerms)
     return ("systemctl", "start", "--no-block", UPKEEP) if has_unit else None
 
 
-def prove(context: Context, asked: datetime) -> Task | None:
-    """Restore a backup beside the databases of this host, if it has any, and read all of it."""
-    return restore_test_task(context.member, (PROGRAM, "prove-now"), "the database", asked) if here(context) else None
+def prove(context: Context, requested_at: datetime) -> Task | None:
+    """Return the task that runs a restore test on this host; None if the host has no database."""
+    return (
+        restore_test_task(context.member, (PROGRAM, "prove-now"), "the database", requested_at)
+        if here(context)
+        else None
+    )
 
 
 def restore_part(
-    context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], asked: datetime
+    context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
-    """Restore a table or a database into the database of this host; None when the host has none of it."""
-    if not any(each.server.component == database for each in here(context)):
+    """Return the task that restores one table or database; None if ``database`` does not run on this host."""
+    if not any(binding.server.component == database for binding in here(context)):
         return None
     argv = (PROGRAM, "give", database, *target, "--part", *part)
-    return partial_restore_task(context.member, argv, part, database, f"given of {database}", asked)
+    return partial_restore_task(context.member, argv, part, database, f"given of {database}", requested_at)
 
 
-def open_copy(context: Context, database: str, target: tuple[str, ...], asked: datetime) -> Copy | None:
-    """Restore a copy beside a database of this host, and let it run for people; None when the host has none of it."""
-    terms = next((each.offer.terms for each in here(context) if each.server.component == database), None)
+def open_copy(context: Context, database: str, target: tuple[str, ...], requested_at: datetime) -> Copy | None:
+    """Return the task and client command of a restored copy; None if ``database`` does not run on this host."""
+    terms = next((binding.offer.terms for binding in here(context) if binding.server.component == database), None)
     if terms is None:
         return None
     task = open_copy_task(
-        context.member, (PROGRAM, "open", database, *target), database, f"copy of {database}", asked
+        context.member, (PROGRAM, "open", database, *target), database, f"copy of {database}", requested_at
     )
     socket = f"{terms.socket_folder}/{PurePosixPath(terms.data).name}-copy"
     return Copy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket))
 
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
-    """Print one database from the backups; None when the host has none of it."""
-    is_here = any(each.server.component == database for each in here(context))
+    """Return the command that dumps ``name`` from the backups; None if ``database`` does not run on this host."""
+    is_here = any(binding.server.component == database for binding in here(context))
     return (PROGRAM, "dump", database, *target, "--part", name) if is_here else None

@@ -1,4 +1,4 @@
-"""The cluster's own certificates."""
+"""The cluster's internal certificates."""
 
 from holdfast.components.pki.build import build
 from holdfast.components.pki.probes import probes

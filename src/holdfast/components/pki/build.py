@@ -1,4 +1,4 @@
-"""What shows who a host is, what it may use, and what renews these certificates while nobody looks."""
+"""The certificates that identify and authorise a host, and the timer that renews them unattended."""
 
 from holdfast.model.component import Context
 from holdfast.model.parts import Certificate, File, Package, Part, running_unit, value
@@ -7,7 +7,7 @@ from holdfast.model.spec import Host
 from holdfast.model.templates import program, render
 
 AUTHORITY = "/etc/holdfast/ca.crt"
-# Of all certificates that the host renews.
+# The CAs of all certificates that the host renews.
 AUTHORITIES = "/etc/holdfast/authorities.crt"
 CERTIFICATES = "/var/lib/holdfast/certificates"
 PROBE, RENEW = f"{LIBRARY}/pki-probe", f"{LIBRARY}/pki-renew"
@@ -15,16 +15,19 @@ SERVICE, TIMER = "holdfast-certificates.service", "holdfast-certificates.timer"
 
 
 def build(context: Context) -> tuple[Part, ...]:
-    """Return the certificates of one host, the public file that clients on it need, and the daily renewal."""
-    own = (certificate(context.host), *(certificate(context.host, purpose) for purpose in context.identities))
-    # Not those that other components have: they are renewed after a gate that waits for these.
-    files = (*(f"{CERTIFICATES}/{each.name}.pem" for each in own), AUTHORITY)
+    """Return a host's certificates, the CA file that its clients need, and the daily renewal."""
+    host_certificates = (
+        certificate(context.host),
+        *(certificate(context.host, purpose) for purpose in context.identities),
+    )
+    # Omit the copies that other components hold: they are renewed only after a gate that waits for these files.
+    files = (*(f"{CERTIFICATES}/{entry.name}.pem" for entry in host_certificates), AUTHORITY)
     return (
         Package("openssl"),
         Package("python3"),
-        *own,
+        *host_certificates,
         File(AUTHORITY, value("pki/ca.crt")),
-        File(AUTHORITIES, "".join(value(f"{each.authority}.crt") for each in own)),
+        File(AUTHORITIES, "".join(value(f"{entry.authority}.crt") for entry in host_certificates)),
         File(PROBE, render(__package__, "probe.sh.j2", files=files, failure=f"{CERTIFICATES}/failure"), mode=0o755),
         File(RENEW, program(__package__, "renew"), mode=0o755),
         File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW)),
@@ -33,6 +36,6 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def certificate(host: Host, purpose: str = "") -> Certificate:
-    """Return the certificate by which a host is known: by name, by address, and from itself."""
+    """Return a host's certificate, valid for its name, its address and localhost."""
     name = f"pki/{purpose or 'host'}/{host.name}"
     return Certificate(name, host.name, (host.name, "localhost"), (host.address, "127.0.0.1"), purpose)

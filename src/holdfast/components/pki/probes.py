@@ -1,4 +1,4 @@
-"""How long the certificates of a host are still good, and whether the host renews them."""
+"""Probe how long a host's certificates remain valid, and whether the host renews them."""
 
 from functools import partial
 
@@ -9,6 +9,6 @@ from holdfast.model.probes import Probe
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """When the host's certificate and the authority end."""
+    """Return the probe for the expiry of the host's certificates and of the CA."""
     read = partial(read_certificates, authority=AUTHORITY, folder=CERTIFICATES, unit=SERVICE)
     return (Probe("certificates", (PROBE,), read, units=(SERVICE,)),)

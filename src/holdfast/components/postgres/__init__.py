@@ -1,4 +1,4 @@
-"""PostgreSQL under Patroni: one leader that writes, replicas that follow and take over by themselves."""
+"""PostgreSQL under Patroni: one leader that takes writes, and replicas that take over automatically."""
 
 from holdfast.components.databases import database_rules
 from holdfast.components.postgres.activity import activity

@@ -1,4 +1,4 @@
-"""The roles that a database should have, and the query that finds what differs from the design."""
+"""The roles that a database should have, and the query that detects drift from the design."""
 
 from holdfast.components.postgres.defaults import max_connections, measured_limits
 from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in

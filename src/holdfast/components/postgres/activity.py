@@ -1,4 +1,4 @@
-"""What sessions are busy with: many short looks, as the server itself keeps no history."""
+"""Measure what sessions are doing by frequent sampling, because the server keeps no history."""
 
 import json
 import re
@@ -10,7 +10,7 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
 PAUSE_S = 0.1
-# The superuser's sessions are those of the cluster itself.
+# The superuser's sessions belong to the cluster itself, and are excluded.
 _LOOK = """select json_build_object('type', wait_event_type, 'event', wait_event, 'statement', left(query, 1000))
 from pg_stat_activity where state = 'active' and backend_type = 'client backend' and usename <> 'postgres'"""
 _DISK = {"WALWrite", "WALInsert"}
@@ -19,18 +19,27 @@ _VALUE = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
 
 
 def activity(context: Context, seconds: float) -> ActivityProbe:
-    """Look at all sessions of customers, ten times a second."""
-    names, looks = own_names(context), max(1, round(seconds / PAUSE_S))
-    ask = ("-c", _LOOK, "-c", f"select pg_sleep({PAUSE_S})")
-    argv = (*AS_POSTGRES, f"{names.programs}/psql", "-XqAt", "-d", names.conninfo(), *(ask * looks))
-    return ActivityProbe(argv, lambda output: read_activity(output, looks))
+    """Return a probe that samples all client sessions ten times a second."""
+    names, sample_count = own_names(context), max(1, round(seconds / PAUSE_S))
+    sample_arguments = ("-c", _LOOK, "-c", f"select pg_sleep({PAUSE_S})")
+    argv = (
+        *AS_POSTGRES,
+        f"{names.programs}/psql",
+        "-XqAt",
+        "-d",
+        names.conninfo(),
+        *(sample_arguments * sample_count),
+    )
+    return ActivityProbe(argv, lambda output: read_activity(output, sample_count))
 
 
 def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
-    """Read the sessions that so many looks have seen, those that most were at first."""
-    seen = [json.loads(line) for line in output.stdout.splitlines() if line.startswith("{")]
-    found = Counter((plain(each["statement"], _VALUE), _waits_for(each["type"], each["event"])) for each in seen)
-    return tuple(Activity(*what, number / looks) for what, number in found.most_common())
+    """Parse the samples into activities, the most frequent first. ``looks`` is the number of samples."""
+    sessions = [json.loads(line) for line in output.stdout.splitlines() if line.startswith("{")]
+    counts = Counter(
+        (plain(session["statement"], _VALUE), _waits_for(session["type"], session["event"])) for session in sessions
+    )
+    return tuple(Activity(*key, count / looks) for key, count in counts.most_common())
 
 
 def _waits_for(kind: str | None, event: str | None) -> str:

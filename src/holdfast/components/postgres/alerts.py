@@ -1,9 +1,9 @@
-"""What Patroni's metrics say when a database is in danger."""
+"""Alerts on Patroni's metrics that show a database in danger."""
 
 from holdfast.model.alert import Alert, at_two_sites
 from holdfast.model.spec import Durability, Layer, Spec
 
-# After a start of its own Prometheus believes for five minutes what a member said before that died meanwhile.
+# For five minutes after its own restart, Prometheus keeps the last samples of a member that died meanwhile.
 _ALIVE = "* on (job, host) up"
 WITHOUT_LEADER = Alert(
     "DatabaseWithoutLeader",
@@ -24,7 +24,7 @@ WITHOUT_STANDBY = Alert(
 
 
 def alerts(spec: Spec, layer: Layer) -> tuple[Alert, ...]:
-    """Return a database's alerts. One that is designed without a synchronous replica does not miss it."""
+    """Return a database's alerts. The standby alert applies only if the design has a synchronous replica."""
     is_synchronous = len(layer.hosts) > 1 and spec.promises.durability is not Durability.PERFORMANCE
-    own = (WITHOUT_LEADER, WITHOUT_STANDBY) if is_synchronous else (WITHOUT_LEADER,)
-    return at_two_sites(own) if spec.sites else own
+    layer_alerts = (WITHOUT_LEADER, WITHOUT_STANDBY) if is_synchronous else (WITHOUT_LEADER,)
+    return at_two_sites(layer_alerts) if spec.sites else layer_alerts

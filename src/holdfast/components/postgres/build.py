@@ -1,4 +1,4 @@
-"""What a database member offers and needs, and the files, units and steps that make it."""
+"""A database member's offers and needs, and its files, units and steps."""
 
 import json
 from base64 import b64encode
@@ -52,7 +52,7 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
 
-# What all databases of a host share: programs, and what these have in common.
+# Shared by all databases of a host: the programs and their common modules.
 PACKAGE = "postgres_tool"
 MODULES = (
     *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
@@ -64,11 +64,11 @@ SCRIPTS = ("check", "clone", "login", "rewind", "promoted")
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """A member offers ``sql``, needs the ``dcs``, and talks to its peers over replication and Patroni's API."""
+    """Declare the ``sql`` offer, the need for the ``dcs``, and the peer ports of replication and Patroni's API."""
     names, options = names_of(spec, layer), PostgresOptions.of(layer)
     return Declaration(
         offers=offers(names, options, alerts(spec, layer), several=len(spec.of_kind(layer.kind)) > 1),
-        # First: a server does not start with an archive_command that is not there.
+        # The archive is set up first: a server does not start if its archive_command is missing.
         needs=(Need("dcs"), Need("archive", scope="here", optional=True, flow=False)),
         peers=(
             Peer(names.port, "streaming replication", between_sites=True),
@@ -82,13 +82,13 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     names, scripts = own_names(context), _scripts(context)
     return (
-        # Debian would make a cluster of its own, outside Patroni, at the installation.
+        # Otherwise Debian would create its own cluster, outside Patroni, during installation.
         *_once(context, _file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)),
         *_packages(context),
         *(Secret(f"{names.secrets}/{name}") for name in (*accounts(context), "replicator", "rewinder")),
         *(
-            Directory(each, owner="root", group="postgres", mode=0o750)
-            for each in dict.fromkeys((CONFIGURATION, names.folder))
+            Directory(folder, owner="root", group="postgres", mode=0o750)
+            for folder in dict.fromkeys((CONFIGURATION, names.folder))
         ),
         Directory(f"{DATA}/{names.version}", owner="postgres", group="postgres"),
         Directory(names.evidence, owner="postgres", group="postgres", mode=0o700),
@@ -112,13 +112,13 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _once(context: Context, *parts: Part) -> tuple[Part, ...]:
-    """Return parts that a host has once, however many clusters it has: the first one there brings them."""
-    here = [
+    """Return ``parts`` only for the first cluster on a host, so that the host gets them once."""
+    local_layers = [
         (layer.name != layer.kind, layer.name)
         for layer in context.spec.of_kind(context.layer.kind)
         if layer.engine == context.layer.engine and context.host.name in layer.hosts
     ]
-    return parts if context.layer.name == min(here)[1] else ()
+    return parts if context.layer.name == min(local_layers)[1] else ()
 
 
 def _verification(context: Context) -> tuple[str, ...]:
@@ -128,11 +128,14 @@ def _verification(context: Context) -> tuple[str, ...]:
 
 def _packages(context: Context) -> tuple[Package, ...]:
     names = own_names(context)
-    # Patroni only recommends the client of its dcs. Both are programs in Python, which are read at the start.
-    read = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
+    # Patroni only recommends its dcs client. Both are Python code, which the unit loads at startup.
+    python_packages = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
     server = (f"postgresql-{names.version}", f"postgresql-client-{names.version}")
-    extensions = (each.package for each in with_required(PostgresOptions.of(context.layer).extensions))
-    return (*read, *(Package(name) for name in dict.fromkeys((*server, *extensions, "python3", "curl", "jq"))))
+    extensions = (extension.package for extension in with_required(PostgresOptions.of(context.layer).extensions))
+    return (
+        *python_packages,
+        *(Package(name) for name in dict.fromkeys((*server, *extensions, "python3", "curl", "jq"))),
+    )
 
 
 def _file(path: str, template: str, *, early: bool = False, mode: int = 0o644, **values: object) -> File:
@@ -144,7 +147,7 @@ def _scripts(context: Context) -> tuple[Part, ...]:
     return (
         *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
         launcher("postgres-tool", f"{PACKAGE}."),
-        # Whoever keeps backups tries them by it.
+        # The backup component uses this program for restore tests.
         *((launcher("postgres-copy", f"{PACKAGE}.restored_copy "),) if _archive(context) else ()),
         File(names.facts, _json(_facts(context))),
         *(
@@ -157,10 +160,21 @@ def _scripts(context: Context) -> tuple[Part, ...]:
 
 
 def _facts(context: Context) -> dict[str, object]:
-    """Return what the programs must know of a member: `service/facts.py` says what each word means."""
+    """Return a member's facts for the programs on the server. `service/facts.py` documents the keys."""
     names, options = own_names(context), PostgresOptions.of(context.layer)
-    same = ("unit", "port", "programs", "data", "tls", "held", "bootstrap_note", "unfinished", "strict", "config")
-    return {name: getattr(names, name) for name in same} | {
+    copied_names = (
+        "unit",
+        "port",
+        "programs",
+        "data",
+        "tls",
+        "held",
+        "bootstrap_note",
+        "unfinished",
+        "strict",
+        "config",
+    )
+    return {name: getattr(names, name) for name in copied_names} | {
         "name": context.host.name,
         "url": api_url(context),
         "members": {peer.name: f"https://{peer.address}:{names.api_port}" for peer in context.peers},
@@ -181,12 +195,12 @@ def _facts(context: Context) -> dict[str, object]:
 
 
 def _guard(context: Context) -> tuple[Part, ...]:
-    """Return the service that runs `service/guard.py`, where another member could take over."""
+    """Return the service that runs `service/guard.py`, if another member could take over."""
     names = own_names(context)
-    # Of its code only: a restart makes `apply` take turns, and it reads its facts when it needs them.
+    # Hash only the code: a restart makes `apply` go member by member, and the guard reads its facts on demand.
     version = digest(package(__package__, PACKAGE, ("dcs", "facts", "guard", "patroni_api", "postmaster")))
-    words = {"layer": context.layer.name, "command": names.program("guard"), "digest": version}
-    service = render(__package__, "guard.service.j2", **words)
+    variables = {"layer": context.layer.name, "command": names.program("guard"), "digest": version}
+    service = render(__package__, "guard.service.j2", **variables)
     return running_unit(names.guard, service) if context.peers[1:] else ()
 
 
@@ -204,7 +218,7 @@ def _maintenance(context: Context) -> tuple[Part, ...]:
 
 
 def _leads(context: Context) -> File:
-    """Return what Patroni asks before it promotes; the dcs's JSON has keys and values in base64."""
+    """Return the script that Patroni runs before it promotes. The dcs's JSON has keys and values in base64."""
     names = own_names(context)
     return _file(
         names.script("leads"),
@@ -226,7 +240,7 @@ def _leads(context: Context) -> File:
 
 def _archive(context: Context) -> ArchiveTerms | None:
     """Return the terms of this member's WAL archive; None without one."""
-    return next((each.offer.terms for each in context.bound(ArchiveTerms)), None)
+    return next((binding.offer.terms for binding in context.bound(ArchiveTerms)), None)
 
 
 def _configuration(context: Context) -> tuple[Part, ...]:
@@ -277,7 +291,9 @@ def _patroni(context: Context, shared: dict[str, Any]) -> str:
         peers=[peer.address for peer in (*context.peers, *far_peers(context))],
         site=site_command(context),
         clients=_clients(context),
-        accounts={each: f"{each},{stand_in(each)}" if overlaps else each for each in accounts(context)},
+        accounts={
+            account: f"{account},{stand_in(account)}" if overlaps else account for account in accounts(context)
+        },
         initdb=INITDB,
         archive=_archive(context),
         first=shared | {"synchronous_mode": bool(shared["synchronous_mode"])},
@@ -310,7 +326,7 @@ def _dcs_terms(context: Context) -> DcsTerms:
 
 
 def _dcs(context: Context) -> tuple[str, ...]:
-    """Return host:port of every dcs member, the own host's first."""
+    """Return host:port of every dcs member, with this host's first."""
     near, far = context.endpoints(DcsTerms)
     return (*near, *far)
 
@@ -323,49 +339,52 @@ def _clients(context: Context) -> list[str]:
 
 
 def _extensions(context: Context) -> tuple[Part, ...]:
-    """Return the list of extensions, and the step that creates them; nothing without any."""
+    """Return the file that lists the extensions, and the step that creates them; nothing if there are none."""
     names, options = own_names(context), PostgresOptions.of(context.layer)
-    wanted = [
+    extensions = [
         {
-            "name": each.name,
+            "name": extension.name,
             "databases": [literal(str(options.parameters[CRON_DATABASE]))]
-            if each.name == CRON
+            if extension.name == CRON
             else accounts(context),
-            "by_owner": each.by_owner,
-            "is_preloaded": each.is_preloaded,
+            "by_owner": extension.by_owner,
+            "is_preloaded": extension.is_preloaded,
         }
-        for each in with_required(options.extensions)
+        for extension in with_required(options.extensions)
     ]
     file, tool = f"{names.folder}/extensions.json", names.program("extensions")
     step = Step(f"extensions{_of_layer(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0)
-    return (File(file, _json(wanted)), step) if wanted else ()
+    return (File(file, _json(extensions)), step) if extensions else ()
 
 
 def _of_layer(context: Context) -> str:
-    """Return how the names of its steps end: those of one host differ."""
+    """Return the suffix that distinguishes the step names of several database layers on one host."""
     return "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
 
 
 def _steps(context: Context) -> tuple[Part, ...]:
     names, url = own_names(context), api_url(context)
     check, settings, roles = names.script("check"), names.program("dynamic_config"), names.program("roles")
-    own, drift = _of_layer(context), names.script("drift")
+    suffix, drift = _of_layer(context), names.script("drift")
     return (
         Step(
-            f"shared configuration{own}",
+            f"shared configuration{suffix}",
             (*settings, "configure", names.dynamic, names.restart),
             (check, "is-configured", url, names.dynamic, names.restart),
             timeout_s=200.0,
         ),
         Step(
-            f"parameters in use{own}",
+            f"parameters in use{suffix}",
             (*settings, "restart", names.restart),
             (check, "is-current", url),
             Effect.RESTART,
             timeout_s=300.0,
         ),
         Step(
-            f"roles and database{own}", (*roles, "apply", names.roles), (*roles, "check", names.roles), timeout_s=90.0
+            f"roles and database{suffix}",
+            (*roles, "apply", names.roles),
+            (*roles, "check", names.roles),
+            timeout_s=90.0,
         ),
-        Step(f"undo manual settings and privileges{own}", (drift, "undo"), (drift, "check")),
+        Step(f"undo manual settings and privileges{suffix}", (drift, "undo"), (drift, "check")),
     )

@@ -1,4 +1,4 @@
-"""What a member shows, and by what it is let in: three certificates, each with a folder of its own."""
+"""A member's three certificates, each in its own folder: for serving, for Patroni's API and for the dcs."""
 
 from collections.abc import Iterable
 
@@ -7,18 +7,18 @@ from holdfast.model.parts import Directory, Effect, File, Part, value
 
 
 def certificates(names: Names, host: str) -> Iterable[Part]:
-    """Return the folders and files of all three."""
+    """Yield the folders and files of all three certificates."""
     # A reload makes Patroni's API and PostgreSQL reread their certificates; its clients read them at every
     # connection. No session ends, so rotation has no downtime.
     for folder in (names.tls, f"{names.tls}/api", f"{names.tls}/dcs"):
         yield Directory(folder, owner="postgres", group="postgres", mode=0o700)
-    # The server's own, for both.
+    # The server certificate, for both PostgreSQL and Patroni's API.
     yield _file(names, "ca.crt", "pki/ca.crt")
     yield from _pair(names, "", f"pki/host/{host}")
-    # By what Patroni's API knows who may change something.
+    # Client certificates, by which Patroni's API authorises changes.
     yield _file(names, "api/clients.crt", "pki/ca/sql.crt")
     yield from _pair(names, "api/", f"pki/sql/{host}")
-    # By what the dcs and its clients know each other.
+    # Mutual authentication between the dcs and its clients.
     yield _file(names, "dcs/ca.crt", "pki/ca/dcs.crt")
     yield from _pair(names, "dcs/", f"pki/dcs/{host}")
 

@@ -10,19 +10,19 @@ from holdfast.model.parts import literal
 from holdfast.model.spec import Durability
 from holdfast.model.terms import ArchiveTerms
 
-# Seconds. Patroni does not let ttl go under 20. loop_wait 1: a killed postgres is noticed within a second, and
-# commits flow again a second after a promotion. retry_timeout 5: the dcs may hold an election (1 to 2 s, twice
-# when votes split) without the leader giving up, and a leader that is cut off still stops writing
-# loop_wait + retry_timeout = 6 s after the cut, long before its key ends at 19 s and another one may lead.
+# Patroni's minimum ttl is 20. With loop_wait 1, a killed postgres is detected within a second, and commits resume a
+# second after a promotion. With retry_timeout 5, the dcs can hold an election (1 to 2 s, twice that on a split vote)
+# without the leader stepping down. A leader that is cut off still stops writing loop_wait + retry_timeout = 6 s
+# after the cut, long before its key expires at 19 s and another member may lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
-# A new leader begins a new WAL segment (postgres-promoted), and the first commit waits until the rest of the
-# old one is on a replica. Of the usual 16 MB that took a second.
+# A new leader starts a new WAL segment (postgres-promoted), and the first commit waits until the rest of the
+# old segment is on a replica. With the usual 16 MB that took a second.
 SEGMENT_MB = 2
-# How the files of a new database are made.
+# The on-disk format of a new database.
 FORMAT = (
     "encoding=UTF8",
-    # Sorting that no update of the C library changes.
+    # A sort order that no update of the C library can change.
     "locale-provider=builtin",
     "builtin-locale=C.UTF-8",
     "locale=C.UTF-8",
@@ -52,9 +52,9 @@ _PARAMETERS: Mapping[str, str] = {
     "tcp_keepalives_count": "3",
     "tcp_user_timeout": "10s",
     "client_connection_check_interval": "5s",
-    # Replication: a dead link is noticed in 5 s instead of 60. A replica asks a leader that is away again after 1 s
-    # instead of 5. Not sooner: each time starts a process, 27 ms of processor time, just when others hold an election
-    # (at 0.1 s a quarter of a core on every replica). A new leader is asked at once, whatever this says.
+    # Replication: a dead link is detected in 5 s instead of 60. A replica retries an unreachable leader after 1 s
+    # instead of 5, but no sooner: each retry starts a process (27 ms of CPU time) just when an election is running,
+    # which at 0.1 s takes a quarter of a core on every replica. A new leader is contacted at once in any case.
     "wal_level": "replica",
     "hot_standby": "on",
     "wal_sender_timeout": "5s",
@@ -62,14 +62,14 @@ _PARAMETERS: Mapping[str, str] = {
     "wal_receiver_status_interval": "1s",
     "wal_retrieve_retry_interval": "1s",
     "wal_keep_size": "512MB",
-    # A replica that is away may hold this much WAL on the leader's disk, until postgres-upkeep has seen the disk.
+    # An absent replica may retain this much WAL on the leader, until postgres-upkeep has measured the disk.
     SLOT_LIMIT: "1GB",
     "wal_log_hints": "on",
     # Reads on replicas are not cancelled by the vacuum of the leader.
     "hot_standby_feedback": "on",
-    # A read on a replica that is in the way of a change (its table was altered) holds replay up for so long, then it
-    # is cancelled. Others read old rows meanwhile, and a replica is promoted only when it has replayed all: with the
-    # default of 30 s a forgotten transaction made a failover of 1 s one of 25 s.
+    # A read on a replica that conflicts with a change (its table was altered) delays replay for this long, and is
+    # then cancelled. Meanwhile others read stale rows, and promotion waits for replay to finish: with the default
+    # of 30 s, a forgotten transaction stretched a failover from 1 s to 25 s.
     "max_standby_streaming_delay": "3s",
     "max_standby_archive_delay": "3s",
     # A forgotten transaction keeps its locks, and dead rows in all tables. pg_dump switches this off for itself.
@@ -102,78 +102,78 @@ def dynamic(
     tls: str = "/etc/patroni/tls",
     archive: ArchiveTerms | None = None,
 ) -> dict[str, Any]:
-    """Return the whole dynamic configuration of a cluster with so many database hosts.
+    """Return Patroni's complete dynamic configuration for a cluster with ``hosts`` database hosts.
 
-    ``tls``: its certificates; ``archive``: the terms of its WAL archive, if it has one.
+    ``tls`` is the folder of its certificates; ``archive`` the terms of its WAL archive, if it has one.
     """
     return {
         "ttl": TTL_S,
         "loop_wait": LOOP_WAIT_S,
         "retry_timeout": RETRY_TIMEOUT_S,
-        # A dead postgres on a living host: fail over at once instead of restarting it in place.
+        # If postgres dies but its host is up, fail over at once instead of restarting it in place.
         "primary_start_timeout": 0,
         # A fast stop that hangs (a stuck archive, a client that does not read) must not hold up a demotion.
         "primary_stop_timeout": 10,
-        # The dcs lost, all members alive: the leader goes on when every other member confirms it.
+        # If the dcs is lost, the leader continues as long as every other member confirms it.
         "failsafe_mode": True,
         "maximum_lag_on_failover": 1048576,
         **_synchronous(durability, options),
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,
-            # Patroni would keep nothing. postgres-rewind moves such data into the quarantine instead.
+            # Patroni would delete the data. postgres-rewind moves it into quarantine instead.
             "remove_data_directory_on_rewind_failure": False,
             "remove_data_directory_on_diverged_timelines": False,
             "parameters": _parameters(options, hosts, tls, archive),
-            # A replica that was away for long finds there what the leader no longer has.
+            # After a long absence, a replica fetches from the archive the WAL that the leader no longer has.
             **({"recovery_conf": {"restore_command": archive.fetch}} if archive else {}),
         },
     }
 
 
 def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: ArchiveTerms | None) -> dict[str, str]:
-    """Return the user's parameters over the defaults; all names in small letters, as PostgreSQL minds no case."""
-    following = dict.fromkeys(FOLLOWING_HOSTS, str(max(16, 2 * hosts)))
-    given = {name.lower(): literal(text_of(name, each)) for name, each in options.parameters.items()}
+    """Merge the user's parameters over the defaults. Names are lowercased, as they are case-insensitive."""
+    host_dependent = dict.fromkeys(FOLLOWING_HOSTS, str(max(16, 2 * hosts)))
+    configured = {name.lower(): literal(text_of(name, value)) for name, value in options.parameters.items()}
     certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
-    # A segment that is not full is archived after 30 s: so much is lost at most when all servers are.
-    kept = {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
-    needed = parameters_for(options.extensions, given)
-    return {**_PARAMETERS, **certificate, **following, **kept, **given, **needed}
+    # A partly filled segment is archived after 30 s, which bounds the data loss if all servers are lost.
+    archiving = {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
+    for_extensions = parameters_for(options.extensions, configured)
+    return {**_PARAMETERS, **certificate, **host_dependent, **archiving, **configured, **for_extensions}
 
 
 def measured_limits(options: PostgresOptions) -> list[str]:
-    """Return the parameters that follow each member's disk and memory, because the cluster file does not set them."""
-    given = {name.lower() for name in options.parameters}
-    return [name for name in _MEASURED if name not in given]
+    """Return the parameters that are sized from each member's disk and memory, as the cluster file omits them."""
+    configured = {name.lower() for name in options.parameters}
+    return [name for name in _MEASURED if name not in configured]
 
 
 def max_connections(options: PostgresOptions) -> int:
-    """Return how many sessions a server takes at a time."""
+    """Return the effective value of `max_connections`."""
     return int(_parameters(options, 0, "", None)["max_connections"])
 
 
 def for_staging(options: PostgresOptions) -> list[str]:
     """Return the settings that a staging copy shares: those that a dump needs, or that change what a query means."""
     names = ("timezone", "datestyle", "search_path", "default_text_search_config", "max_locks_per_transaction")
-    every = _parameters(options, 0, "", None)
-    libraries = ",".join(each for each in every.get(PRELOAD, "").split(",") if each.strip() != CRON)
-    return [f"{PRELOAD}={libraries}", *(f"{name}={every[name]}" for name in names if name in every)]
+    parameters = _parameters(options, 0, "", None)
+    libraries = ",".join(library for library in parameters.get(PRELOAD, "").split(",") if library.strip() != CRON)
+    return [f"{PRELOAD}={libraries}", *(f"{name}={parameters[name]}" for name in names if name in parameters)]
 
 
 def by_effect(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Divide the dynamic configuration: the parameters that only a restart brings into force, and all the rest."""
+    """Split the dynamic configuration into the parameters that need a restart, and everything else."""
     parameters = shared["postgresql"]["parameters"]
-    waiting = {name: each for name, each in parameters.items() if needs_restart(name)}
-    rest = {name: each for name, each in parameters.items() if name not in waiting}
-    others = shared["postgresql"] | {"parameters": rest}
-    return {"postgresql": {"parameters": waiting}}, {**shared, "postgresql": others}
+    restart_parameters = {name: value for name, value in parameters.items() if needs_restart(name)}
+    reload_parameters = {name: value for name, value in parameters.items() if name not in restart_parameters}
+    reload_section = shared["postgresql"] | {"parameters": reload_parameters}
+    return {"postgresql": {"parameters": restart_parameters}}, {**shared, "postgresql": reload_section}
 
 
 def _synchronous(durability: Durability, options: PostgresOptions) -> dict[str, Any]:
-    """``quorum``: a commit waits for any so many of the replicas, and only one that has it may take over.
+    """Return the replication mode. ``quorum``: a commit waits for any N replicas; only one that has it is promoted.
 
-    ``strict``: it waits also when no replica is left (protection); otherwise writes go on alone (availability).
+    With ``strict``, commits also wait when no replica is left (protection); otherwise they go on (availability).
     """
     if durability is Durability.PERFORMANCE:
         return {"synchronous_mode": False}

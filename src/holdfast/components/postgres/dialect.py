@@ -1,4 +1,4 @@
-"""How the clients of drills speak to PostgreSQL."""
+"""The SQL that the drill clients use with PostgreSQL."""
 
 from holdfast.model.sql import SqlDialect
 
@@ -6,7 +6,7 @@ _SCHEMA = "holdfast_drill"
 
 DIALECT = SqlDialect(
     driver="psycopg",
-    # On the server's side, should a client be cut off: nobody waits for its locks much longer. None of them ends a
+    # Server-side timeouts, so that a client that is cut off does not hold its locks for long. None of them ends a
     # commit's wait for its standby.
     settings=(
         ("search_path", _SCHEMA),
@@ -18,7 +18,7 @@ DIALECT = SqlDialect(
     drop=(f"DROP SCHEMA IF EXISTS {_SCHEMA} CASCADE",),
     position="SELECT pg_current_wal_lsn()::text",
     replayed="SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= %s::pg_lsn",
-    # With the timeline that is written to now. (What the control file says comes late after a promotion.)
+    # Also returns the timeline being written. (The control file lags behind after a promotion.)
     insert="""
     INSERT INTO ledger VALUES (%s, %s, %s)
     RETURNING ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int, host(inet_server_addr())

@@ -1,9 +1,9 @@
-"""An archive of pg_dump (``--format=custom``) as the text that pg_restore makes of it.
+"""Convert a pg_dump archive (``--format=custom``) into the text that pg_restore would produce.
 
 `pg_restore -f -` cannot replace this. Every statement is checked and rewritten on the operator's computer
-(`dump_rules.py`), where pg_restore may be missing or older than the archive. On a database host it would be a parser
-in C that reads a stranger's file beside production, and the dump would cross the network three times: there, back as
-text, and there again.
+(`dump_rules.py`), where pg_restore may be missing or older than the archive. On a database host, a C parser would
+read an untrusted file beside production, and the dump would cross the network three times: to the host, back as
+text, and to the host again.
 
 The layout is that of PostgreSQL's pg_backup_archiver.c: a table of contents, then the tables' rows in the same order.
 """
@@ -20,13 +20,13 @@ _DAMAGED = "the archive is damaged: make or copy it again"
 _CUSTOM = 1
 _ROWS, _LARGE_OBJECTS = 1, 3
 _NONE, _GZIP = 0, 1
-# PostgreSQL 8.3 wrote the first, 18 the last.
+# Archive versions, as written by PostgreSQL 8.3 and 18.
 _OLDEST, _NEWEST = (1, 10), (1, 16)
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One thing in the archive. ``has_rows``: rows follow ``copy``."""
+    """An entry in the table of contents. If ``has_rows``, its rows follow the COPY statement in ``copy``."""
 
     number: int
     has_rows: bool
@@ -37,10 +37,10 @@ class Entry:
 
 
 class _Archive:
-    """Reads numbers and texts as pg_dump writes them."""
+    """A reader for integers and strings in pg_dump's encoding."""
 
-    def __init__(self, pieces: Iterable[bytes]) -> None:
-        self._text = Text(pieces)
+    def __init__(self, chunks: Iterable[bytes]) -> None:
+        self._text = Text(chunks)
         self._int_bytes = 4
         self._offset_bytes = 8
 
@@ -56,32 +56,32 @@ class _Archive:
         return self.take(1)[0]
 
     def number(self) -> int:
-        sign, amount = self.byte(), int.from_bytes(self.take(self._int_bytes), "little")
-        return -amount if sign else amount
+        sign, magnitude = self.byte(), int.from_bytes(self.take(self._int_bytes), "little")
+        return -magnitude if sign else magnitude
 
     def string(self) -> bytes | None:
         size = self.number()
         return self.take(size) if size >= 0 else None
 
     def head(self) -> tuple[tuple[int, int], int]:
-        """Read the beginning; return the archive's version and how its rows are compressed."""
+        """Read the header; return the archive's version and compression method."""
         self.take(len(MAGIC))
         version = self.byte(), self.byte()
         self.byte()
-        self._int_bytes, self._offset_bytes, layout = self.byte(), self.byte(), self.byte()
-        if not _OLDEST <= version <= _NEWEST or layout != _CUSTOM:
+        self._int_bytes, self._offset_bytes, archive_format = self.byte(), self.byte(), self.byte()
+        if not _OLDEST <= version <= _NEWEST or archive_format != _CUSTOM:
             raise DumpError("this archive has an unknown format: make the dump with pg_dump --format=plain")
-        packed = self.byte() if version >= (1, 15) else (_GZIP if self.number() else _NONE)
-        if packed not in (_NONE, _GZIP):
+        compression = self.byte() if version >= (1, 15) else (_GZIP if self.number() else _NONE)
+        if compression not in (_NONE, _GZIP):
             raise DumpError(
                 "the archive is compressed by lz4 or zstd: make the dump with pg_dump -Fc --compress=gzip"
             )
-        # When it was made, and of what.
+        # Skip the creation time and the description of the source.
         for _ in range(7):
             self.number()
         for _ in range(3):
             self.string()
-        return version, packed
+        return version, compression
 
     def entry(self, version: tuple[int, int]) -> Entry:
         number, has_rows = self.number(), bool(self.number())
@@ -102,13 +102,13 @@ class _Archive:
         self.take(1 + self._offset_bytes)
         return Entry(number, has_rows, kind, text, copy, schema)
 
-    def rows(self, packed: int) -> Iterator[bytes]:
+    def rows(self, compression: int) -> Iterator[bytes]:
         blocks = map(self.take, iter(self.number, 0))
-        return _inflate(blocks) if packed == _GZIP else blocks
+        return _inflate(blocks) if compression == _GZIP else blocks
 
 
 def _inflate(blocks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield a zlib stream in pieces of at most `BATCH_BYTES`. Raises DumpError."""
+    """Decompress a zlib stream into chunks of at most `BATCH_BYTES`. Raises DumpError."""
     inflater = zlib.decompressobj()
     try:
         for block in blocks:
@@ -123,24 +123,24 @@ def _inflate(blocks: Iterable[bytes]) -> Iterator[bytes]:
         raise DumpError(_DAMAGED)
 
 
-def text_of(pieces: Iterable[bytes]) -> Iterator[bytes]:
+def text_of(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield an archive as the text of a plain dump. Raises DumpError."""
-    archive = _Archive(pieces)
-    version, packed = archive.head()
+    archive = _Archive(chunks)
+    version, compression = archive.head()
     entries = [archive.entry(version) for _ in range(archive.number())]
-    says_schema = any(each.kind == "SEARCHPATH" for each in entries)
+    sets_search_path = any(entry.kind == "SEARCHPATH" for entry in entries)
     for entry in entries:
-        if entry.schema and not says_schema:
+        if entry.schema and not sets_search_path:
             yield b'SET search_path = "' + entry.schema.replace(b'"', b'""') + b'", pg_catalog;\n'
         if not entry.has_rows:
             yield entry.text
             continue
-        block, number = archive.byte(), archive.number()
-        if block == _LARGE_OBJECTS or not entry.copy:
+        block_type, number = archive.byte(), archive.number()
+        if block_type == _LARGE_OBJECTS or not entry.copy:
             raise DumpError("the archive has large objects, or rows as INSERT: make the dump with pg_dump -Fp")
-        if (block, number) != (_ROWS, entry.number):
+        if (block_type, number) != (_ROWS, entry.number):
             raise DumpError("the archive is in no order: make the dump with pg_dump --format=plain")
         yield entry.copy
-        # They bring the line that ends them.
-        yield from archive.rows(packed)
+        # The rows include their end-of-data line.
+        yield from archive.rows(compression)
     yield END

@@ -1,4 +1,4 @@
-"""How a PostgreSQL dump comes into a running database: in one transaction, so that it is there as a whole or not."""
+"""Load a PostgreSQL dump into a running database in one transaction, so that it arrives completely or not at all."""
 
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -21,12 +21,12 @@ from holdfast.components.postgres.names import AS_POSTGRES, Names
 from holdfast.components.postgres.service.pinned import SAFE_SESSION
 from holdfast.model.dump import TRIAL, Ask, Contents, DumpError, Dumps, Refusal, Rows, Statement, Talk, batched
 
-# No limit of the server for forgotten sessions holds for one that is at work.
+# The server's timeouts for forgotten sessions must not interrupt a load.
 _BEGIN = """
 SET client_encoding = 'UTF8'; SET idle_in_transaction_session_timeout = 0; SET statement_timeout = 0;
 SET lock_timeout = 0; SET search_path = public; BEGIN
 """
-# What Holdfast itself keeps there (`service/migrations.py`) is no data of the application.
+# The schema of Holdfast's own records (`service/migrations.py`), which are not application data.
 _NOTES = "holdfast"
 _OWN = f"nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{_NOTES}')"
 _TABLES = f"""
@@ -40,88 +40,88 @@ _BEFORE = " before the import"
 # Without strings or comments, a semicolon can only be in a name.
 _PLAIN_COPY = re.compile(rb'(?:[\w\s.,()]|"[^"]*")*')
 _RESTRICTED = re.compile(rb"(?:(?:--.*)?\n)*\\restrict \w+\n")
-# What the server says about `_in_transaction`; it repeats the whole statement.
+# The context that `_in_transaction` adds to the server's errors; it repeats the whole statement.
 _WRAPPER_CONTEXT = re.compile(
     r" (?:QUERY: |(?:CONTEXT: )?(?:SQL statement \"|PL/pgSQL function inline_code_block)).*"
 )
 
 
-def known(begin: bytes) -> bool:
-    """Tell whether a dump begins as those of PostgreSQL do."""
-    return begin.startswith(MAGIC) or b"PostgreSQL database" in begin
+def known(head: bytes) -> bool:
+    """Return whether the first bytes of a file are those of a PostgreSQL dump."""
+    return head.startswith(MAGIC) or b"PostgreSQL database" in head
 
 
-def read(pieces: Iterable[bytes]) -> Contents:
-    """Return what is in a dump. Raises DumpError."""
+def read(chunks: Iterable[bytes]) -> Contents:
+    """Scan a dump and return a summary of its contents. Raises DumpError."""
     translation = Translation()
-    for each in translation.steps(pieces):
-        for _ in each.rows or ():
+    for statement in translation.steps(chunks):
+        for _ in statement.rows or ():
             pass
     translation.contents.note("text is sorted by code point (Z before a) unless it has a collation", "C.UTF-8")
     return translation.contents
 
 
 def present(_database: str) -> Talk[tuple[str, ...]]:
-    """Return the tables and views that are there."""
+    """Return the database's tables and views."""
     rows = yield _ask(_TABLES)
     return tuple(str(row[0]) for row in _rows(rows))
 
 
 def count(database: str, tables: Iterable[str]) -> Talk[Mapping[str, int | None]]:
-    """Return how many rows the tables have, without those of others that inherit from them."""
-    found: dict[str, int | None] = {}
-    # A dump has only those rows of an extension's table that the extension did not bring.
-    settings = _rows((yield _ask(SETTINGS)))
-    conditions = {table: own_rows for table, own_rows, *_ in settings}
-    closed = _closed(settings, database)
-    for table in (each for each in tables if each not in closed):
-        # A name as the dump writes it, found by a pattern that takes nothing else.
-        question = f"SELECT count(*) FROM ONLY {table} {conditions.get(table, '')}".rstrip()  # noqa: S608
+    """Return each table's row count, excluding inheriting tables; None if the count is refused."""
+    counts: dict[str, int | None] = {}
+    # A dump omits the rows of an extension's table that the extension itself created.
+    config_tables = _rows((yield _ask(SETTINGS)))
+    conditions = {table: row_filter for table, row_filter, *_ in config_tables}
+    read_only = _closed(config_tables, database)
+    for table in (name for name in tables if name not in read_only):
+        # The name comes from the dump, but through a pattern that matches only identifiers.
+        query = f"SELECT count(*) FROM ONLY {table} {conditions.get(table, '')}".rstrip()  # noqa: S608
         # A refusal must not end the transaction of the load.
         yield _ask("SAVEPOINT counted")
-        rows = yield Ask(question.encode(), may_fail=True)
+        rows = yield Ask(query.encode(), may_fail=True)
         yield _ask("ROLLBACK TO counted; RELEASE counted")
-        found[table] = None if isinstance(rows, Refusal) else int(rows[0][0])
-    return found
+        counts[table] = None if isinstance(rows, Refusal) else int(rows[0][0])
+    return counts
 
 
-def require_restricted(pieces: Iterable[bytes]) -> None:
-    """Raise DumpError unless a dump begins by switching psql's commands off."""
-    if not _RESTRICTED.match(next(iter(pieces), b"")):
+def require_restricted(chunks: Iterable[bytes]) -> None:
+    """Raise DumpError unless a dump starts by disabling psql's meta-commands."""
+    if not _RESTRICTED.match(next(iter(chunks), b"")):
         raise DumpError("nothing was exported: a pg_dump before 17.6 lets commands for psql in. Run holdfast patch")
 
 
 def dump_command(names: Names) -> tuple[str, ...]:
-    """Return what prints a database as plain SQL, without owners and rights."""
-    without = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_NOTES}")
-    pinned = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}")
-    return (*pinned, f"{names.programs}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *without)
+    """Return the command that dumps a database as plain SQL, without owners and privileges."""
+    exclusions = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_NOTES}")
+    prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}")
+    return (*prefix, f"{names.programs}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *exclusions)
 
 
-def load(pieces: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:
-    """Load a dump; return what ends its transaction, and so puts it into the place of all that is there."""
+def load(chunks: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:
+    """Load a dump; return the script that commits it, and thereby replaces the existing contents."""
     refused: list[str] = []
     yield _ask(_BEGIN)
     yield _ask(f"DROP SCHEMA IF EXISTS {_NOTES} CASCADE")
     dropped = (yield from _drop_extensions()) if replace else ()
-    former = (yield from _put_aside()) if replace else ()
-    places: dict[str, str] = dict(_rows((yield _ask(PLACES))))
-    closed = _closed(_rows((yield _ask(SETTINGS))), database)
+    former_schemas = (yield from _put_aside()) if replace else ()
+    extension_schemas: dict[str, str] = dict(_rows((yield _ask(PLACES))))
+    read_only = _closed(_rows((yield _ask(SETTINGS))), database)
     try:
-        for each in batched(_without(closed, Translation().steps(pieces))):
-            if not is_tried(each.text):
-                yield _in_transaction(each)
-            elif why := (yield from _tried(each, places)):
-                refused.append(f"line {each.line}: {why}")
+        for statement in batched(_without(read_only, Translation().steps(chunks))):
+            if not is_tried(statement.text):
+                yield _in_transaction(statement)
+            elif problem := (yield from _tried(statement, extension_schemas)):
+                refused.append(f"line {statement.line}: {problem}")
     except DumpError as error:
-        # What was left out is often why something else cannot be made.
+        # A statement that was refused earlier often explains this failure.
         reason = _WRAPPER_CONTEXT.sub("", str(error))
-        raise DumpError("\n".join((reason, *(f"refused before: {each}" for each in refused)))) from None
+        raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refused)))) from None
     for extension in dropped:
-        # The cluster file may want one that the dump does not have.
-        again = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_name(extension)} CASCADE"
-        yield from _tried(Statement(again.encode(), 0), places)
-    return _put_in_place(former, refused)
+        # The cluster file may list an extension that the dump lacks.
+        recreate = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_name(extension)} CASCADE"
+        yield from _tried(Statement(recreate.encode(), 0), extension_schemas)
+    return _put_in_place(former_schemas, refused)
 
 
 def _in_transaction(statement: Statement, may_fail: bool = False) -> Ask:
@@ -137,41 +137,41 @@ def _in_transaction(statement: Statement, may_fail: bool = False) -> Ask:
 
 
 def _without(tables: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
-    """Yield the statements that fill none of some tables, and create no extension that is named among them."""
-    for each in statements:
-        if (filled_by(each.text) or created_by(each.text)[0]) not in tables:
-            yield each
+    """Yield the statements, except those that fill a table or create an extension named in ``tables``."""
+    for statement in statements:
+        if (filled_by(statement.text) or created_by(statement.text)[0]) not in tables:
+            yield statement
         else:
-            for _ in each.rows or ():
+            for _ in statement.rows or ():
                 pass
 
 
-def _tried(statement: Statement, places: Mapping[str, str]) -> Talk[str]:
-    """Run a statement that a dump may do without; return what the user should know of it, if anything."""
+def _tried(statement: Statement, extension_schemas: Mapping[str, str]) -> Talk[str]:
+    """Run an optional statement of a dump; return a message for the user, or ""."""
     yield _ask("SAVEPOINT tried")
     answer = yield _in_transaction(statement, may_fail=True)
     yield _ask("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
-    cure = advice(statement.text, places)
+    remedy = advice(statement.text, extension_schemas)
     if not isinstance(answer, Refusal):
-        return cure if created_by(statement.text)[0] in places else ""
+        return remedy if created_by(statement.text)[0] in extension_schemas else ""
     message = _WRAPPER_CONTEXT.sub("", answer.message)
-    if cure:
+    if remedy:
         # The server's hints are for superusers.
-        return f"{message.splitlines()[0]}: {cure}"
+        return f"{message.splitlines()[0]}: {remedy}"
     return "" if first_words(statement.text).startswith(("SET", "COMMENT")) else message
 
 
-def _put_in_place(former: Iterable[str], refused: Iterable[str]) -> Talk[tuple[str, ...]]:
-    for schema in former:
+def _put_in_place(former_schemas: Iterable[str], refused: Iterable[str]) -> Talk[tuple[str, ...]]:
+    for schema in former_schemas:
         yield _ask(f"DROP SCHEMA {_name(schema + _BEFORE)} CASCADE")
     yield _ask("COMMIT")
-    # Else the first queries would be planned without knowing the tables.
+    # Otherwise the first queries would be planned without statistics.
     yield _ask("ANALYZE")
     return tuple(refused)
 
 
 def _drop_extensions() -> Talk[tuple[str, ...]]:
-    """Drop the application's own extensions, as a database has each only once. Whoever uses one waits."""
+    """Drop the application's own extensions, as a database can have each only once. Sessions using them block."""
     extensions = tuple(str(row[0]) for row in _rows((yield _ask(REPLACEABLE))))
     for extension in extensions:
         yield _ask(f"DROP EXTENSION IF EXISTS {_name(extension)} CASCADE")
@@ -179,13 +179,13 @@ def _drop_extensions() -> Talk[tuple[str, ...]]:
 
 
 def _put_aside() -> Talk[tuple[str, ...]]:
-    """Give all schemas other names; until the end everybody else sees the former ones."""
-    # The schema of an extension that stays must keep its name, so it is emptied. Whoever uses it waits.
+    """Rename all schemas and return their former names, which other sessions see until the commit."""
+    # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions using it block.
     for (statement,) in _rows((yield _ask(CLEARING))):
         yield _ask(statement)
-    for table, own_rows, is_open, is_table in _rows((yield _ask(SETTINGS))):
-        if is_open and is_table:
-            yield _ask(f"DELETE FROM {table} {own_rows}")  # noqa: S608
+    for table, row_filter, is_writable, is_table in _rows((yield _ask(SETTINGS))):
+        if is_writable and is_table:
+            yield _ask(f"DELETE FROM {table} {row_filter}")  # noqa: S608
     schemas = tuple(str(row[0]) for row in _rows((yield _ask(_SCHEMAS))))
     for schema in schemas:
         yield _ask(f"ALTER SCHEMA {_name(schema)} RENAME TO {_name(schema + _BEFORE)}")
@@ -194,10 +194,10 @@ def _put_aside() -> Talk[tuple[str, ...]]:
     return schemas
 
 
-def _closed(settings: Rows, database: str) -> set[str]:
+def _closed(config_tables: Rows, database: str) -> set[str]:
     """Return the tables of extensions that the application may not write to; a load leaves them out."""
-    closed = {table for table, _, is_open, _ in settings if not is_open}
-    return closed | CRON_OBJECTS if database.endswith(TRIAL) else closed
+    read_only = {table for table, _, is_writable, _ in config_tables if not is_writable}
+    return read_only | CRON_OBJECTS if database.endswith(TRIAL) else read_only
 
 
 def _rows(answer: Rows | Refusal) -> Rows:

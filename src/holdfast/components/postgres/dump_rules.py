@@ -1,4 +1,4 @@
-"""What of a PostgreSQL dump is loaded by an application that owns its database, and is nobody else there."""
+"""Decide which statements of a PostgreSQL dump to load, as a role that owns its database and has no other rights."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -22,12 +22,12 @@ _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _NAME, re.IGNORECASE)
 _PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _NAME, re.IGNORECASE)
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
-# Lines that pg_dump writes for psql. Another one is no data.
+# The psql meta-commands that pg_dump writes. Any other is not part of a dump.
 _HARMLESS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
 # The first and the last comment of a dump. Those of pg_dumpall enclose those of pg_dump.
 _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
-# Whose things are: all belongs to the application. What concerns the server: that has its own.
+# Ownership does not carry over, as the application owns everything. Nor do server-wide objects.
 _LEFT_OUT = {
     "GRANT": "rights of other users",
     "REVOKE": "rights of other users",
@@ -45,88 +45,88 @@ _SILENT = {
     "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
-# All is loaded in one transaction, in which the server refuses these. pg_dump writes them around large objects.
+# The whole dump is loaded in one transaction, in which the server refuses these. pg_dump wraps large objects in them.
 _OF_TRANSACTION = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
-# PostgreSQL 18 can have them in its dumps. They are recreated when all is loaded.
+# Dumps of PostgreSQL 18 may contain statistics. They are recomputed after the load.
 _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
 _OWNER = re.compile(rb"\bOWNER\s+TO\s+(" + _PART + rb")\s*$", re.IGNORECASE)
-# Only a superuser may make some of these, and other things of a dump seldom need them.
+# Some of these need a superuser, and the rest of a dump seldom depends on them.
 TRIED = {"SET", "CREATE EXTENSION", "CREATE PUBLICATION", "ALTER PUBLICATION", "CREATE EVENT", "ALTER EVENT",
          "CREATE POLICY", "CREATE SERVER", "CREATE FOREIGN", "CREATE LANGUAGE", "CREATE PROCEDURAL",
          "COMMENT SCHEMA"}  # fmt: skip
 
 
 def first_words(text: bytes) -> str:
-    """Return the first two words of a statement that say what it does."""
-    found = re.findall(r"\w+", text[:200].decode(errors="replace").upper())
-    words = [each for each in found if each not in ("OR", "REPLACE", "ON")][:2]
-    return " ".join(words)
+    """Return a statement's first two words in upper case, ignoring OR, REPLACE and ON."""
+    tokens = re.findall(r"\w+", text[:200].decode(errors="replace").upper())
+    keywords = [token for token in tokens if token not in ("OR", "REPLACE", "ON")][:2]
+    return " ".join(keywords)
 
 
 def is_tried(text: bytes) -> bool:
-    """Tell whether a dump may be whole without a statement."""
-    words = first_words(text)
-    return words in TRIED or words.partition(" ")[0] in TRIED
+    """Return whether a load may continue if this statement fails."""
+    keywords = first_words(text)
+    return keywords in TRIED or keywords.partition(" ")[0] in TRIED
 
 
 class Translation:
-    """Goes through a dump from its beginning, and knows what it has seen."""
+    """One pass over a dump that filters and rewrites its statements, and summarises them in ``contents``."""
 
     def __init__(self) -> None:
         self.contents = Contents()
         self._database = self._schema = b""
 
-    def steps(self, pieces: Iterable[bytes]) -> Iterator[Statement]:
-        """Yield what is to be run. Raises DumpError for a dump that is not whole, or has more than one database."""
+    def steps(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
+        """Yield the statements to run. Raises DumpError if the dump is truncated or has more than one database."""
         open_dumps, at_end = 0, False
-        for each in statements(as_text(pieces)):
-            if marker := _MARKER.fullmatch(each.text):
+        for statement in statements(as_text(chunks)):
+            if marker := _MARKER.fullmatch(statement.text):
                 open_dumps += -1 if marker["end"] else 1
                 at_end = bool(marker["end"]) and open_dumps <= 0
-            elif each.text.startswith(b"\\"):
-                self._refuse_command(each)
-            elif not each.text.startswith(b"--"):
+            elif statement.text.startswith(b"\\"):
+                self._refuse_command(statement)
+            elif not statement.text.startswith(b"--"):
                 at_end = False
-                if found := self._kept(each):
-                    yield found
+                if translated := self._kept(statement):
+                    yield translated
         if not at_end:
             raise DumpError(TRUNCATED)
 
     def _refuse_command(self, line: Statement) -> None:
-        if found := _CONNECT.match(line.text):
+        if match := _CONNECT.match(line.text):
             if self._database:
-                why = f"the dump has several databases: {_text(self._database)} and {_text(found[1])}"
-                raise DumpError(f"{why} (line {line.line}). Make one of the application's database: pg_dump NAME")
-            self._database = found[1]
+                reason = f"the dump has several databases: {_text(self._database)} and {_text(match[1])}"
+                raise DumpError(f"{reason} (line {line.line}). Make one of the application's database: pg_dump NAME")
+            self._database = match[1]
         elif not line.text.startswith(_HARMLESS):
-            what = f"line {line.line} is a command for psql, and no part of a dump: {_text(line.text[:60])}"
-            raise DumpError(f"{what}. It was not run. Who made this file?")
+            problem = f"line {line.line} is a command for psql, and no part of a dump: {_text(line.text[:60])}"
+            raise DumpError(f"{problem}. It was not run. Who made this file?")
 
     def _kept(self, statement: Statement) -> Statement | None:
-        text, words = statement.text, first_words(statement.text)
-        if found := _SETTING.match(text):
-            self.contents.note("left out, as settings of the old database", _text(found[1]))
+        text, keywords = statement.text, first_words(statement.text)
+        if match := _SETTING.match(text):
+            self.contents.note("left out, as settings of the old database", _text(match[1]))
         if (extension := created_by(text)[0]) and must_be_listed(extension):
             self.contents.note("left out unless the database layer has it under extensions", extension)
-        if found := _UNLOGGED.match(text):
-            self.contents.note("unlogged no longer, as a switchover would empty it", _text(found[1]))
-            return self._kept(Statement(b"CREATE " + text[found.end() :], statement.line))
-        if _STATISTICS.match(text) or words in _SILENT or words.partition(" ")[0] in _OF_TRANSACTION:
+        if match := _UNLOGGED.match(text):
+            self.contents.note("unlogged no longer, as a switchover would empty it", _text(match[1]))
+            return self._kept(Statement(b"CREATE " + text[match.end() :], statement.line))
+        if _STATISTICS.match(text) or keywords in _SILENT or keywords.partition(" ")[0] in _OF_TRANSACTION:
             return None
-        if words in _LEFT_OUT or words.partition(" ")[0] in _LEFT_OUT:
-            self.contents.note("left out", _LEFT_OUT.get(words) or _LEFT_OUT[words.partition(" ")[0]])
+        if keywords in _LEFT_OUT or keywords.partition(" ")[0] in _LEFT_OUT:
+            self.contents.note("left out", _LEFT_OUT.get(keywords) or _LEFT_OUT[keywords.partition(" ")[0]])
             return None
-        if words.startswith("ALTER") and (owner := _OWNER.search(text)):
+        if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
             self.contents.note("belongs to the application now, and belonged to", _text(owner[1]).strip('"'))
             return None
-        if found := _SCHEMA.match(text):
-            return Statement(b"CREATE SCHEMA IF NOT EXISTS " + found[1], statement.line)
-        if found := _PATH.match(text):
-            self._schema = found[1] + b"."
+        if match := _SCHEMA.match(text):
+            return Statement(b"CREATE SCHEMA IF NOT EXISTS " + match[1], statement.line)
+        if match := _PATH.match(text):
+            self._schema = match[1] + b"."
         if view := _VIEW.match(text):
             self.contents.views.add(self._qualified(view[1]))
-        if found := _TABLE.match(text):
-            return self._counted(statement, found[1])
+        if match := _TABLE.match(text):
+            return self._counted(statement, match[1])
         return statement
 
     def _qualified(self, name: bytes) -> str:
@@ -144,17 +144,17 @@ class Translation:
 
     def _counting(self, table: str, rows: Iterable[bytes]) -> Iterator[bytes]:
         self.contents.add(table, 0)
-        for piece in rows:
-            self.contents.add(table, piece.count(b"\n"))
-            yield piece
+        for chunk in rows:
+            self.contents.add(table, chunk.count(b"\n"))
+            yield chunk
 
 
-def as_text(pieces: Iterable[bytes]) -> Iterable[bytes]:
+def as_text(chunks: Iterable[bytes]) -> Iterable[bytes]:
     """Return a dump as text, whichever format it has."""
-    every = iter(pieces)
-    first = next(every, b"")
-    whole = chain((first,), every)
-    return text_of(whole) if first.startswith(MAGIC) else whole
+    iterator = iter(chunks)
+    first = next(iterator, b"")
+    all_chunks = chain((first,), iterator)
+    return text_of(all_chunks) if first.startswith(MAGIC) else all_chunks
 
 
 def _text(text: bytes) -> str:

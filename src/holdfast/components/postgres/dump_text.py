@@ -1,13 +1,13 @@
-"""The text of a PostgreSQL dump as statements and rows. No line of it is a command: psql never reads it."""
+"""Split the text of a PostgreSQL dump into statements and rows. psql never reads it, so no meta-command is run."""
 
 import re
 from collections.abc import Iterable, Iterator
 
 from holdfast.model.dump import DumpError, Statement, Text
 
-# (No possessive groups, such as (…)*+: Python 3.11.2, which Debian 12 has, reads them wrongly.)
+# (No possessive groups, such as (…)*+: Debian 12's Python 3.11.2 matches them incorrectly.)
 STRING = rb"[eE]'[^'\\]*+(?:\\.[^'\\]*+)*'|'[^']*+'"
-# Passed over at once: up to the end of a statement, a comment, or a string in dollars.
+# Text that can be skipped in one step: up to the end of a statement, a comment, or a dollar-quoted string.
 _PLAIN = re.compile(
     rb"(?:[^'\"$/;eE-]++|" + STRING + rb'|"[^"]*+"'
     rb"|[eE](?=[^'])|-(?=[^-])|/(?=[^*])|\$(?=[^$A-Za-z_])){0,9999}",
@@ -20,19 +20,19 @@ _RULE = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+)?RULE\b", re.IGNORECASE)
 _TAG_BYTES = 64
 
 
-def statements(pieces: Iterable[bytes]) -> Iterator[Statement]:
-    """Yield what is in a dump. Whoever gets rows takes all of them before the next statement. Raises DumpError."""
-    text = Text(pieces)
+def statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
+    """Yield a dump's statements. The caller must consume a statement's rows before the next. Raises DumpError."""
+    text = Text(chunks)
     while True:
         text.skip_blanks()
         if len(text) < 2:
             text.more()
         if not len(text):
             return
-        line, begin = text.line, text.buffer[text.at : text.at + 2]
-        if begin == b"--" or begin.startswith(b"\\"):
+        line, prefix = text.line, text.buffer[text.at : text.at + 2]
+        if prefix == b"--" or prefix.startswith(b"\\"):
             yield Statement(text.take_line(), line)
-        elif begin == b"/*":
+        elif prefix == b"/*":
             text.take_to(text.behind(b"*/", 2))
         else:
             statement = text.take_to(_end(text))
@@ -46,33 +46,33 @@ def statements(pieces: Iterable[bytes]) -> Iterator[Statement]:
 
 
 def _end(text: Text) -> int:
-    """Return how long the statement at the front is; -1 when it has no end."""
-    at = 0
+    """Return the length of the next statement; -1 if it is unterminated."""
+    offset = 0
     while True:
-        at = text.pass_over(_PLAIN, at)
-        if len(text) - at < _TAG_BYTES and text.more():
+        offset = text.pass_over(_PLAIN, offset)
+        if len(text) - offset < _TAG_BYTES and text.more():
             continue
-        sign = text.buffer[text.at + at : text.at + at + _TAG_BYTES]
-        if sign.startswith(b";"):
-            if not _goes_on(text.buffer[text.at : text.at + at]):
-                return at
-            at += 1
-        elif not sign or (sign[:1] in b"'\"" and not text.more()):
+        lookahead = text.buffer[text.at + offset : text.at + offset + _TAG_BYTES]
+        if lookahead.startswith(b";"):
+            if not _goes_on(text.buffer[text.at : text.at + offset]):
+                return offset
+            offset += 1
+        elif not lookahead or (lookahead[:1] in b"'\"" and not text.more()):
             return -1
-        elif sign.startswith(b"--"):
-            at = text.find(b"\n", at)
-        elif sign.startswith(b"/*"):
-            at = text.behind(b"*/", at + 2)
-        elif tag := _TAG.match(sign):
-            at = text.behind(tag[0], at + len(tag[0]))
-        elif sign[:1] not in b"'\"":
-            at += 1
-        if at < 0:
+        elif lookahead.startswith(b"--"):
+            offset = text.find(b"\n", offset)
+        elif lookahead.startswith(b"/*"):
+            offset = text.behind(b"*/", offset + 2)
+        elif tag := _TAG.match(lookahead):
+            offset = text.behind(tag[0], offset + len(tag[0]))
+        elif lookahead[:1] not in b"'\"":
+            offset += 1
+        if offset < 0:
             return -1
 
 
 def _goes_on(text: bytes) -> bool:
-    """Tell whether a statement has others inside, and is not at its own end."""
+    """Return whether the semicolon after ``text`` ends only a nested statement, in BEGIN ATOMIC or a rule."""
     if text[:6].upper() != b"CREATE":
         return False
     if _ATOMIC.search(text):
@@ -81,7 +81,7 @@ def _goes_on(text: bytes) -> bool:
 
 
 def _rows(text: Text) -> Iterator[bytes]:
-    """Yield rows as COPY takes them, whole lines, up to the one that ends them."""
+    """Yield COPY data in chunks of whole lines, up to the end-of-data line."""
     while True:
         while len(text) < 4 and text.more():
             pass
@@ -89,7 +89,7 @@ def _rows(text: Text) -> Iterator[bytes]:
             text.take_line()
             return
         end = text.buffer.find(b"\n\\.", text.at)
-        # The last line may go on in the next piece.
+        # The last line may continue in the next chunk.
         end = end if end >= 0 else text.buffer.rfind(b"\n", text.at)
         if end >= 0:
             yield text.take(end + 1 - text.at)

@@ -1,4 +1,4 @@
-"""What only this engine can suffer: its postmaster, one session, its supervisor, its slots, pages, certificates."""
+"""Faults specific to PostgreSQL: its postmaster, sessions, supervisor, slots, pages and certificates."""
 
 from holdfast.components.injections import (
     expire_certificate,
@@ -17,13 +17,13 @@ from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
 
-# In a database that others own, nothing of theirs may be called in the place of PostgreSQL's own functions.
+# In a database that others own, their functions must not shadow PostgreSQL's own.
 _SQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
 _HOG_UNIT = "holdfast-drill-sessions.service"
 _SAFE = "writes are back within the promised time, and nothing acknowledged is lost"
 _UNTOUCHED = "writes go on: the leader is not concerned"
 
-# The postmaster of a data folder, if one runs. Arguments: signal, data folder.
+# Signals the postmaster of a data folder. Arguments: signal, data folder, exit code if no postmaster runs.
 _SIGNAL = """
 pid=$(head -n 1 "$2/postmaster.pid" 2> /dev/null)
 [ -n "$pid" ] && [ "$(cat "/proc/$pid/comm" 2> /dev/null)" = postgres ] || exit "$3"
@@ -32,7 +32,7 @@ kill -s "$1" "$pid"
 _STATE = """
 pid=$(head -n 1 "$1/postmaster.pid") && sed -n 's/^State:[[:space:]]*//p' "/proc/$pid/status"
 """
-# The oldest session of an application, killed as the kernel kills when memory runs out.
+# Kills an application's oldest session, as the OOM killer would.
 _KILL_BACKEND = """
 pid=$("$@") || exit 1
 [ -n "$pid" ] || { echo "no application is connected here" >&2; exit 1; }
@@ -40,7 +40,7 @@ kill -s KILL "$pid"
 """
 _ONE_BACKEND = """select pid from pg_stat_activity where backend_type = 'client backend' and usename = 'app'
     order by backend_start limit 1"""
-# Sessions until only those reserved for administrators are left, as a leak in an application would open them.
+# Opens sessions until only those reserved for administrators are left, like a connection leak in an application.
 _HOG = """
 import sys, time, psycopg2
 connect = lambda: psycopg2.connect(sys.argv[1], dbname="postgres", application_name="holdfast-drill")
@@ -66,10 +66,10 @@ _MAKE_SLOT = "select pg_create_physical_replication_slot('holdfast_drill', true)
 _DROP_SLOT = "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = 'holdfast_drill'"
 _SHOW_SLOT = """select coalesce(wal_status, 'unknown') || ' ' || pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn)
     from pg_replication_slots where slot_name = 'holdfast_drill'"""
-# Patroni drops a slot that it does not know within a second: then the journal says so.
+# Patroni drops an unknown slot within a second; the journal is then the only evidence.
 _SHOW_OR_TOLD = 'unit=$1; shift; "$@"; journalctl --quiet --no-pager --output=cat --since=-20s --unit="$unit"'
-# The largest table of the application: 8 bytes in the middle of its first page are flipped. The page as it was
-# stays beside the data for whoever looks into it; it is not put back, as the server may have written since.
+# Flips 8 bytes in the middle of the first page of the application's largest table. The original page is saved
+# beside the data for inspection. It is not put back, as the server may have written to the page since.
 _CORRUPT = """
 import os, subprocess, sys
 data, kept = sys.argv[1:3]
@@ -93,14 +93,14 @@ name, page = open(kept, "rb").read().split(b"\\n", 1)
 now = open(os.path.join(data, name.decode()), "rb").read(8192)
 print(sum(a != b for a, b in zip(page, now)), "bytes differ in page 0 of", name.decode())
 """
-# Answers what it is asked before it is used, and fails when it is used.
+# Replaces pg_rewind with a script that answers --help and --version, and otherwise fails.
 _FAILING = """
 set -eu
 real="$1.before-drill"
 printf '#!/bin/sh\\ncase "$1" in --help | --version) exec %s "$1" ;; esac\\n' "$real" > "$1"
 printf 'echo "a drill: this pg_rewind fails" >&2\\nexit 1\\n' >> "$1"
 """
-# Rebuild the member from the leader, as one does with a damaged replica. Nothing to do when nothing was damaged.
+# Rebuilds the member from the leader, the usual repair of a damaged replica. Does nothing if no page was damaged.
 _REBUILD = """
 import json, os, ssl, sys, time, urllib.request
 kept, url, tls = sys.argv[1:4]
@@ -129,21 +129,21 @@ sys.exit("the rebuild did not end within 90 s")
 """
 
 MILESTONES = (
-    # The key of the leader has run out and this member asks the others how far they are, or its own server is gone.
+    # The leader key has expired and this member queries the others' positions, or its own server has crashed.
     Milestone("detect", "", r"Got response from \S+ https?://|Primary crashed"),
     Milestone("elect", "", r"promoted self to leader by acquiring session lock"),
-    # A replica that starts says "read-only connections".
+    # A starting replica logs "read-only connections" instead.
     Milestone("promote", "", r"database system is ready to accept connections"),
 )
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name: context for context in contexts}
-    return (*_processes(known), *_sessions(known), *_data(known))
+    by_host = {context.host.name: context for context in contexts}
+    return (*_processes(by_host), *_sessions(by_host), *_data(by_host))
 
 
-def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
+def _processes(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-postmaster-kill",
@@ -151,7 +151,7 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _SAFE,
             "PostgreSQL on {hosts} was killed by signal 9; Patroni noticed at once",
-            on_each_member(known, _postmaster_kill),
+            on_each_member(by_host, _postmaster_kill),
             ("A1",),
         ),
         Fault(
@@ -160,16 +160,18 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _SAFE,
             "one session on {hosts} died by signal 9, so PostgreSQL reset all: look for memory or an operator",
-            on_each_member(known, _backend_kill),
+            on_each_member(by_host, _backend_kill),
             ("A2",),
         ),
         Fault(
             "postgres-postmaster-hang",
             "stop the postmaster on {hosts}: old sessions work, new ones hang",
             "leader",
-            _SAFE if _early(known) else "old sessions go on; new ones hang, for Patroni does not fail over for that",
+            _SAFE
+            if _early(by_host)
+            else "old sessions go on; new ones hang, for Patroni does not fail over for that",
             "PostgreSQL on {hosts} takes connections and never begins a session, but its leader key is renewed",
-            on_each_member(known, _postmaster_hang),
+            on_each_member(by_host, _postmaster_hang),
             ("A3",),
         ),
         Fault(
@@ -178,7 +180,9 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "Patroni comes back and finds its PostgreSQL; nothing acknowledged is lost",
             "Patroni on {hosts} was killed by signal 9 while its PostgreSQL stayed up",
-            on_each_member(known, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")),
+            on_each_member(
+                by_host, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")
+            ),
             ("A4",),
         ),
         Fault(
@@ -187,21 +191,23 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _SAFE,
             "Patroni on {hosts} stopped renewing the leader key while its PostgreSQL stayed up; another leads since",
-            on_each_member(known, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")),
+            on_each_member(
+                by_host, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")
+            ),
             ("A4",),
             hold_s=40.0,
         ),
     )
 
 
-def _early(known: dict[str, Context]) -> bool:
-    """Return whether somebody notices a postmaster that hangs."""
-    return any(each.options.fails_over_early(each.spec, each.layer.hosts) for each in known.values())
+def _early(by_host: dict[str, Context]) -> bool:
+    """Return whether early failover is active, which detects a hung postmaster."""
+    return any(context.options.fails_over_early(context.spec, context.layer.hosts) for context in by_host.values())
 
 
 def _postmaster_kill(context: Context) -> Injection:
     inject = shell(_SIGNAL, "KILL", own_names(context).data, "1")
-    # Its children notice the loss, and Patroni says what it makes of it.
+    # Its children notice the loss, and Patroni logs it.
     return Injection(context.host.name, (inject,), (), (Evidence(_journal(context), read_crash),))
 
 
@@ -215,30 +221,30 @@ def _journal(context: Context) -> tuple[str, ...]:
 
 
 def read_crash(output: Output) -> str:
-    """Read the journal after the postmaster was killed."""
-    words = ("postgres not running", "doesn't seem to be running", "crashed", "not accepting connections")
-    lines = [line for line in output.stdout.splitlines() if any(word in line for word in words)]
+    """Return the journal's evidence that the postmaster was killed, or ""."""
+    phrases = ("postgres not running", "doesn't seem to be running", "crashed", "not accepting connections")
+    lines = [line for line in output.stdout.splitlines() if any(phrase in line for phrase in phrases)]
     return f"the journal says: {lines[0]}" if lines and not output.exit_code else ""
 
 
 def _backend_kill(context: Context) -> Injection:
     inject = shell(_KILL_BACKEND, *_sql(context, _ONE_BACKEND))
-    shown = Evidence(_journal(context), said("was terminated by signal 9", "a session was terminated by signal 9"))
-    return Injection(context.host.name, (inject,), (), (shown,))
+    evidence = Evidence(_journal(context), said("was terminated by signal 9", "a session was terminated by signal 9"))
+    return Injection(context.host.name, (inject,), (), (evidence,))
 
 
 def _postmaster_hang(context: Context) -> Injection:
     data = own_names(context).data
-    shown = Evidence(shell(_STATE, data), _stopped)
+    evidence = Evidence(shell(_STATE, data), _stopped)
     inject, heal = shell(_SIGNAL, "STOP", data, "1"), shell(_SIGNAL, "CONT", data, "0")
-    return Injection(context.host.name, (inject,), (heal,), (shown,))
+    return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
 def _stopped(output: Output) -> str:
     return "the postmaster is stopped (state T)" if output.exit_code == 0 and output.stdout.startswith("T") else ""
 
 
-def _sessions(known: dict[str, Context]) -> tuple[Fault, ...]:
+def _sessions(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-sessions",
@@ -246,7 +252,7 @@ def _sessions(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "open sessions go on; new ones are refused with the reason, and no role changes",
             "the connections of {hosts} are used up by idle sessions of one client",
-            on_each_member(known, _use_up),
+            on_each_member(by_host, _use_up),
             ("B8",),
         ),
         Fault(
@@ -255,40 +261,40 @@ def _sessions(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "the slot does not fill the disk: Patroni drops what it does not know, and a limit holds for the rest",
             "a replication slot on {hosts} keeps WAL that nobody reads",
-            on_each_member(known, _make_slot),
+            on_each_member(by_host, _make_slot),
             ("B9",),
         ),
     )
 
 
 def _use_up(context: Context) -> Injection:
-    shown = Evidence(_sql(context, _SESSIONS), read_sessions)
+    evidence = Evidence(_sql(context, _SESSIONS), read_sessions)
     argv = ("python3", "-c", _HOG, f"port={own_names(context).port}")
-    return run_beside(context.host.name, _HOG_UNIT, ("--uid=postgres",), argv, shown)
+    return run_beside(context.host.name, _HOG_UNIT, ("--uid=postgres",), argv, evidence)
 
 
 def read_sessions(output: Output) -> str:
-    """Read how many of all sessions are ours: there is evidence when nine of ten are used up."""
+    """Return evidence if the drill's sessions take at least half of `max_connections`, or ""."""
     used, _, limit = output.stdout.strip().partition(" of ")
-    full = output.exit_code == 0 and used.isdigit() and limit.isdigit() and 10 * int(used) >= 5 * int(limit)
-    return f"{used} of {limit} connections are idle sessions of the drill" if full else ""
+    is_exhausted = output.exit_code == 0 and used.isdigit() and limit.isdigit() and 10 * int(used) >= 5 * int(limit)
+    return f"{used} of {limit} connections are idle sessions of the drill" if is_exhausted else ""
 
 
 def _make_slot(context: Context) -> Injection:
-    shown = Evidence(shell(_SHOW_OR_TOLD, own_names(context).unit, *_sql(context, _SHOW_SLOT)), read_slot)
-    return Injection(context.host.name, (_sql(context, _MAKE_SLOT),), (_sql(context, _DROP_SLOT),), (shown,))
+    evidence = Evidence(shell(_SHOW_OR_TOLD, own_names(context).unit, *_sql(context, _SHOW_SLOT)), read_slot)
+    return Injection(context.host.name, (_sql(context, _MAKE_SLOT),), (_sql(context, _DROP_SLOT),), (evidence,))
 
 
 def read_slot(output: Output) -> str:
-    """Read the slot, or in the journal that Patroni has dropped it already."""
-    first = output.stdout.splitlines()[0] if output.stdout else ""
-    status, _, kept = first.partition(" ")
-    if kept.isdigit():
-        return f"the slot is {status} and keeps {int(kept):,} bytes of WAL"
+    """Return evidence that the slot exists, or that Patroni has already dropped it; "" if there is none."""
+    first_line = output.stdout.splitlines()[0] if output.stdout else ""
+    status, _, retained_bytes = first_line.partition(" ")
+    if retained_bytes.isdigit():
+        return f"the slot is {status} and keeps {int(retained_bytes):,} bytes of WAL"
     return "Patroni dropped the slot" if "slot 'holdfast_drill'" in output.stdout and not output.exit_code else ""
 
 
-def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
+def _data(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-data",
@@ -296,7 +302,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "another one leads, and this one is rebuilt from it; nothing acknowledged is lost",
             "the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
-            on_each_member(known, _delete),
+            on_each_member(by_host, _delete),
             ("D10",),
         ),
         Fault(
@@ -305,7 +311,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "replica",
             _UNTOUCHED,
             "page 0 of one table is damaged on {hosts} only: rebuild that replica from the leader",
-            on_each_member(known, _corrupt),
+            on_each_member(by_host, _corrupt),
             ("D7",),
         ),
         Fault(
@@ -314,7 +320,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "everyone",
             "an old leader that cannot be rewound is rebuilt automatically, and follows",
             "pg_rewind failed on {hosts}, so it was rebuilt from the leader",
-            on_each_member(known, _break_rewind),
+            on_each_member(by_host, _break_rewind),
             ("D9",),
             hold_s=150.0,
         ),
@@ -324,7 +330,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "replica",
             _UNTOUCHED,
             "the certificate of PostgreSQL and Patroni on {hosts} has expired",
-            on_each_member(known, _expire),
+            on_each_member(by_host, _expire),
             ("E6",),
         ),
     )
@@ -332,33 +338,35 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
 
 def _break_rewind(context: Context) -> Injection:
     path = f"{own_names(context).programs}/pg_rewind"
-    shown = Evidence((path, "--dry-run"), read_rewind)
-    return swap_file(context.host.name, path, (shell(_FAILING, path),), (), shown)
+    evidence = Evidence((path, "--dry-run"), read_rewind)
+    return swap_file(context.host.name, path, (shell(_FAILING, path),), (), evidence)
 
 
 def read_rewind(output: Output) -> str:
-    """Read what the program says when it is used."""
+    """Return evidence that pg_rewind is the drill's failing version, or ""."""
     return "pg_rewind fails whenever it is used" if output.exit_code == 1 and "a drill:" in output.stderr else ""
 
 
 def _delete(context: Context) -> Injection:
     # Patroni rebuilds the member by itself: there is nothing to heal.
-    shown = Evidence(
+    evidence = Evidence(
         _journal(context), said("bootstrap from leader", "Patroni found no data, and rebuilds the member")
     )
-    return Injection(context.host.name, (("rm", "-rf", own_names(context).data),), (), (shown,))
+    return Injection(context.host.name, (("rm", "-rf", own_names(context).data),), (), (evidence,))
 
 
 def _corrupt(context: Context) -> Injection:
     names = own_names(context)
-    data, kept = names.data, f"{names.data}.page-before-drill"
-    inject = python(_CORRUPT, data, kept, *_SQL, "-d", names.conninfo("app"))
-    shown = Evidence(python(_COMPARE, data, kept), read_damage)
-    return Injection(context.host.name, (inject,), (python(_REBUILD, kept, api_url(context), names.tls),), (shown,))
+    data, saved_page = names.data, f"{names.data}.page-before-drill"
+    inject = python(_CORRUPT, data, saved_page, *_SQL, "-d", names.conninfo("app"))
+    evidence = Evidence(python(_COMPARE, data, saved_page), read_damage)
+    return Injection(
+        context.host.name, (inject,), (python(_REBUILD, saved_page, api_url(context), names.tls),), (evidence,)
+    )
 
 
 def read_damage(output: Output) -> str:
-    """Read how many bytes of the page differ."""
+    """Return evidence that bytes of the page differ from the saved copy, or ""."""
     count = output.stdout.split(" ", 1)[0]
     return output.stdout.strip() if output.exit_code == 0 and count.isdigit() and int(count) else ""
 

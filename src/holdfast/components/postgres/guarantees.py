@@ -27,24 +27,24 @@ _NOT_EARLY = Note(
 
 
 def guarantees(spec: Spec, layer: Layer) -> Guarantees:
-    """Return what a commit waits for, and what the choice of failover costs."""
-    options, takes_s = PostgresOptions.of(layer), failover_s(spec, layer)
-    safe = f"A write is confirmed once {options.sync_replicas + 1} servers have it on disk."
-    commits = {
+    """Return a layer's guarantees: commit durability, failover time, and the trade-off of early failover."""
+    options, duration_s = PostgresOptions.of(layer), failover_s(spec, layer)
+    sync_text = f"A write is confirmed once {options.sync_replicas + 1} servers have it on disk."
+    commit_text = {
         Durability.PERFORMANCE: "A write is confirmed before a replica has it. That is faster, but a failover can "
         "lose it.",
-        Durability.AVAILABILITY: f"{safe} If replicas are missing, the leader carries on with fewer copies.",
-        Durability.PROTECTION: f"{safe} If too few replicas are left, writes stop.",
+        Durability.AVAILABILITY: f"{sync_text} If replicas are missing, the leader carries on with fewer copies.",
+        Durability.PROTECTION: f"{sync_text} If too few replicas are left, writes stop.",
     }[spec.promises.durability]
     replication = Note(
         Topic.ARCHITECTURE,
         "PostgreSQL has one leader, which takes all writes, and replicas with full copies. Electing a new leader "
-        f"takes a majority, so a split network cannot produce two. {commits}",
+        f"takes a majority, so a split network cannot produce two. {commit_text}",
     )
-    lacks = early_failover_lacks(spec, layer.hosts)
-    choice = () if lacks else (_EARLY if options.early_failover else _NOT_EARLY,)
-    if lacks:
-        sooner = f"; early failover is faster, but needs {lacks}"
+    missing = early_failover_lacks(spec, layer.hosts)
+    failover_notes = () if missing else (_EARLY if options.early_failover else _NOT_EARLY,)
+    if missing:
+        speedup_hint = f"; early failover is faster, but needs {missing}"
     else:
-        sooner = "" if options.early_failover else f", or remove early_failover: false from layer {layer.name}"
-    return Guarantees("PostgreSQL", layer.hosts, takes_s, (replication, *choice), LACKS, sooner)
+        speedup_hint = "" if options.early_failover else f", or remove early_failover: false from layer {layer.name}"
+    return Guarantees("PostgreSQL", layer.hosts, duration_s, (replication, *failover_notes), LACKS, speedup_hint)

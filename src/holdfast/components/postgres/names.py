@@ -1,4 +1,4 @@
-"""What a database cluster is called on its hosts: ports, units, paths, its place in the dcs, its secrets."""
+"""A database cluster's names on its hosts: ports, units, paths, its prefix in the dcs, and its secrets."""
 
 from dataclasses import dataclass
 
@@ -7,19 +7,19 @@ from holdfast.model.component import Context
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer, Spec
 
-# Below it each cluster has a folder in the dcs.
+# Each cluster has a folder below this prefix in the dcs.
 NAMESPACE = "/holdfast/"
-# A database and its owner that are always there: for clients that are no application of the file.
+# A database and its owner that always exist, for clients that are not applications in the cluster file.
 ACCOUNT = "app"
 CONFIGURATION = "/etc/patroni"
 DATA = "/var/lib/postgresql"
-# Starts one of the programs that all databases of a host share, and the one that runs copies of them.
+# The launchers of the programs that all databases of a host share, and of the program that runs restored copies.
 TOOL, COPY = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
 # Where Python finds ``sitecustomize``, which it loads before Patroni.
 PATCHES = f"{LIBRARY}/patroni"
-# Where a cluster with a name of its own listens: one of so many pairs of ports, which follows from the name.
+# A cluster with a custom name listens on one of these pairs of ports, derived from its name.
 FIRST_PORT, PAIRS = 5500, 200
-# Before a command line: it runs as the server itself does.
+# A command prefix that runs the command as the server's user.
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 
 
@@ -27,9 +27,9 @@ AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups
 class Names:
     """The names of one database cluster, the same on all of its hosts.
 
-    ``scope``: what Patroni calls it. ``config``: Patroni's own file; ``folder`` has the rest of its configuration.
-    ``runtime``: below /run. ``library``: of its scripts. ``upkeep``: its maintenance unit. ``evidence``: what a
-    deposed leader wrote last, kept before it is rewound. ``secrets``: what the names of its passwords begin with.
+    ``scope`` is its name in Patroni. ``config`` is Patroni's file; ``folder`` holds the rest of the configuration.
+    ``runtime`` is its folder below /run, ``library`` the folder of its scripts, and ``upkeep`` its maintenance unit.
+    ``evidence`` keeps a deposed leader's last writes from before the rewind. ``secrets`` prefixes its password names.
     """
 
     scope: str
@@ -52,17 +52,17 @@ class Names:
 
     @property
     def dynamic(self) -> str:
-        """What all members share, but for ``restart``."""
+        """The file with the configuration that all members share, except for the parameters in ``restart``."""
         return f"{self.folder}/dynamic.json"
 
     @property
     def restart(self) -> str:
-        """Parameters that only a restart brings into force, the same for all members."""
+        """The file with the shared parameters that take effect only after a restart."""
         return f"{self.folder}/restart.json"
 
     @property
     def roles(self) -> str:
-        """Roles, their passwords and databases."""
+        """The file with the roles, their passwords and their databases."""
         return f"{self.folder}/roles.json"
 
     @property
@@ -72,12 +72,12 @@ class Names:
 
     @property
     def programs(self) -> str:
-        """The folder with the server's own programs."""
+        """The folder of the server's binaries."""
         return f"/usr/lib/postgresql/{self.version}/bin"
 
     @property
     def socket(self) -> str:
-        """Where the server answers on its own host."""
+        """The server's Unix socket."""
         return f"/var/run/postgresql/.s.PGSQL.{self.port}"
 
     @property
@@ -87,51 +87,51 @@ class Names:
 
     @property
     def patronictl(self) -> str:
-        """How operators call it for this cluster, as root on one of its hosts."""
+        """The patronictl command for this cluster, to be run as root on one of its hosts."""
         return f"patronictl -c {self.config}"
 
     def conninfo(self, database: str = "postgres") -> str:
-        """Return what ``psql -d`` takes on the server's own host."""
+        """Return the argument of ``psql -d`` for a local connection."""
         return database if self.port == 5432 else f"port={self.port} dbname={database}"
 
     @property
     def held(self) -> str:
-        """Says why this member waits while the cluster is restored."""
+        """The state file that records why this member is held during a restore."""
         return f"/run/postgresql/{self.scope}-held.json"
 
     @property
     def bootstrap_note(self) -> str:
-        """Says how far the bootstrap of a new cluster is, on the member that runs it."""
+        """The state file with the progress of a new cluster's bootstrap, on the member that runs it."""
         return f"/run/{self.runtime}/bootstrap.json"
 
     @property
     def unpatched(self) -> str:
-        """Lists the patches of `service/sitecustomize.py` that do not fit the running Patroni, if there are any."""
+        """The file listing the patches of `service/sitecustomize.py` that do not fit the running Patroni, if any."""
         return f"/run/{self.runtime}/unpatched.json"
 
     @property
     def guarded(self) -> str:
-        """Exists while the running Patroni has the patch that guards an election in an empty dcs."""
+        """A marker that exists while the running Patroni has the patch that guards an election in an empty dcs."""
         return f"/run/{self.runtime}/guarded"
 
     @property
     def corrupt(self) -> str:
-        """Exists from a checksum failure until the member gets new data."""
+        """A marker that exists from a checksum failure until the member gets new data."""
         return f"{self.data}.corrupt"
 
     @property
     def unfinished(self) -> str:
-        """Exists until that member's bootstrap has ended."""
+        """A marker that exists while this member's bootstrap is unfinished."""
         return f"{self.data}.unfinished"
 
     @property
     def strict(self) -> str:
-        """Exists while a restore has switched strict synchronous mode on, and holds the earlier value."""
+        """A file that exists while a restore has enabled strict synchronous mode. It holds the previous value."""
         return f"{self.data}.strict"
 
     @property
     def facts(self) -> str:
-        """What the programs must know of its member on a host."""
+        """The file that describes this member to the programs on its host."""
         return f"{self.folder}/facts.json"
 
     def script(self, name: str) -> str:
@@ -139,27 +139,27 @@ class Names:
         return f"{self.library}/postgres-{name}"
 
     def program(self, name: str) -> tuple[str, ...]:
-        """Return how one of the programs is called for it, without further arguments."""
+        """Return the command that runs one of the programs for this cluster, without further arguments."""
         return (TOOL, name, self.facts)
 
 
 def names_of(spec: Spec, layer: Layer) -> Names:
-    """Return the names of the database cluster that a layer is."""
-    own, first = layer.name, layer.name == layer.kind
-    # The layer that is called like its kind has the usual names and ports.
-    suffix, port = ("", 5432) if first else (f"-{own}", FIRST_PORT + 2 * layer.number_below(PAIRS))
+    """Return the names of a layer's database cluster."""
+    name, is_default = layer.name, layer.name == layer.kind
+    # The layer that is named after its kind gets the standard names and ports.
+    suffix, port = ("", 5432) if is_default else (f"-{name}", FIRST_PORT + 2 * layer.number_below(PAIRS))
     return Names(
         scope=f"{spec.name}{suffix}",
         version=PostgresOptions.of(layer).version,
         port=port,
-        api_port=8008 if first else port + 1,
-        # Debian has a template for one cluster of several.
-        unit="patroni.service" if first else f"patroni@{own}.service",
+        api_port=8008 if is_default else port + 1,
+        # Debian ships a template unit for additional clusters.
+        unit="patroni.service" if is_default else f"patroni@{name}.service",
         upkeep=f"postgres-upkeep{suffix}",
-        config=f"{CONFIGURATION}/{'config' if first else own}.yml",
-        folder=CONFIGURATION if first else f"{CONFIGURATION}/{own}",
+        config=f"{CONFIGURATION}/{'config' if is_default else name}.yml",
+        folder=CONFIGURATION if is_default else f"{CONFIGURATION}/{name}",
         runtime=f"patroni{suffix}",
-        library=LIBRARY if first else f"{LIBRARY}/postgres{suffix}",
+        library=LIBRARY if is_default else f"{LIBRARY}/postgres{suffix}",
         evidence=f"{DATA}/evidence{suffix}",
         secrets=f"database{suffix}",
     )
@@ -171,7 +171,7 @@ def own_names(context: Context) -> Names:
 
 
 def api_url(context: Context) -> str:
-    """Return where Patroni's API of a member answers."""
+    """Return the URL of a member's Patroni API."""
     return f"https://{context.host.address}:{own_names(context).api_port}"
 
 

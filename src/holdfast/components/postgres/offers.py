@@ -1,4 +1,4 @@
-"""What a database member offers: SQL, WAL, metrics, and what early failover must know."""
+"""A database member's offers: SQL, WAL, metrics, and the terms of early failover."""
 
 from collections.abc import Mapping
 
@@ -18,19 +18,19 @@ from holdfast.model.terms import Terms
 def offers(
     names: Names, options: PostgresOptions, alerts: tuple[Alert, ...], *, several: bool
 ) -> tuple[Offer[Terms], ...]:
-    """Return all that a member offers. ``several``: the file has more than one database."""
-    terms = (_sql(names, options), _wal(names), _failover(names, several=several))
+    """Return a member's offers. ``several``: the cluster file has more than one database."""
+    all_terms = (_sql(names, options), _wal(names), _failover(names, several=several))
     metrics = MetricsTerms(alerts, to_all=True)
-    return (*(Offer(each, names.port) for each in terms), Offer(metrics, names.api_port))
+    return (*(Offer(terms, names.port) for terms in all_terms), Offer(metrics, names.api_port))
 
 
 def _sql(names: Names, options: PostgresOptions) -> SqlTerms:
     return SqlTerms(
         environment=environment,
-        # Said when the database itself has just answered; Patroni's word outlives a dying database by half a second.
+        # This text shows that the database itself just answered. Patroni's status outlives a dying database by 0.5 s.
         leader=HttpCheck(names.api_port, "/primary", says='"xlog": {"location"'),
-        # Whoever is further behind serves no reads: a second or less of an import. Patroni compares with what the
-        # leader said last, within the last second. `service/sitecustomize.py` sets the tag.
+        # A replica further behind (a second or less of an import) serves no reads. Patroni compares with the position
+        # that the leader reported within the last second. `service/sitecustomize.py` sets the tag.
         replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", "OPTIONS"),
         account=ACCOUNT,
         secrets=names.secrets,
@@ -49,7 +49,7 @@ def _sql(names: Names, options: PostgresOptions) -> SqlTerms:
 
 
 def environment(login: SqlLogin) -> Mapping[str, str]:
-    """Return the variables by which an application finds its database: whole, or in pieces."""
+    """Return the environment variables by which an application finds its database: URLs and separate fields."""
     return {
         "DATABASE_URL": _url(login, login.leader_port),
         "DATABASE_REPLICA_URL": _url(login, login.replica_port),
@@ -73,21 +73,21 @@ def _wal(names: Names) -> WalTerms:
 
 
 def _failover(names: Names, *, several: bool) -> FailoverTerms:
-    # PostgreSQL puts the name of the cluster before what a process is for.
+    # PostgreSQL's process titles have the cluster's name before the type of the process.
     title = f": {names.scope}" if several else ""
     return FailoverTerms(
         prefix=f"{NAMESPACE}{names.scope}/",
         unit=names.unit,
         api_port=names.api_port,
         status_path="/patroni",
-        # Any PATCH wakes Patroni, also one that changes nothing.
+        # Any PATCH wakes Patroni, even one that changes nothing.
         wake_path="/config",
         pid_file=f"{names.data}/postmaster.pid",
         receiver=f"{title}: walreceiver",
         recovering=f"{title}: startup",
         login=names.script("login"),
         socket=names.socket,
-        # "May this session be encrypted?" Answered with one byte (no, on a socket) before anything else is looked at;
-        # who then leaves is not even logged.
+        # An SSLRequest. The server answers with one byte (no, on a socket) before any other check, and does not log a
+        # client that then disconnects.
         knock="0000000804d2162f",
     )

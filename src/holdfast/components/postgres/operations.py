@@ -1,4 +1,4 @@
-"""The operator's side of a switchover and of a point-in-time recovery: their tasks, and when each is done."""
+"""The operator's side of a switchover and of a point-in-time recovery: the tasks, and when each is done."""
 
 import json
 import re
@@ -17,12 +17,12 @@ from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Pending, Task, leaves
 
-# `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than this.
+# Longer than the time that `service/restore.py` gives a member to stop (`STOP_TIMEOUT_S`).
 HOLD_TIMEOUT_S = 900.0
 
 
 def switchover(context: Context, to_host: str) -> Task:
-    """Switch over to a host ("": the best replica) and wait until it leads and this member follows it."""
+    """Return the task that switches over to a host ("": the best replica) and waits until this member follows it."""
     target = (to_host,) if to_host else ()
     return Task(
         context.member,
@@ -36,143 +36,152 @@ def switchover(context: Context, to_host: str) -> Task:
 
 
 def rebuild(context: Context) -> tuple[str, ...]:
-    """Return the command that has a member cloned again. It starts Patroni, in case somebody has stopped that."""
+    """Return the command that has a member cloned again. It also starts Patroni, in case it was stopped."""
     names = own_names(context)
     set_aside = (*AS_POSTGRES, *names.program("rebuild"), "requested")
     return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *set_aside)
 
 
 def in_place(diffs: str) -> str:
-    """Say why new parameters restart the leader before its replicas (`restart_in_order`); "" if they do not."""
+    """Return why new parameters must restart the leader before its replicas (`restart_in_order`), or ""."""
     old, new = (dict(re.findall(rf'^[{sign}] +"(\w+)": "?(\d+)', diffs, re.MULTILINE)) for sign in "-+")
-    lower = [name for name, usual in LIMITS.items() if int(new.get(name, usual)) < int(old.get(name, usual))]
-    return f"PostgreSQL must lower {', '.join(lower)} on the leader first" if lower else ""
+    lowered = [name for name, default in LIMITS.items() if int(new.get(name, default)) < int(old.get(name, default))]
+    return f"PostgreSQL must lower {', '.join(lowered)} on the leader first" if lowered else ""
 
 
-def search(context: Context, wanted: str) -> Search:
-    """Find a recovery target: an ISO time, or one of the words of `model.restore`."""
+def search(context: Context, target: str) -> Search:
+    """Return the search for a recovery target, given as an ISO time or as a keyword of `model.restore`."""
     hosts = (peer.name for peer in context.peers)
-    return Search((*own_names(context).program("recovery_target"), wanted, *hosts), read_moments)
+    return Search((*own_names(context).program("recovery_target"), target, *hosts), read_moments)
 
 
 def read_moments(output: Output) -> tuple[RecoveryTarget, ...]:
-    """Read what `service/recovery_target.py` found. Raises NoRecoveryTargetError."""
+    """Parse the output of `service/recovery_target.py`. Raises NoRecoveryTargetError."""
     if output.exit_code:
         raise NoRecoveryTargetError(output.stderr.strip() or "no recovery target was found")
-    return tuple(_moment(note) for note in json.loads(output.stdout))
+    return tuple(_moment(state) for state in json.loads(output.stdout))
 
 
-def _moment(note: dict[str, Any]) -> RecoveryTarget:
-    at = datetime.fromisoformat(note["at"]) if note["at"] else None
-    begun = datetime.fromisoformat(note.get("until", note["since"])) if "host" in note else None
-    timeline = ("--timeline", str(note["timeline"])) if note["timeline"] else ()
-    target = () if note.get("given_up") else (*note["to"], *timeline)
-    return RecoveryTarget(at, note["what"], begun, json.dumps(note), target)
+def _moment(state: dict[str, Any]) -> RecoveryTarget:
+    at = datetime.fromisoformat(state["at"]) if state["at"] else None
+    started_at = datetime.fromisoformat(state.get("until", state["since"])) if "host" in state else None
+    timeline = ("--timeline", str(state["timeline"])) if state["timeline"] else ()
+    target = () if state.get("given_up") else (*state["to"], *timeline)
+    return RecoveryTarget(at, state["what"], started_at, json.dumps(state), target)
 
 
 def restore(
-    contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: RecoveryTarget
+    contexts: tuple[Context, ...], readings: Mapping[Member, Reading], target: RecoveryTarget
 ) -> tuple[Task, ...]:
-    """Stop every member, the leader last; restore one, which then leads; the others follow it.
+    """Return a restore's tasks: stop every member, the leader last, then restore one, which the others follow.
 
-    It is not the former leader's host when there is another one. Either way it keeps its data until the end.
+    The restored member is not the former leader, if there is another. Either way, the former leader keeps its data
+    until the end.
     """
-    note = json.loads(moment.note) | ({"without_undo": True} if moment.without_undo else {})
+    state = json.loads(target.note) | ({"without_undo": True} if target.without_undo else {})
     hosts = [context.host.name for context in contexts]
-    present = _present(contexts, readings)
-    # A restore that was cut off before all had stopped may have left a new leader, on a new timeline.
-    unfinished = not ("until" in note or note.get("leads") or note.get("given_up"))
-    resumed = "former" in note
-    if not resumed or (unfinished and present["former"]):
-        note |= present | {"host": ""}
-    if note.get("host") not in hosts:
-        note["host"] = restored_first(contexts, readings, note["former"])
-    one = next(context for context in contexts if context.host.name == note["host"])
-    if note.get("given_up"):
-        return (_undo(one, note),)
-    note["alone"] = len(one.layer.hosts) == 1
-    ordered = sorted(contexts, key=lambda context: context.host.name == note["former"])
-    holds = (_hold(context, note, resumed) for context in ordered)
-    return (*holds, _restore(one, note, [each.member for each in contexts]))
+    leadership = _present(contexts, readings)
+    # A restore that was interrupted before all members had stopped may have left a new leader, on a new timeline.
+    unfinished = not ("until" in state or state.get("leads") or state.get("given_up"))
+    resumed = "former" in state
+    if not resumed or (unfinished and leadership["former"]):
+        state |= leadership | {"host": ""}
+    if state.get("host") not in hosts:
+        state["host"] = restored_first(contexts, readings, state["former"])
+    restored_context = next(context for context in contexts if context.host.name == state["host"])
+    if state.get("given_up"):
+        return (_undo(restored_context, state),)
+    state["alone"] = len(restored_context.layer.hosts) == 1
+    ordered = sorted(contexts, key=lambda context: context.host.name == state["former"])
+    holds = (_hold(context, state, resumed) for context in ordered)
+    return (*holds, _restore(restored_context, state, [context.member for context in contexts]))
 
 
 def _present(contexts: Iterable[Context], readings: Mapping[Member, Reading]) -> dict[str, Any]:
-    """Return who leads and on which timeline; without a leader nobody has data that could be gone back to."""
+    """Return the current leader and timeline. Without a leader, no member has data to fall back to."""
     leaders = [context.host.name for context in contexts if readings[context.member].role == "leader"]
-    return {"former": (*leaders, "")[0], "before": max(_timeline(each) for each in readings.values())}
+    return {"former": (*leaders, "")[0], "before": max(_timeline(reading) for reading in readings.values())}
 
 
 def _timeline(reading: Reading) -> int:
     return int(reading.facts.get("timeline", 0))
 
 
-def _is_led(readings: Mapping[Member, Reading], before: int) -> bool:
-    """Return whether somebody leads with the restored data."""
-    return any(each.role == "leader" and _timeline(each) > before for each in readings.values())
+def _is_led(readings: Mapping[Member, Reading], old_timeline: int) -> bool:
+    """Return whether a member leads with the restored data, that is, on a newer timeline."""
+    return any(reading.role == "leader" and _timeline(reading) > old_timeline for reading in readings.values())
 
 
-def _hold(context: Context, note: Mapping[str, Any], resumed: bool) -> Task:
-    member, last = context.member, context.host.name == note["former"]
-    # A power cut holds a leader too, but leaves its last WAL out of the archive. Without a leader, any may have that.
-    done = "archived" if last or not note["former"] else "held"
+def _hold(context: Context, state: Mapping[str, Any], resumed: bool) -> Task:
+    member, is_last = context.member, context.host.name == state["former"]
+    # A power cut also leaves a leader held, with its last WAL unarchived. Without a leader, any may have that WAL.
+    done_fact = "archived" if is_last or not state["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        # Only an earlier run can have restored the data. Else a new timeline comes from a failover.
-        restored = resumed and _is_led(readings, note["before"])
-        return [] if done in readings[member].facts or restored else [member]
+        # Only an earlier run can have restored the data. Otherwise a new timeline comes from a failover.
+        restored = resumed and _is_led(readings, state["before"])
+        return [] if done_fact in readings[member].facts or restored else [member]
 
     return Task(
         member,
-        (*own_names(context).program("restore"), "hold", json.dumps(note)),
-        what=f"{member.name} stops" + (", as the last one" if last else ""),
+        (*own_names(context).program("restore"), "hold", json.dumps(state)),
+        what=f"{member.name} stops" + (", as the last one" if is_last else ""),
         why="nobody may write or read what is about to be replaced",
-        interrupts="the database is away until it is restored" if last else "",
+        interrupts="the database is away until it is restored" if is_last else "",
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
 
 
-def _restore(context: Context, note: Mapping[str, Any], members: list[Member]) -> Task:
-    waits = "writes wait until a replica has the restored data, too, for a minute at most"
+def _restore(context: Context, state: Mapping[str, Any], members: list[Member]) -> Task:
+    interruption = "writes wait until a replica has the restored data, too, for a minute at most"
     return Task(
         context.member,
-        (*own_names(context).program("restore"), "restore", json.dumps(note)),
+        (*own_names(context).program("restore"), "restore", json.dumps(state)),
         what=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
         why="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
-        interrupts="" if note["alone"] else waits,
-        pending=_not_there(members, note["before"]),
+        interrupts="" if state["alone"] else interruption,
+        pending=_not_there(members, state["before"]),
         timeout_s=DATA_TIMEOUT_S,
     )
 
 
-def _not_there(members: list[Member], before: int) -> Pending:
-    """Members that do not run on a newer timeline; one that is being rebuilt for hours will."""
+def _not_there(members: list[Member], old_timeline: int) -> Pending:
+    """Return a check for members not yet on a newer timeline. A rebuild, which can take hours, counts as done."""
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        known = {member: readings[member] for member in members}
-        coming = [member for member, each in known.items() if each.lasting]
-        there = [member for member, each in known.items() if each.role and _timeline(each) > before]
-        return [member for member in members if not _is_led(known, before) or member not in (*coming, *there)]
+        member_readings = {member: readings[member] for member in members}
+        rebuilding = [member for member, reading in member_readings.items() if reading.lasting]
+        restored = [
+            member
+            for member, reading in member_readings.items()
+            if reading.role and _timeline(reading) > old_timeline
+        ]
+        return [
+            member
+            for member in members
+            if not _is_led(member_readings, old_timeline) or member not in (*rebuilding, *restored)
+        ]
 
     return pending
 
 
-def _undo(context: Context, note: Mapping[str, Any]) -> Task:
+def _undo(context: Context, state: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        if not note["former"]:
+        if not state["former"]:
             return [
                 member
-                for member, each in readings.items()
-                if member.component == context.member.component and "held" in each.facts
+                for member, reading in readings.items()
+                if member.component == context.member.component and "held" in reading.facts
             ]
-        return [] if any(each.role == "leader" for each in readings.values()) else [context.member]
+        return [] if any(reading.role == "leader" for reading in readings.values()) else [context.member]
 
     return Task(
         context.member,
-        (*own_names(context).program("restore"), "undo", json.dumps(note)),
+        (*own_names(context).program("restore"), "undo", json.dumps(state)),
         what="the unfinished restore is cancelled",
-        why=f"{note['former']} has all that was there before, and leads again"
-        if note["former"]
+        why=f"{state['former']} has all that was there before, and leads again"
+        if state["former"]
         else "the members start again with the data that they had",
         interrupts="",
         pending=pending,

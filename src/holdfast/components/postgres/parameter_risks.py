@@ -1,4 +1,4 @@
-"""Values of parameters that PostgreSQL takes, but that cost data, uptime or secrets. Numbers are in its own units."""
+"""Parameter values that PostgreSQL accepts, but that risk data, uptime or secrets. Numbers are in its own units."""
 
 from collections.abc import Iterator, Mapping
 
@@ -73,23 +73,27 @@ RISKS = (
     Risk("unix_socket_(group|permissions)|dynamic_library_path", other_than(""), "Holdfast relies on the default"),
     Risk("default_tablespace|temp_tablespaces", other_than("", "pg_default"), "Holdfast creates no tablespaces"),
 )
-# Libraries that come with the server, and are no extensions.
+# Libraries that come with the server and are not extensions.
 _MODULES = {"auth_delay", "auto_explain", "passwordcheck", "plpgsql"}
 
 
-def parameter_risks(layer: Layer, parameters: Mapping[str, Scalar], wanted: tuple[str, ...]) -> Iterator[Finding]:
-    """Yield the harmful ones of valid parameters; ``wanted``: the layer's extensions."""
+def parameter_risks(
+    layer: Layer, parameters: Mapping[str, Scalar], extension_names: tuple[str, ...]
+) -> Iterator[Finding]:
+    """Yield a finding for each harmful value among a layer's valid parameters."""
     values = {name.lower(): _plain(name, value) for name, value in parameters.items() if name.lower() in catalogue()}
     yield from risky(layer, values, RISKS)
-    packages = {each.package for each in extensions.with_required(("pg_stat_statements", *wanted))}
-    installed = _MODULES | {name for name, each in extensions.catalogue().items() if each.package in packages}
-    for name in (each for each in values if each.endswith("_preload_libraries")):
-        for word in values[name].replace(",", " ").split():
-            library = word.strip('"').removeprefix("$libdir/").removesuffix(".so").partition("-")[0]
+    packages = {extension.package for extension in extensions.with_required(("pg_stat_statements", *extension_names))}
+    installed = _MODULES | {
+        name for name, extension in extensions.catalogue().items() if extension.package in packages
+    }
+    for name in (key for key in values if key.endswith("_preload_libraries")):
+        for entry in values[name].replace(",", " ").split():
+            library = entry.strip('"').removeprefix("$libdir/").removesuffix(".so").partition("-")[0]
             if library not in installed:
                 remedy = "name it under extensions instead" if library in extensions.catalogue() else "remove it"
-                what = f"nothing in this file installs {library}, and PostgreSQL fails without it"
-                yield Finding(what, f"layers.{layer.name}.parameters.{name}", remedy)
+                problem = f"nothing in this file installs {library}, and PostgreSQL fails without it"
+                yield Finding(problem, f"layers.{layer.name}.parameters.{name}", remedy)
 
 
 def _plain(name: str, value: Scalar) -> str:

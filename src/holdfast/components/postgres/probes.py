@@ -1,4 +1,4 @@
-"""Health of a member as Patroni tells it: role, timeline, lag, what is wrong in one sentence."""
+"""Probe a member's health through Patroni: its role, timeline and lag, and the reason for any problem."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -11,18 +11,18 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Held, Probe, Reading, Watch
 from holdfast.model.templates import render
 
-# One session over the local socket, kept open; it ends with its server (ON_ERROR_STOP: also with a refused question).
+# One persistent session over the local socket. It ends with its server or, by ON_ERROR_STOP, with a failed query.
 _AS_SUPERUSER = (*AS_POSTGRES, "env", "PGAPPNAME=holdfast-watch")
 _SESSION = ("-XqAt", "-v", "ON_ERROR_STOP=1", "-d")
-# A leader commits a message, which waits for replicas as a client's write does: deposed, it does not answer.
-# The timeline is the beginning of the name of the file that the message is written to.
+# A leader commits a message, which waits for replicas like a client's write, so a deposed leader does not answer.
+# The timeline is the prefix of the name of the WAL file that receives the message.
 _QUESTION = """select case when pg_is_in_recovery() then 'replica' else 'leader '
     || ('x' || left(pg_walfile_name(pg_logical_emit_message(true, 'holdfast', '')), 8))::bit(32)::int end;"""
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask this member for its own state, for its view of the cluster, and for what keeps it from following."""
-    # The text itself travels: a file would be missing on servers that an older version has set up.
+    """Return the probe for a member's own state, its view of the cluster, and anything that blocks replication."""
+    # The script is sent inline: a file would be missing on servers that an older version has set up.
     names = own_names(context)
     script = render(__package__, "probe.sh.j2", names=names, drift=render_drift_query(context))
     argv = ("sh", "-c", script, "postgres-probe", api_url(context), names.data)
@@ -32,20 +32,20 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
-    """Whether this member acknowledges a commit.
+    """Return the watch that tests whether this member acknowledges a commit.
 
-    Its opinion does not count, nor Patroni's: a leader that wakes from a freeze cannot know yet that it was replaced.
+    Neither its own status nor Patroni's is reliable: a leader that wakes from a freeze still reports that it leads.
     """
-    question = " ".join(_QUESTION.split())
-    # Not by Debian's wrapper in Perl: a session is opened again and again while a server is down, and others start.
+    query = " ".join(_QUESTION.split())
+    # Bypass Debian's Perl wrapper: the session is reopened repeatedly while a server is down and others are starting.
     names = own_names(context)
     argv = (*_AS_SUPERUSER, f"{names.programs}/psql", *_SESSION, names.conninfo())
     layer = context.layer.name
-    return (Watch(f"{layer} leader", f"leads the {layer}", argv, question, read_leading),)
+    return (Watch(f"{layer} leader", f"leads the {layer}", argv, query, read_leading),)
 
 
 def read_leading(answer: str) -> Held | None:
-    """Read one answer: ``leader`` with its timeline, or ``replica``."""
+    """Parse one answer of the watch: ``leader`` with its timeline, or ``replica``."""
     role, _, timeline = answer.partition(" ")
     if role == "leader" and timeline.isdigit():
         return Held(True, f"timeline {timeline}")
@@ -53,7 +53,7 @@ def read_leading(answer: str) -> Held | None:
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Two members that accept writes: acknowledged data of one of them will be lost."""
+    """Report several members that accept writes, since one of them will lose acknowledged data."""
     leaders = [(member, reading) for member, reading in sorted(readings.items()) if reading.role == "leader"]
     if len(leaders) < 2:
         return ()
@@ -64,7 +64,7 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
 
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Say why a member cannot be replaced: without a leader among the others it may have the only whole copy."""
+    """Return why a member cannot be replaced, or "". If no other leads, it may have the only complete copy."""
     if any(reading.role in ("leader", "standby leader") for reading in others.values()):
         return ""
     return "no other member leads, so the newest data may be on its disk alone"

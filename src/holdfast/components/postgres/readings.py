@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the PostgreSQL probe."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -20,186 +20,186 @@ _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "ru
 def read_postgres(
     output: Output, patronictl: str = "patronictl", rebuild: str = "holdfast replace", is_alone: bool = False
 ) -> Reading:
-    """Read the answers, one JSON object a line: the member, the cluster, what is in the way (if anything is).
+    """Parse the probe's output, one JSON object per line: the member's status, the cluster's, then any details.
 
-    ``patronictl``: how operators call it. ``rebuild``: the command that rebuilds this member. ``is_alone``: it
-    cannot be rebuilt, so corruption is only a warning, for which no health gate waits.
+    ``patronictl`` and ``rebuild`` are the commands to name in remedies. With ``is_alone`` the member cannot be
+    rebuilt, so corruption is only a warning and does not block a health gate.
     """
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
         return _held(answers[0])
     if not answers or "state" not in answers[0]:
         return Reading(State.DOWN, reason=f"Patroni {output.silence}")
-    own, cluster = (*answers, {})[:2]
-    hindrance = {key: value for each in answers[2:] for key, value in each.items()}
-    if filling := _filling(own, hindrance):
-        return Reading(State.STARTING, reason=filling, facts=_facts(own, cluster), lasting=True)
-    state, reason = _judge(own, cluster, hindrance | {"is_corrupt": False} if is_alone else hindrance)
+    status, cluster = (*answers, {})[:2]
+    details = {key: value for answer in answers[2:] for key, value in answer.items()}
+    if copy_progress := _filling(status, details):
+        return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), lasting=True)
+    state, reason = _judge(status, cluster, details | {"is_corrupt": False} if is_alone else details)
     return Reading(
         state,
-        _role(own),
+        _role(status),
         reason,
-        _facts(own, cluster) | _shares(hindrance),
-        warnings=by_code(_warnings(own, hindrance)),
-        remedy=_remedy(own, hindrance, patronictl, rebuild) if reason else "",
-        progress=_progress(own, cluster),
+        _facts(status, cluster) | _shares(details),
+        warnings=by_code(_warnings(status, details)),
+        remedy=_remedy(status, details, patronictl, rebuild) if reason else "",
+        progress=_progress(status, cluster),
     )
 
 
-def _progress(own: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress | None:
-    """Return how far a member is with its WAL. Crash recovery and rewind tell nothing: the disk shows those."""
-    if not _role(own):
+def _progress(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress | None:
+    """Return a member's WAL progress. Crash recovery and rewind report none, so disk traffic measures them."""
+    if not _role(status):
         return Progress()
-    if (lag := _lag(own, cluster) or 0) <= _LAG_LIMIT_BYTES:
+    if (lag := _lag(status, cluster) or 0) <= _LAG_LIMIT_BYTES:
         return None
-    positions = own.get("xlog", {})
+    positions = status.get("xlog", {})
     return Progress(max(positions.get("received_location") or 0, positions.get("replayed_location") or 0), lag)
 
 
-def _warnings(own: Mapping[str, Any], hindrance: Mapping[str, Any]) -> Iterator[Warned]:
-    yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + each) for each in hindrance.get("unpatched", ()))
-    if hindrance.get("is_corrupt"):
+def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator[Warned]:
+    yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + consequence) for consequence in details.get("unpatched", ()))
+    if details.get("is_corrupt"):
         yield Code.DATA_CORRUPT, _CORRUPT
-    if folder := hindrance.get("quarantine"):
+    if folder := details.get("quarantine"):
         yield Code.DATA_QUARANTINED, f"its data from before a rebuild is in {folder}: delete that to free the space"
-    settings = [*hindrance.get("drift of unsafe", ()), *hindrance.get("drift of settings", ())]
-    if edited := hindrance.get("edited"):
+    settings = [*details.get("drift of unsafe", ()), *details.get("drift of settings", ())]
+    if edited := details.get("edited"):
         settings.append(f"Patroni's configuration differs in {', '.join(edited)}")
-    for code, changes in ((Code.SETTINGS_DRIFT, settings), (Code.ACCOUNTS_DRIFT, hindrance.get("drift of accounts"))):
+    for code, changes in ((Code.SETTINGS_DRIFT, settings), (Code.ACCOUNTS_DRIFT, details.get("drift of accounts"))):
         if changes:
             yield code, f"not as in the cluster file: {'; '.join(changes)}. Run {APPLY}"
-    if hindrance.get("has_unlogged") and _role(own) == "leader":
+    if details.get("has_unlogged") and _role(status) == "leader":
         yield Code.TABLE_UNLOGGED, _UNLOGGED
-    if names := ", ".join(hindrance.get("unavailable", ())):
-        cure = "add it to extensions in the cluster file and apply, or drop it"
-        yield Code.EXTENSION_MISSING, f"a database uses {names}, for which this host has no package: {cure}"
+    if names := ", ".join(details.get("unavailable", ())):
+        remedy = "add it to extensions in the cluster file and apply, or drop it"
+        yield Code.EXTENSION_MISSING, f"a database uses {names}, for which this host has no package: {remedy}"
 
 
 def _held(answer: Mapping[str, Any]) -> Reading:
-    """Say for what a member waits that has stopped for a restore."""
-    note, why = answer["held"], answer.get("unarchived")
-    until = f"{note['leads']} leads" if note["leads"] else f"the database is restored on {note['host']}"
+    """Return the reading of a member that has stopped for a restore."""
+    hold, archive_error = answer["held"], answer.get("unarchived")
+    until = f"{hold['leads']} leads" if hold["leads"] else f"the database is restored on {hold['host']}"
     remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
-    # The restore goes on once archiving was tried, whatever came of it: the data may be what is damaged.
-    archived = {"archived": "not all WAL" if why else "all WAL"} if answer.get("archived") else {}
-    facts = {"held": note["host"]} | archived
-    lacking = f"; its last WAL is not archived: {why}" if why else ""
-    return Reading(State.DOWN, reason=f"stopped until {until}{lacking}", facts=facts, remedy=remedy)
+    # The restore continues once archiving was attempted, even if it failed: the data itself may be damaged.
+    archived = {"archived": "not all WAL" if archive_error else "all WAL"} if answer.get("archived") else {}
+    facts = {"held": hold["host"]} | archived
+    unarchived_text = f"; its last WAL is not archived: {archive_error}" if archive_error else ""
+    return Reading(State.DOWN, reason=f"stopped until {until}{unarchived_text}", facts=facts, remedy=remedy)
 
 
-def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: str, rebuild: str) -> str:
-    """Say what helps, where the machine's difference from the design is not the cause."""
-    if own.get("pause"):
+def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: str, rebuild: str) -> str:
+    """Return the remedy for a problem that is not caused by the machine's drift from the design."""
+    if status.get("pause"):
         return f"holdfast exec HOST -- {patronictl} resume, with any database host that is up"
-    if hindrance.get("is_corrupt"):
+    if details.get("is_corrupt"):
         return f"{rebuild} copies it from a sound member; if there is none, holdfast restore"
-    if own.get("pending_restart") or hindrance.get("drift of unsafe"):
+    if status.get("pending_restart") or details.get("drift of unsafe"):
         return APPLY
-    if hindrance.get("lacks_safety_patch"):
+    if details.get("lacks_safety_patch"):
         return "go back to the previous version of Patroni, or update Holdfast and apply"
-    if pid := hindrance.get("pid"):
+    if pid := details.get("pid"):
         return f"replay goes on when that transaction ends; on that host, select pg_terminate_backend({pid}) ends it"
-    if _role(own) == "replica" and own.get("replication_state") != "streaming":
+    if _role(status) == "replica" and status.get("replication_state") != "streaming":
         return "it recovers by itself, or is rebuilt; if not, journalctl -u 'patroni*' -u 'postgres-upkeep*' says why"
     return ""
 
 
-def _role(own: Mapping[str, Any]) -> str:
-    if own["state"] not in ("running", "streaming", "in archive recovery"):
+def _role(status: Mapping[str, Any]) -> str:
+    if status["state"] not in ("running", "streaming", "in archive recovery"):
         return ""
-    if own.get("role") in ("primary", "master"):
+    if status.get("role") in ("primary", "master"):
         return "leader"
-    if own.get("role") == "standby_leader":
+    if status.get("role") == "standby_leader":
         return "standby leader"
-    return "sync standby" if own.get("sync_standby") or own.get("quorum_standby") else "replica"
+    return "sync standby" if status.get("sync_standby") or status.get("quorum_standby") else "replica"
 
 
-def _filling(own: Mapping[str, Any], hindrance: Mapping[str, Any]) -> str:
-    """Say how a member gets all of its data, and how far it is; "" when it has them."""
-    if "restored_kb" in hindrance:
-        return f"is restored from the backups: {hindrance['restored_kb'] // 1024} MiB so far"
-    if "copied_kb" in hindrance and _role(own) != "leader" and own.get("replication_state") != "streaming":
-        so_far = f"{hindrance['copied_kb'] // 1024} MiB so far"
-        return f"is being rebuilt from the leader, as {hindrance['copied_because']}: {so_far}"
-    return "is copied from the leader" if own["state"] == "creating replica" else ""
+def _filling(status: Mapping[str, Any], details: Mapping[str, Any]) -> str:
+    """Describe the restore or copy that is filling a member's data directory; "" if there is none."""
+    if "restored_kb" in details:
+        return f"is restored from the backups: {details['restored_kb'] // 1024} MiB so far"
+    if "copied_kb" in details and _role(status) != "leader" and status.get("replication_state") != "streaming":
+        so_far = f"{details['copied_kb'] // 1024} MiB so far"
+        return f"is being rebuilt from the leader, as {details['copied_because']}: {so_far}"
+    return "is copied from the leader" if status["state"] == "creating replica" else ""
 
 
-def _judge(own: Mapping[str, Any], cluster: Mapping[str, Any], hindrance: Mapping[str, Any]) -> tuple[State, str]:
-    if why := hindrance.get("waits_for_backups"):
-        return State.DOWN, f"has no data yet: {why}"
-    if own["state"] in _STARTING:
-        return State.STARTING, f"PostgreSQL is {own['state']}"
-    if not _role(own):
-        return State.DOWN, f"PostgreSQL: {own['state']}"
-    wrong = [sentence for sentence in _complaints(own, cluster, hindrance) if sentence]
-    return (State.DEGRADED, "; ".join(wrong)) if wrong else (State.OK, "")
+def _judge(status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]) -> tuple[State, str]:
+    if reason := details.get("waits_for_backups"):
+        return State.DOWN, f"has no data yet: {reason}"
+    if status["state"] in _STARTING:
+        return State.STARTING, f"PostgreSQL is {status['state']}"
+    if not _role(status):
+        return State.DOWN, f"PostgreSQL: {status['state']}"
+    problems = [problem for problem in _complaints(status, cluster, details) if problem]
+    return (State.DEGRADED, "; ".join(problems)) if problems else (State.OK, "")
 
 
-def _complaints(own: Mapping[str, Any], cluster: Mapping[str, Any], hindrance: Mapping[str, Any]) -> tuple[str, ...]:
-    unsafe = ", ".join(hindrance.get("drift of unsafe", ()))
+def _complaints(status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]) -> tuple[str, ...]:
+    unsafe = ", ".join(details.get("drift of unsafe", ()))
     return (
-        _CORRUPT if hindrance.get("is_corrupt") else "",
+        _CORRUPT if details.get("is_corrupt") else "",
         f"data is at risk: {unsafe}" if unsafe else "",
-        "Patroni runs without a patch that protects data" if hindrance.get("lacks_safety_patch") else "",
-        "paused: automatic failover is switched off" if own.get("pause") else "",
-        "the cluster has no leader" if own.get("cluster_unlocked") else "",
-        "the dcs is lost, the leader goes on by failsafe" if own.get("failsafe_mode_is_active") else "",
-        "" if _role(own) == "leader" else _following(own, cluster),
-        _held_up(hindrance) if "replay_waits" in hindrance else "",
-        f"waits for a restart: {_restart_reason(own)}" if own.get("pending_restart") else "",
+        "Patroni runs without a patch that protects data" if details.get("lacks_safety_patch") else "",
+        "paused: automatic failover is switched off" if status.get("pause") else "",
+        "the cluster has no leader" if status.get("cluster_unlocked") else "",
+        "the dcs is lost, the leader goes on by failsafe" if status.get("failsafe_mode_is_active") else "",
+        "" if _role(status) == "leader" else _following(status, cluster),
+        _held_up(details) if "replay_waits" in details else "",
+        f"waits for a restart: {_restart_reason(status)}" if status.get("pending_restart") else "",
     )
 
 
-def _following(own: Mapping[str, Any], cluster: Mapping[str, Any]) -> str:
-    state = own.get("replication_state")
+def _following(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> str:
+    state = status.get("replication_state")
     if state != "streaming":
         return f"does not stream from the leader: {state or 'no connection'}"
-    lag = _lag(own, cluster)
+    lag = _lag(status, cluster)
     return f"{lag // 1048576} MiB behind the leader" if lag is not None and lag > _LAG_LIMIT_BYTES else ""
 
 
-def _held_up(hindrance: Mapping[str, Any]) -> str:
-    """Say who keeps a replica from replaying the leader's changes, and since when."""
-    if hindrance["replay_waits"] == "RecoveryPause":
+def _held_up(details: Mapping[str, Any]) -> str:
+    """Describe what blocks a replica's replay, and since when."""
+    if details["replay_waits"] == "RecoveryPause":
         return "replay was paused by somebody (select pg_wal_replay_resume())"
-    if not hindrance.get("pid"):
+    if not details.get("pid"):
         return "replay waits for a session here that reads what the leader has changed"
-    who = f"{hindrance['user']} ({hindrance['application'] or 'no name'}, from {hindrance['client'] or 'this host'})"
-    return f"replay waits for a transaction of {who}, open since {hindrance['since']} UTC, process {hindrance['pid']}"
+    session = f"{details['user']} ({details['application'] or 'no name'}, from {details['client'] or 'this host'})"
+    return f"replay waits for a transaction of {session}, open since {details['since']} UTC, process {details['pid']}"
 
 
-def _restart_reason(own: Mapping[str, Any]) -> str:
-    reason = own.get("pending_restart_reason")
+def _restart_reason(status: Mapping[str, Any]) -> str:
+    reason = status.get("pending_restart_reason")
     return ", ".join(sorted(reason)) if isinstance(reason, dict) and reason else "changed parameters"
 
 
-def _own_entry(own: Mapping[str, Any], cluster: Mapping[str, Any]) -> Mapping[str, Any]:
-    name = own.get("patroni", {}).get("name")
-    return next((each for each in cluster.get("members", ()) if each.get("name") == name), {})
+def _own_entry(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Mapping[str, Any]:
+    name = status.get("patroni", {}).get("name")
+    return next((member for member in cluster.get("members", ()) if member.get("name") == name), {})
 
 
-def _lag(own: Mapping[str, Any], cluster: Mapping[str, Any]) -> int | None:
-    found = _own_entry(own, cluster).get("lag")
-    return found if isinstance(found, int) else None
+def _lag(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> int | None:
+    lag = _own_entry(status, cluster).get("lag")
+    return lag if isinstance(lag, int) else None
 
 
-def _facts(own: Mapping[str, Any], cluster: Mapping[str, Any]) -> dict[str, str]:
-    leader = next((each["name"] for each in cluster.get("members", ()) if each.get("role") == "leader"), None)
-    found = {
-        "timeline": own.get("timeline"),
-        "lag_bytes": _lag(own, cluster),
-        "server_version": own.get("server_version"),
-        "postgres_started": own.get("postmaster_start_time"),
-        "follows": leader if _role(own) != "leader" else None,
-        "streaming_replicas": _streaming(own) if _role(own) == "leader" else None,
+def _facts(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> dict[str, str]:
+    leader = next((member["name"] for member in cluster.get("members", ()) if member.get("role") == "leader"), None)
+    values = {
+        "timeline": status.get("timeline"),
+        "lag_bytes": _lag(status, cluster),
+        "server_version": status.get("server_version"),
+        "postgres_started": status.get("postmaster_start_time"),
+        "follows": leader if _role(status) != "leader" else None,
+        "streaming_replicas": _streaming(status) if _role(status) == "leader" else None,
     }
-    return {key: str(each) for key, each in found.items() if each is not None}
+    return {key: str(value) for key, value in values.items() if value is not None}
 
 
-def _shares(hindrance: Mapping[str, Any]) -> dict[str, str]:
-    """Return how much is used of what can run out."""
-    return {f"share of {name}": f"{max(0.0, share):.6f}" for name, share in hindrance.get("shares", {}).items()}
+def _shares(details: Mapping[str, Any]) -> dict[str, str]:
+    """Return the used share of each limited resource, as facts."""
+    return {f"share of {name}": f"{max(0.0, share):.6f}" for name, share in details.get("shares", {}).items()}
 
 
-def _streaming(own: Mapping[str, Any]) -> int:
-    return sum(each.get("state") == "streaming" for each in own.get("replication", ()))
+def _streaming(status: Mapping[str, Any]) -> int:
+    return sum(replica.get("state") == "streaming" for replica in status.get("replication", ()))

@@ -1,4 +1,4 @@
-"""What a member has besides in a cluster with two sites; `service/site.py` does the work."""
+"""The additional parts of a member in a cluster with two sites; `service/site.py` does the work."""
 
 import json
 from typing import Any
@@ -24,7 +24,7 @@ def far_peers(context: Context) -> tuple[Host, ...]:
 
 
 def site_command(context: Context) -> str:
-    """Return how `service/site.py` is called, but for its verb; "" without sites."""
+    """Return the command line of `service/site.py`, without its verb; "" without sites."""
     names = own_names(context)
     return " ".join((*names.program("site"), f"{names.folder}/site.json")) if context.spec.sites else ""
 
@@ -54,7 +54,7 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
     )
     before_start = render(__package__, "site.conf.j2", command=site_command(context))
     return (
-        # In force from the next start on: a site that is added restarts no database.
+        # Takes effect at the next start, so adding a site restarts no database.
         File(f"/etc/systemd/system/{names.unit}.d/site.conf", before_start),
         File(f"{names.folder}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART),
         *running_unit(unit, service),
@@ -62,9 +62,10 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
-    """Drop the function that served the other site from the archive. Patroni drops the slot by itself.
+    """Return the command that drops the function which served archived WAL to the other site.
 
-    The heartbeats stay: who wrote each timeline is still true, and a restore would take their drop for a user's.
+    Patroni drops the slot itself. The heartbeats stay: they still record who wrote each timeline, and a restore would
+    mistake dropping their table for a user's DROP.
     """
     drop = "IF NOT pg_is_in_recovery() THEN DROP FUNCTION IF EXISTS public.holdfast_segment; END IF;"
     psql = ("runuser", "-u", "postgres", "--", "psql", "-X", "-d", own_names(context).conninfo())

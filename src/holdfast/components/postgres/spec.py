@@ -1,4 +1,4 @@
-"""The options of the database layer, and what is wrong or weak about them."""
+"""The options of the database layer, their validation, and their weaknesses."""
 
 import math
 import re
@@ -15,13 +15,13 @@ from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong
 from holdfast.model.spec import Durability, Finding, Layer, Options, Problem, Spec
 
-# Silence of the leader's host until the next leader commits: measured 22 to 26 s with the timings of defaults.py.
+# From the death of the leader's host to the next leader's first commit: 22 to 26 s with the timings of defaults.py.
 HOST_DEATH_S = 26.0
-# The same with `early_failover`, measured 1.6 to 2.2 s. It takes so many hosts to outvote the leader's.
+# The same with `early_failover`, measured at 1.6 to 2.2 s; and the hosts that it needs to outvote the leader's.
 EARLY_FAILOVER_S, EARLY_HOSTS = 3.0, 3
 SHARED_BUFFERS = "256MB"
 
-# What this component or Patroni sets, by reason; and what rules it instead.
+# The parameters that this component or Patroni sets, each with the reason and a hint for the user.
 _ADDRESSES = ("members and routers find each other by it", "remove it")
 _FILES = ("Patroni keeps this file itself", "remove it")
 _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
@@ -49,19 +49,19 @@ _OWNED = {
     "wal_level": ("replicas need replica, and logical replication is not supported", "remove it"),
     "wal_log_hints": ("a former leader needs it to follow the new one", "remove it"),
 }
-# Patroni takes these only for a server that is made from a backup.
+# Patroni accepts these only for a server that is created from a backup.
 _RECOVERY = re.compile("recovery_(end_command|min_apply_delay|target.*)|restore_command|archive_cleanup_command")
-# Each lets PostgreSQL start, and then nobody can work with it.
+# PostgreSQL starts with each of these values, but is then unusable.
 _HARMFUL = {
     ("default_transaction_isolation", "serializable"): "replicas would refuse every question, Patroni's too",
     ("default_transaction_read_only", "on"): "nobody could write any more",
 }
 
 
-# Every replica needs one, and one that is being rebuilt needs two; by default there are as many again.
+# Every replica needs one of each, and two while it is being rebuilt. The defaults grow with the number of hosts.
 FOLLOWING_HOSTS = ("max_replication_slots", "max_wal_senders")
 
-# Layers whose files would be those of the cluster that is called database.
+# Layer names whose files would collide with those of the layer named "database".
 RESERVED = ("config", "tls")
 
 
@@ -84,25 +84,25 @@ class PostgresOptions(Options):
 
     def memory_bytes(self, _host: str) -> int:
         """Return the size of the shared buffers, which PostgreSQL counts in pages."""
-        given = {name.lower(): value for name, value in self.parameters.items()}
-        return int(amount("shared_buffers", given.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
+        parameters = {name.lower(): value for name, value in self.parameters.items()}
+        return int(amount("shared_buffers", parameters.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
 
     def memory_percent(self, _host: str) -> int:
-        """Return a quarter, unless the file sets ``shared_buffers``."""
+        """Return 25, or 0 if the cluster file sets ``shared_buffers``."""
         return 0 if "shared_buffers" in map(str.lower, self.parameters) else 25
 
     def fails_over_early(self, spec: Spec, hosts: tuple[str, ...]) -> bool:
-        """It does wherever it can, unless the file says no."""
+        """Return whether early failover is enabled and can work on these hosts."""
         return self.early_failover and not early_failover_lacks(spec, hosts)
 
     @property
     def needs_dcs(self) -> bool:
-        """It does: Patroni keeps there who leads."""
+        """True: Patroni keeps the leader key in the dcs."""
         return True
 
     @property
     def has_wal(self) -> bool:
-        """It has one."""
+        """True: PostgreSQL has a write-ahead log."""
         return True
 
 
@@ -111,21 +111,21 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if layer.name in RESERVED:
         message = f"a database cannot be called {layer.name}: /etc/patroni has that already"
         yield Problem(("layers", layer.name), message, "take another name", on_key=True)
-    hosts, wanted = len(layer.hosts), PostgresOptions.of(layer).sync_replicas
-    if wanted > (most := max(hosts - 1, 1)):
-        message = f"sync_replicas is {wanted}, but {hosts} hosts have {most} replicas at most"
-        yield Problem(("layers", layer.name, "sync_replicas"), message, f"write {most} or less, or add hosts")
+    host_count, sync_replicas = len(layer.hosts), PostgresOptions.of(layer).sync_replicas
+    if sync_replicas > (max_replicas := max(host_count - 1, 1)):
+        message = f"sync_replicas is {sync_replicas}, but {host_count} hosts have {max_replicas} replicas at most"
+        yield Problem(("layers", layer.name, "sync_replicas"), message, f"write {max_replicas} or less, or add hosts")
     yield from _early_failover(spec, layer)
     yield from _parameters(layer)
     yield from _extensions(layer)
     yield from _archiving(spec, layer)
-    if spec.site and hosts <= 1 and spec.promises.durability is Durability.PROTECTION:
+    if spec.site and host_count <= 1 and spec.promises.durability is Durability.PROTECTION:
         message = f"site {spec.site.name} could never write: commits wait for a replica there, and it has none"
         yield Problem(("promises", "durability"), message, "give it three hosts, or write availability")
 
 
 def early_failover_lacks(spec: Spec, hosts: tuple[str, ...]) -> str:
-    """Say what early failover lacks on these hosts of one site; "" if it can work."""
+    """Return the requirement of early failover that one site's hosts do not meet; "" if it can work."""
     if spec.promises.durability is Durability.PERFORMANCE:
         # Replicas cannot fence a leader that does not wait for them.
         return "durability availability or protection"
@@ -133,44 +133,47 @@ def early_failover_lacks(spec: Spec, hosts: tuple[str, ...]) -> str:
 
 
 def failover_s(spec: Spec, layer: Layer) -> float:
-    """Return how long writes are away at most when the leader's host dies."""
+    """Return the longest write outage, in seconds, when the leader's host dies."""
     return EARLY_FAILOVER_S if PostgresOptions.of(layer).fails_over_early(spec, layer.hosts) else HOST_DEATH_S
 
 
 def _early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse an explicit wish that no site can fulfil. A small standby site alone is no reason."""
-    options, there = PostgresOptions.of(layer), spec.other.layers.get(layer.name, layer) if spec.other else layer
-    lacks = early_failover_lacks(spec, max(layer.hosts, there.hosts, key=len))
-    if lacks and options.early_failover and "early_failover" in options.model_fields_set:
+    """Refuse an explicit ``early_failover`` if no site can support it. A small standby site alone is accepted."""
+    options, other_layer = (
+        PostgresOptions.of(layer),
+        spec.other.layers.get(layer.name, layer) if spec.other else layer,
+    )
+    missing = early_failover_lacks(spec, max(layer.hosts, other_layer.hosts, key=len))
+    if missing and options.early_failover and "early_failover" in options.model_fields_set:
         hint = "remove it: it is on by default wherever it can work"
-        yield Problem(("layers", layer.name, "early_failover"), f"early_failover needs {lacks}", hint)
+        yield Problem(("layers", layer.name, "early_failover"), f"early_failover needs {missing}", hint)
 
 
 def _parameters(layer: Layer) -> Iterator[Problem]:
-    earlier: set[str] = set()
+    seen: set[str] = set()
     for name, value in PostgresOptions.of(layer).parameters.items():
-        wrong = fault_of(name, value) or _owned(name) or _harmful(name, value) or _too_few(layer.hosts, name, value)
-        if name.lower() in earlier:
-            wrong = Wrong(f"{name} is given twice: PostgreSQL minds no capitals", "remove one", on_key=True)
-        earlier.add(name.lower())
-        if wrong:
+        error = fault_of(name, value) or _owned(name) or _harmful(name, value) or _too_few(layer.hosts, name, value)
+        if name.lower() in seen:
+            error = Wrong(f"{name} is given twice: PostgreSQL minds no capitals", "remove one", on_key=True)
+        seen.add(name.lower())
+        if error:
             path = ("layers", layer.name, "parameters", name)
-            yield Problem(path, wrong.message, wrong.hint, wrong.on_key)
+            yield Problem(path, error.message, error.hint, error.on_key)
 
 
 def _extensions(layer: Layer) -> Iterator[Problem]:
     options = PostgresOptions.of(layer)
-    for number, name in enumerate(options.extensions):
-        path = ("layers", layer.name, "extensions", number)
-        if wrong := unknown(name):
-            yield Problem(path, wrong.message, wrong.hint)
+    for index, name in enumerate(options.extensions):
+        path = ("layers", layer.name, "extensions", index)
+        if error := unknown(name):
+            yield Problem(path, error.message, error.hint)
         elif name == CRON and CRON_DATABASE not in options.parameters:
             hint = f"name it: parameters: {{{CRON_DATABASE}: app}}"
             yield Problem(path, f"{CRON} can exist in one database only", hint)
 
 
 def _archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield parameters by which WAL would not reach the backups."""
+    """Refuse parameters that would keep WAL from reaching the backups."""
     for name in PostgresOptions.of(layer).parameters if spec.of_kind("backup") else ():
         if name.lower() in ("archive_mode", "archive_command", "archive_library"):
             path = ("layers", layer.name, "parameters", name)
@@ -178,10 +181,10 @@ def _archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _owned(name: str) -> Wrong | None:
-    known = name.lower()
-    if _RECOVERY.fullmatch(known):
+    lower_name = name.lower()
+    if _RECOVERY.fullmatch(lower_name):
         return Wrong(f"{name} is for a server that is made from a backup", "remove it")
-    reason, hint = _CERTIFICATES if known.startswith("ssl") else _OWNED.get(known, ("", ""))
+    reason, hint = _CERTIFICATES if lower_name.startswith("ssl") else _OWNED.get(lower_name, ("", ""))
     return Wrong(f"{name} is set by Holdfast: {reason}", hint) if reason else None
 
 
@@ -197,17 +200,17 @@ def _too_few(hosts: tuple[str, ...], name: str, value: Scalar) -> Wrong | None:
     return Wrong(f"{name} must be {len(hosts)} or more for {len(hosts)} hosts, not {value}", "remove it")
 
 
-def _outage(seconds: float, what: str, lost: str = "") -> Outage:
-    return Outage(seconds, what, lost, Impact.DATABASE)
+def _outage(seconds: float, description: str, lost: str = "") -> Outage:
+    return Outage(seconds, description, lost, Impact.DATABASE)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return what the death of members costs: Patroni's rules for who may lead, and what a commit waits for."""
+    """Return the outage caused by lost members, given Patroni's election rules and the synchronous replicas."""
     spec, options, dead = context.spec, PostgresOptions.of(context.layer), len(context.peers) - len(loss.left)
     if not loss.left:
         return _outage(LASTING, "the database is down")
     if "dcs" in loss.missing:
-        # While every other member confirms it, the leader goes on without the dcs.
+        # As long as all other members confirm it, the leader continues without the dcs.
         return _outage(LASTING, "the database has no quorum") if dead else NONE
     if spec.promises.durability is not Durability.PERFORMANCE and dead > options.sync_replicas:
         return _outage(LASTING, "no replica is promoted, because it may lack the latest commits")
@@ -218,20 +221,22 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Name a risky durability, and harmful parameters."""
+    """Return findings for a risky durability and for harmful parameters."""
     options = PostgresOptions.of(layer)
     return (*_durability(spec, layer), *parameter_risks(layer, options.parameters, options.extensions))
 
 
 def _durability(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Name a durability that loses commits, or stops writes when one host dies."""
-    promised = spec.promises
-    if promised.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:
-        what = "durability performance acknowledges a commit before a replica has it: a failover may lose some"
-        beyond = f", and nothing keeps that within the rpo of {promised.rpo_s:g} s" * math.isfinite(promised.rpo_s)
-        return (Finding(what + beyond, "promises", "choose durability availability"),)
+    """Return a finding if the durability can lose commits, or stops writes when one host dies."""
+    promises = spec.promises
+    if promises.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:
+        message = "durability performance acknowledges a commit before a replica has it: a failover may lose some"
+        rpo_suffix = f", and nothing keeps that within the rpo of {promises.rpo_s:g} s" * math.isfinite(
+            promises.rpo_s
+        )
+        return (Finding(message + rpo_suffix, "promises", "choose durability availability"),)
     spare = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
-    if promised.durability is Durability.PROTECTION and spare < 1:
-        what = "durability protection without a spare replica: losing any one database host stops all writes"
-        return (Finding(what, ", ".join(layer.hosts), "add a database host, or choose durability availability"),)
+    if promises.durability is Durability.PROTECTION and spare < 1:
+        message = "durability protection without a spare replica: losing any one database host stops all writes"
+        return (Finding(message, ", ".join(layer.hosts), "add a database host, or choose durability availability"),)
     return ()

@@ -1,11 +1,11 @@
-"""What PostgreSQL and Patroni say when something is wrong, and when the lead moves."""
+"""Log lines of PostgreSQL and Patroni that indicate a failure or a change of leader."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 
 SYMPTOMS = (
     Symptom(
         Rank.MACHINE,
-        # From the beginning of the line: clients on other hosts log the same error.
+        # Anchored at the start of the line, because clients on other hosts log the same error.
         r"^\[\d+\] (?:\S+ \S+ )?(?:ERROR|FATAL|PANIC):  could not .*: No space left on device",
         "the disk of {host} is full",
         "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply makes room first",
@@ -18,7 +18,7 @@ SYMPTOMS = (
     ),
     Symptom(
         Rank.PROCESS,
-        # So says who ends it then.
+        # Logged by the watcher when it kills a hung server.
         r"has (?:greeted nobody|served none of).*: killing it",
         "PostgreSQL on {host} took connections and did not answer, so it was killed",
         "its last lines say why: holdfast logs --app database --host {host}",

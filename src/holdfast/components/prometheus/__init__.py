@@ -1,4 +1,4 @@
-"""Prometheus: metrics of every host and engine, and alerts that reach people."""
+"""Prometheus: metrics of every host and engine, and alerting."""
 
 from holdfast.components.prometheus.alert_commands import alert_commands
 from holdfast.components.prometheus.build import build, data, declare, history

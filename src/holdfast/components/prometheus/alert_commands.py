@@ -1,4 +1,4 @@
-"""Which alerts are in force, and one for trying."""
+"""Commands that list the active alerts and send a test alert."""
 
 import json
 from datetime import datetime
@@ -12,8 +12,8 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
-# It ends by itself, and people are told of that, too. The engine counts what was taken by those it is sent to, and
-# repeats in its journal what they say when they refuse it.
+# The test alert expires by itself, and its resolution is sent too. Alertmanager counts the notifications that
+# receivers accept, and logs their errors to the journal.
 TRIAL = """
 receivers=$1 address=$2; shift 2
 taken() {
@@ -39,29 +39,31 @@ done
 
 
 def alert_commands(context: Context) -> AlertCommands | None:
-    """Return the questions to a member's own interface; None for one that tells nobody."""
+    """Return the commands for a member's Alertmanager API, or None if its host runs no Alertmanager."""
     if context.host.name not in servers(context.spec, context.layer):
         return None
     address = f"https://{context.host.address}:{ALERTS_PORT}"
-    ask = (*ASK, "--max-time", "20")
-    listing = (*ask, f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={PEOPLE}")
-    receivers = len(MetricsOptions.of(context.layer).alerts)
-    return AlertCommands(listing, read_alerts, shell(TRIAL, str(receivers), address, *ask) if receivers else ())
+    curl = (*ASK, "--max-time", "20")
+    list_argv = (*curl, f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={PEOPLE}")
+    receiver_count = len(MetricsOptions.of(context.layer).alerts)
+    return AlertCommands(
+        list_argv, read_alerts, shell(TRIAL, str(receiver_count), address, *curl) if receiver_count else ()
+    )
 
 
 def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:
-    """Read the alerts that are in force."""
+    """Parse the list of active alerts. Raises ValueError if the request failed."""
     if output.exit_code:
         raise ValueError(output.stderr.strip() or "no answer")
     return tuple(
         ActiveAlert(
-            each["labels"]["alertname"],
-            each["annotations"].get("what", ""),
-            each["annotations"].get("remedy", ""),
-            datetime.fromisoformat(each["startsAt"]),
-            each["labels"].get("severity") == "critical",
-            each["annotations"].get("runbook", ""),
-            each["annotations"].get("runbook_url", ""),
+            alert["labels"]["alertname"],
+            alert["annotations"].get("what", ""),
+            alert["annotations"].get("remedy", ""),
+            datetime.fromisoformat(alert["startsAt"]),
+            alert["labels"].get("severity") == "critical",
+            alert["annotations"].get("runbook", ""),
+            alert["annotations"].get("runbook_url", ""),
         )
-        for each in json.loads(output.stdout)
+        for alert in json.loads(output.stdout)
     )

@@ -1,4 +1,4 @@
-"""What is dangerous for a host, for its members, and for the monitoring itself."""
+"""Alerts for hosts, their members and the monitoring itself, and the charts of hosts."""
 
 from holdfast.model.alert import NO_REMEDY, Alert
 from holdfast.model.monitoring import Chart, Limit
@@ -6,7 +6,7 @@ from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import Code
 
 _DISKS = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs",mountpoint!~"/usr/lib/.*"}}'
-# A data folder that is bind-mounted onto itself shows the disk that it lies on once more.
+# A data folder that is bind-mounted onto itself would report its disk a second time.
 _BOUND = (
     'node_filesystem_size_bytes{mountpoint=~"/var/lib/.+"} '
     'and on (host, device) node_filesystem_size_bytes{mountpoint=~"/|/var|/var/lib"}'
@@ -15,7 +15,10 @@ _FREE, _SIZE = _DISKS.format("avail"), f"({_DISKS.format('size')} unless ({_BOUN
 
 
 def _says(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -> str:
-    """Return a template for a member's own words. As a label of the alert, each change of them would restart it."""
+    """Return a template that looks up a label of a member's metric.
+
+    The text is not a label of the alert itself, because every change of it would restart the alert.
+    """
     matchers, values = ",".join(f"{key}=%q" for key in keys), " ".join(f"$labels.{key}" for key in keys)
     query = f'printf "holdfast_member_{metric}{{{matchers}}}" {values}'
     return f'{{{{ with query ({query}) }}}}{{{{ . | first | label "{label}" }}}}{{{{ end }}}}'
@@ -118,7 +121,7 @@ OF_HOSTS = (
     ),
     Alert(
         "DiskFillsNow",
-        # The short time tells that it goes on: a large copy that has ended is none.
+        # The short window confirms that the disk is still filling, so a finished large copy raises no alert.
         f"predict_linear({_FREE}[10m], 3600) < 0 and predict_linear({_FREE}[2m], 3600) < 0 "
         f"and {_FREE} / {_SIZE} < 0.5",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
@@ -157,7 +160,7 @@ OF_MONITORING = (
         for_s=120,
         urgent=True,
     ),
-    # Always in force: its silence is the alarm.
+    # Always firing: an external service raises the alarm when it stops arriving.
     Alert("Heartbeat", "vector(1)", "the monitoring works", NO_REMEDY, for_s=0),
 )
 
@@ -167,7 +170,7 @@ CHARTS = (
     Chart("Disk", "%", f"100 * max by (host) (1 - {_FREE} / {_SIZE})"),
     Chart("Network", "MB/s", 'sum by (host) (rate(node_network_transmit_bytes_total{device!="lo"}[$range])) / 1e6'),
 )
-# What members say of themselves: "share of store".
+# Usage ratios that members report as facts, such as "share of store".
 _SHARES = 'label_replace(holdfast_member_fact{fact=~"share of .+"}, "thing", "$1", "fact", "share of (.+)")'
 LIMITS = (
     Limit("{thing} of {member} on {host}", _SHARES),

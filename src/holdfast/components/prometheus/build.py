@@ -1,4 +1,4 @@
-"""An exporter on every host; on two of them a server that keeps metrics, and one that tells people."""
+"""Parts of the metrics layer: an exporter on every host, and Prometheus and Alertmanager on two of them."""
 
 import json
 from collections.abc import Iterable
@@ -24,20 +24,20 @@ EXPORTER, SERVER, ALERTS = (
 )
 FOLDER = "/etc/prometheus"
 TLS = f"{FOLDER}/tls"
-# Whether the server can open one of its blocks.
+# A script that checks whether the server can open a data block.
 BLOCK = "/usr/local/lib/holdfast/prometheus-block"
-# Where Debian's packages have their data.
+# The data folders of Debian's packages.
 TSDB, TOLD = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager"
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Every host exports metrics; a server scrapes all exporters, and sends alerts to both Alertmanagers."""
-    own = Offer(MetricsTerms(OF_HOSTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
+    exporter_offer = Offer(MetricsTerms(OF_HOSTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
     if host.name not in servers(spec, layer):
-        return Declaration((own,))
+        return Declaration((exporter_offer,))
     return Declaration(
         offers=(
-            own,
+            exporter_offer,
             Offer(MetricsTerms(OF_MONITORING, job="prometheus"), SERVER_PORT),
             Offer(MetricsTerms(job="alertmanager"), ALERTS_PORT),
             Offer(AlertsTerms(receiver=routes.PEOPLE), ALERTS_PORT),
@@ -51,28 +51,28 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    address, serves = context.host.address, context.host.name in servers(context.spec, context.layer)
+    address, is_server = context.host.address, context.host.name in servers(context.spec, context.layer)
     return (
         Package("prometheus-node-exporter"),
         Directory(FOLDER),
         Directory(TLS),
-        *_certificates(context.host.name, serves),
+        *_certificates(context.host.name, is_server),
         File(f"{FOLDER}/web.yml", render(__package__, "web.yml.j2", tls=TLS)),
         *_unit(EXPORTER, render(__package__, "exporter.j2", address=address, port=EXPORTER_PORT, folder=FOLDER)),
         Unit(EXPORTER),
-        *((*_server(context), *_alertmanager(context)) if serves else ()),
+        *((*_server(context), *_alertmanager(context)) if is_server else ()),
     )
 
 
-def _certificates(host: str, serves: bool) -> Iterable[Part]:
-    # Read again for each connection.
+def _certificates(host: str, is_server: bool) -> Iterable[Part]:
+    # These files are reread for every connection.
     yield File(f"{TLS}/host.crt", value(f"pki/host/{host}.crt"))
     yield _secret(f"{TLS}/host.key", f"pki/host/{host}.key")
     clients = File(f"{TLS}/clients.crt", value("pki/ca/metrics.crt"))
-    if not serves:
+    if not is_server:
         yield clients
         return
-    # Between those who tell people it is read once.
+    # The mesh between the Alertmanagers reads this file only at startup.
     yield replace(clients, unit=ALERTS, effect=Effect.RESTART)
     yield File(f"{TLS}/ca.crt", value("pki/ca.crt"))
     yield File(f"{TLS}/client.crt", value(f"pki/metrics/{host}.crt"))
@@ -83,36 +83,38 @@ def _secret(path: str, name: str) -> File:
     return File.private(path, value(name), "prometheus")
 
 
-def _unit(name: str, arguments: str, before: str = "") -> Iterable[Part]:
-    """Return what a unit of the package is told, and how it runs; ``before``: what comes before each start."""
+def _unit(name: str, arguments: str, pre_start: str = "") -> Iterable[Part]:
+    """Yield the arguments file and the drop-in of a packaged unit. ``before`` is its ``ExecStartPre`` line."""
     yield File(f"/etc/default/{name.removesuffix('.service')}", arguments, unit=name, effect=Effect.RESTART)
-    yield systemd_drop_in(name, render(__package__, "service.j2", before=before))
+    yield systemd_drop_in(name, render(__package__, "service.j2", before=pre_start))
 
 
 def _json(path: str, data: object, unit: str) -> File:
-    """Return a file with data as JSON, which is YAML."""
+    """Return a YAML configuration file, written as JSON (a subset of YAML)."""
     text = json.dumps(data, indent=1, ensure_ascii=False)
     return File(path, f"{HEAD}{text}\n", unit=unit, effect=Effect.RELOAD)
 
 
 def _server(context: Context) -> Iterable[Part]:
-    config, judged = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
-    asked, keep = context.bound(MetricsTerms), MetricsOptions.of(context.layer).keep
+    config, rules_path = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
+    scrape_targets, retention = context.bound(MetricsTerms), MetricsOptions.of(context.layer).keep
     yield Package("prometheus")
-    yield _json(config, rules.configuration(asked, context.bound(AlertsTerms), judged, TLS), SERVER)
-    yield _json(judged, rules.rules(asked, runbook_url(context.spec, MetricsOptions.of(context.layer))), SERVER)
+    yield _json(config, rules.configuration(scrape_targets, context.bound(AlertsTerms), rules_path, TLS), SERVER)
+    yield _json(
+        rules_path, rules.rules(scrape_targets, runbook_url(context.spec, MetricsOptions.of(context.layer))), SERVER
+    )
     arguments = render(
-        __package__, "server.j2", address=context.host.address, port=SERVER_PORT, keep=keep, folder=FOLDER
+        __package__, "server.j2", address=context.host.address, port=SERVER_PORT, keep=retention, folder=FOLDER
     )
     yield File(BLOCK, render(__package__, "block.sh.j2"), mode=0o755)
-    # When all its blocks are well, it is what was not yet written into one.
-    before = put_aside(SERVER, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK)
-    yield from _unit(SERVER, arguments, before)
+    # If all blocks are intact, the damage is in the data that has not been written to a block yet.
+    pre_start = put_aside(SERVER, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK)
+    yield from _unit(SERVER, arguments, pre_start)
     yield Unit(SERVER, verify=("promtool", "check", "config", config))
 
 
 def _alertmanager(context: Context) -> Iterable[Part]:
-    config, words, layer = f"{FOLDER}/alertmanager.yml", f"{FOLDER}/words.tmpl", context.layer
+    config, template_path, layer = f"{FOLDER}/alertmanager.yml", f"{FOLDER}/words.tmpl", context.layer
     yield Package("prometheus-alertmanager")
     for option, path in files(layer).items():
         name = f"{layer.name}/{option.replace('.', '-')}"
@@ -121,11 +123,13 @@ def _alertmanager(context: Context) -> Iterable[Part]:
     for option, secret in service_files(context.spec, layer).items():
         yield secret
         yield _secret(f"{FOLDER}/service.{option}", secret.name)
-    page = page_url(context.spec, MetricsOptions.of(layer))
-    text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=page)
-    yield File(words, text, unit=ALERTS, effect=Effect.RELOAD)
-    told = routes.configuration(MetricsOptions.of(layer), FOLDER, words, context.host.address, context.spec.mail)
-    yield _json(config, told, ALERTS)
+    console_url = page_url(context.spec, MetricsOptions.of(layer))
+    text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=console_url)
+    yield File(template_path, text, unit=ALERTS, effect=Effect.RELOAD)
+    routing = routes.configuration(
+        MetricsOptions.of(layer), FOLDER, template_path, context.host.address, context.spec.mail
+    )
+    yield _json(config, routing, ALERTS)
     peers = [context.spec.host(name) for name in servers(context.spec, layer) if name != context.host.name]
     arguments = render(
         __package__,
@@ -137,14 +141,14 @@ def _alertmanager(context: Context) -> Iterable[Part]:
         folder=FOLDER,
     )
     yield File(f"{FOLDER}/mesh.yml", render(__package__, "mesh.yml.j2", tls=TLS), unit=ALERTS, effect=Effect.RESTART)
-    # It does not say which: whom it told, or which alerts are silenced. The other one tells it both.
-    before = put_aside(ALERTS, "prometheus", TOLD, "proto: |unexpected EOF|snapshot", "nflog", "silences")
-    yield from _unit(ALERTS, arguments, before)
+    # The error does not show whether the notification log or the silences are damaged. The peer resends both.
+    pre_start = put_aside(ALERTS, "prometheus", TOLD, "proto: |unexpected EOF|snapshot", "nflog", "silences")
+    yield from _unit(ALERTS, arguments, pre_start)
     yield Unit(ALERTS, verify=("amtool", "check-config", config))
 
 
 def data(context: Context) -> tuple[str, ...]:
-    """Return the folder of the metrics, if this host keeps them."""
+    """Return the data folder of the metrics, if this host stores them."""
     return (TSDB,) if context.host.name in servers(context.spec, context.layer) else ()
 
 

@@ -12,7 +12,7 @@ SERVICE, TIMER = "prometheus-members.service", "prometheus-members.timer"
 
 
 def look_after(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
-    """Return the probes of all members of a host, the modules that understand the answers, and what runs them."""
+    """Return the parts that probe all members of a host: the probes, their reader modules, and a timer."""
     return (
         Package("python3"),
         Directory(LIBRARY),
@@ -24,9 +24,9 @@ def look_after(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Pa
 
 
 def drain_host(_context: Context) -> Drain:
-    """Tell at once that this host is being patched, and wait until that was fetched: its reboot wakes nobody then."""
-    ask = ("systemctl", "start", "--no-block", SERVICE)
-    return Drain(ask, ask, settle_s=SELDOM_S)
+    """Export at once that this host is being patched, and wait for a scrape, so that its reboot raises no alert."""
+    export_now = ("systemctl", "start", "--no-block", SERVICE)
+    return Drain(export_now, export_now, settle_s=SELDOM_S)
 
 
 def _unit(name: str) -> str:

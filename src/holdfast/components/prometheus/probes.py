@@ -1,4 +1,4 @@
-"""Whether a host exports its metrics, and its servers are ready."""
+"""Probes that check whether a host exports its metrics and whether its servers are ready."""
 
 from holdfast.components.prometheus.build import (
     ALERTS,
@@ -21,16 +21,16 @@ ASK = (*CURL, "--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/client.crt", "--key
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask each for a page that costs nothing."""
-    host = f"https://{context.host.address}"
+    """Return probes that request a cheap page from every service on the host."""
+    base_url = f"https://{context.host.address}"
     if context.host.name not in servers(context.spec, context.layer):
-        # This host has no certificate for metrics: it is told so.
-        argv = (*CURL, "--cacert", "/etc/holdfast/ca.crt", f"{host}:{EXPORTER_PORT}/")
+        # This host has no client certificate for metrics, so the exporter is expected to refuse it.
+        argv = (*CURL, "--cacert", "/etc/holdfast/ca.crt", f"{base_url}:{EXPORTER_PORT}/")
         return (Probe("refusal", argv, read_refusal, (EXPORTER,), REQUEST_S),)
-    code = ("--output", "/dev/null", "--write-out", "%{http_code}")
+    status_only = ("--output", "/dev/null", "--write-out", "%{http_code}")
     return (
-        Probe("exporter", (*ASK, *code, f"{host}:{EXPORTER_PORT}/"), read_code, (EXPORTER,), REQUEST_S),
-        Probe("server", (*ASK, *code, f"{host}:{SERVER_PORT}/-/ready"), read_code, (SERVER,), REQUEST_S),
-        Probe("alerts", (*ASK, *code, f"{host}:{ALERTS_PORT}/-/ready"), read_code, (ALERTS,), REQUEST_S),
+        Probe("exporter", (*ASK, *status_only, f"{base_url}:{EXPORTER_PORT}/"), read_code, (EXPORTER,), REQUEST_S),
+        Probe("server", (*ASK, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"), read_code, (SERVER,), REQUEST_S),
+        Probe("alerts", (*ASK, *status_only, f"{base_url}:{ALERTS_PORT}/-/ready"), read_code, (ALERTS,), REQUEST_S),
         aside(TSDB, SERVER),
     )

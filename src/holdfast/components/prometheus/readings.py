@@ -1,10 +1,10 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the probes of the metrics layer."""
 
 from holdfast.model.probes import Output, Reading, State
 
 
 def read_code(output: Output) -> Reading:
-    """Read the status of an answer. After a start a server first reads what it had written: 503."""
+    """Interpret an HTTP status code. After a start, a server returns 503 while it loads its data."""
     code = output.stdout.strip()
     if output.exit_code:
         return Reading(State.DOWN, reason=output.stderr.strip() or "no answer")
@@ -14,7 +14,7 @@ def read_code(output: Output) -> Reading:
 
 
 def read_refusal(output: Output) -> Reading:
-    """Read the answer to somebody without a certificate: who asks for one is there."""
+    """Interpret a request without a client certificate: an exporter that demands one is healthy."""
     if "certificate required" in output.stderr:
         return Reading(State.OK)
     return Reading(State.DOWN, reason=output.stderr.strip() or "lets in whoever asks")

@@ -1,4 +1,4 @@
-"""Who is told of alerts, and what is not worth a message of its own."""
+"""Alertmanager's configuration: receivers, routes and inhibition rules."""
 
 from typing import Any
 
@@ -11,25 +11,26 @@ PEOPLE, HEARTBEAT, NOBODY = "people", "heartbeat", "nobody"
 
 
 def configuration(
-    options: MetricsOptions, folder: str, words: str, address: str, service: MailService | None = None
+    options: MetricsOptions, folder: str, template_path: str, address: str, service: MailService | None = None
 ) -> dict[str, Any]:
-    """Return the routes of alerts that a host sends.
+    """Return the Alertmanager configuration of the host at ``address``.
 
-    ``folder``: of addresses and passwords; ``words``: the file with the texts; ``address``: the host's own.
-    ``service``: takes the mail that names no server. Not through the relay: alerts must tell when that is stuck.
+    ``folder`` holds the files with URLs and passwords. ``service`` takes mail that names no server. Such mail
+    bypasses the relay, because alerts must be able to report that the relay is stuck.
 
-    What happens on several hosts within 10 s is one message, and so is its end. What a dead host causes is none.
+    An alert that fires on several hosts within 10 s is one message, and so is its resolution. Alerts that follow
+    from a dead host are inhibited.
     """
     people: dict[str, Any] = {"name": PEOPLE}
-    for index, each in enumerate(options.alerts):
-        kind, settings = _receiver(each, f"{folder}/alerts.{index}", address)
-        if service and each.mail and not each.mail.server:
-            settings |= _account(service, each.mail.sender, f"{folder}/service")
+    for index, receiver in enumerate(options.alerts):
+        kind, settings = _receiver(receiver, f"{folder}/alerts.{index}", address)
+        if service and receiver.mail and not receiver.mail.server:
+            settings |= _account(service, receiver.mail.sender, f"{folder}/service")
         people.setdefault(kind, []).append({"send_resolved": True, **settings})
-    outside = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
-    dead = {"source_matchers": ['alertname="HostDown"']}
+    heartbeat_webhooks = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
+    host_down = {"source_matchers": ['alertname="HostDown"']}
     return {
-        "templates": [words],
+        "templates": [template_path],
         "route": {
             "receiver": PEOPLE,
             "group_by": ["alertname"],
@@ -48,51 +49,56 @@ def configuration(
             ],
         },
         "inhibit_rules": [
-            {**dead, "target_matchers": ['alertname!="HostDown"'], "equal": ["host"]},
+            {**host_down, "target_matchers": ['alertname!="HostDown"'], "equal": ["host"]},
             {"source_matchers": [f'alertname="{DIED_LATELY}"'], "target_matchers": ['follows="true"']},
         ],
         "receivers": [
             people,
-            {"name": HEARTBEAT, **({"webhook_configs": outside} if outside else {})},
+            {"name": HEARTBEAT, **({"webhook_configs": heartbeat_webhooks} if heartbeat_webhooks else {})},
             {"name": NOBODY},
         ],
     }
 
 
-def _account(service: MailService, sender: str, path: str) -> dict[str, Any]:
-    """Return the settings by which mail goes to the cluster's mail service."""
-    name, port = service.endpoint
-    login = {"auth_username": literal(service.user), "auth_password_file": f"{path}.password"}
+def _account(service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
+    """Return the settings that send mail through the cluster's mail service."""
+    hostname, port = service.endpoint
+    login = {"auth_username": literal(service.user), "auth_password_file": f"{path_prefix}.password"}
     return {
         "from": literal(sender or service.sender),
-        "smarthost": f"{name}:{port}",
+        "smarthost": f"{hostname}:{port}",
         "require_tls": bool(service.user or service.ca) and port != IMPLICIT_TLS_PORT,
         **(login if service.user else {}),
-        **({"tls_config": {"ca_file": f"{path}.ca"}} if service.ca else {}),
+        **({"tls_config": {"ca_file": f"{path_prefix}.ca"}} if service.ca else {}),
     }
 
 
-def _receiver(each: Receiver, path: str, address: str) -> tuple[str, dict[str, Any]]:
-    """Return how somebody is told, in the engine's words. ``path``: what those of the files begin with."""
+def _receiver(receiver: Receiver, path_prefix: str, address: str) -> tuple[str, dict[str, Any]]:
+    """Return a receiver's configuration key and settings. The paths of its secrets start with ``path_prefix``."""
     title, text = '{{ template "title" . }}', '{{ template "text" . }}'
-    if each.mail:
-        login = {"auth_username": literal(each.mail.user), "auth_password_file": f"{path}.mail.password"}
-        server = each.mail.server if ":" in each.mail.server else f"{each.mail.server}:25"
+    if receiver.mail:
+        login = {"auth_username": literal(receiver.mail.user), "auth_password_file": f"{path_prefix}.mail.password"}
+        server = receiver.mail.server if ":" in receiver.mail.server else f"{receiver.mail.server}:25"
         return "email_configs", {
-            "to": literal(", ".join(each.mail.to)),
-            "from": literal(each.mail.sender),
+            "to": literal(", ".join(receiver.mail.to)),
+            "from": literal(receiver.mail.sender),
             "smarthost": server,
             # Many servers refuse the default, "localhost".
             "hello": f"[{address}]",
-            **(login if each.mail.user else {}),
-            # STARTTLS, that is: at port 465 everything is within TLS from the first byte.
-            "require_tls": bool(each.mail.user) and not server.endswith(f":{IMPLICIT_TLS_PORT}"),
+            **(login if receiver.mail.user else {}),
+            # This option means STARTTLS. Port 465 uses TLS from the first byte instead.
+            "require_tls": bool(receiver.mail.user) and not server.endswith(f":{IMPLICIT_TLS_PORT}"),
             "headers": {"Subject": title},
             "html": "",
             "text": text,
         }
-    if each.slack:
-        return "slack_configs", {"api_url_file": f"{path}.slack", "title": title, "title_link": "", "text": text}
-    if each.teams:
-        return "msteamsv2_configs", {"webhook_url_file": f"{path}.teams", "title": title, "text": text}
-    return "webhook_configs", {"url_file": f"{path}.webhook"}
+    if receiver.slack:
+        return "slack_configs", {
+            "api_url_file": f"{path_prefix}.slack",
+            "title": title,
+            "title_link": "",
+            "text": text,
+        }
+    if receiver.teams:
+        return "msteamsv2_configs", {"webhook_url_file": f"{path_prefix}.teams", "title": title, "text": text}
+    return "webhook_configs", {"url_file": f"{path_prefix}.webhook"}

@@ -1,4 +1,4 @@
-"""Whom a server asks, and by which rules it judges the answers."""
+"""The Prometheus server's configuration: scrape targets, and recording and alerting rules."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -10,65 +10,70 @@ from holdfast.model.component import Binding
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.terms import AlertsTerms
 
-# A dead host is told within half a minute: who tells of hosts is asked more often, and judged at once.
+# To report a dead host within half a minute, jobs with fast alerts are scraped and evaluated more often.
 OFTEN_S, SELDOM_S = 5, 15
 
 Metrics = tuple[Binding[MetricsTerms], ...]
 
 
 def configuration(
-    metrics: Metrics, senders: tuple[Binding[AlertsTerms], ...], rules: str, tls: str
+    metrics: Metrics, senders: tuple[Binding[AlertsTerms], ...], rules_path: str, tls_folder: str
 ) -> dict[str, Any]:
-    """Return whom a server asks, and who sends its alerts. ``tls``: the folder of its certificates."""
-    keys = {"ca_file": f"{tls}/ca.crt", "cert_file": f"{tls}/client.crt", "key_file": f"{tls}/client.key"}
-    targets = [f"{each.host.name}:{each.offer.port}" for each in senders]
+    """Return the server's configuration. ``senders`` are the Alertmanagers that receive its alerts."""
+    tls_config = {
+        "ca_file": f"{tls_folder}/ca.crt",
+        "cert_file": f"{tls_folder}/client.crt",
+        "key_file": f"{tls_folder}/client.key",
+    }
+    targets = [f"{sender.host.name}:{sender.offer.port}" for sender in senders]
     return {
         "global": {"scrape_interval": f"{SELDOM_S}s", "evaluation_interval": f"{SELDOM_S}s"},
-        "rule_files": [rules],
+        "rule_files": [rules_path],
         "alerting": {
-            "alertmanagers": [{"scheme": "https", "tls_config": keys, "static_configs": [{"targets": targets}]}]
+            "alertmanagers": [{"scheme": "https", "tls_config": tls_config, "static_configs": [{"targets": targets}]}]
         },
-        "scrape_configs": [_job(name, own, keys) for name, own in _jobs(metrics).items()],
+        "scrape_configs": [_job(name, bindings, tls_config) for name, bindings in _jobs(metrics).items()],
     }
 
 
 def _jobs(metrics: Metrics) -> dict[str, Metrics]:
-    """Return who has metrics by the name under which these are known, sorted."""
+    """Group the scrape targets by job name, in sorted order."""
 
-    def name(each: Binding[MetricsTerms]) -> str:
-        return each.offer.terms.job or each.server.component
+    def job_name(binding: Binding[MetricsTerms]) -> str:
+        return binding.offer.terms.job or binding.server.component
 
-    return {job: tuple(own) for job, own in groupby(sorted(metrics, key=name), key=name)}
+    return {job: tuple(bindings) for job, bindings in groupby(sorted(metrics, key=job_name), key=job_name)}
 
 
-def _job(name: str, own: Metrics, keys: Mapping[str, str]) -> dict[str, Any]:
-    terms = own[0].offer.terms
-    often = terms.records or any(each.for_s < SELDOM_S for each in terms.alerts)
+def _job(name: str, bindings: Metrics, tls_config: Mapping[str, str]) -> dict[str, Any]:
+    terms = bindings[0].offer.terms
+    is_fast = terms.records or any(alert.for_s < SELDOM_S for alert in terms.alerts)
     return {
         "job_name": name,
         "scheme": "https",
         "metrics_path": terms.path,
-        "tls_config": {"ca_file": keys["ca_file"]} if terms.to_all else keys,
-        **({"scrape_interval": f"{OFTEN_S}s", "scrape_timeout": "3s"} if often else {}),
+        "tls_config": {"ca_file": tls_config["ca_file"]} if terms.to_all else tls_config,
+        **({"scrape_interval": f"{OFTEN_S}s", "scrape_timeout": "3s"} if is_fast else {}),
         "static_configs": [
-            {"targets": [f"{each.host.name}:{each.offer.port}"], "labels": {"host": each.host.name}} for each in own
+            {"targets": [f"{binding.host.name}:{binding.offer.port}"], "labels": {"host": binding.host.name}}
+            for binding in bindings
         ],
     }
 
 
 def rules(metrics: Metrics, runbook_url: str) -> dict[str, Any]:
-    """Return the rules of all engines that have some. ``runbook_url``: the page that alerts link to, or ""."""
+    """Return the rule groups of all engines. ``runbook_url`` is the page that alerts link to, or ""."""
     rule = partial(_rule, runbook_url=runbook_url)
     groups: list[dict[str, Any]] = []
-    for name, own in _jobs(metrics).items():
-        terms = own[0].offer.terms
-        swift = [each for each in terms.alerts if each.for_s < SELDOM_S]
+    for name, bindings in _jobs(metrics).items():
+        terms = bindings[0].offer.terms
+        fast_alerts = [alert for alert in terms.alerts if alert.for_s < SELDOM_S]
         records = [{"record": record, "expr": expression} for record, expression in terms.records.items()]
-        if swift or records:
-            at_once = [*records, *map(rule, swift)]
-            groups.append({"name": f"{name} at once", "interval": f"{OFTEN_S}s", "rules": at_once})
-        if slow := [each for each in terms.alerts if each not in swift]:
-            groups.append({"name": name, "rules": list(map(rule, slow))})
+        if fast_alerts or records:
+            fast_rules = [*records, *map(rule, fast_alerts)]
+            groups.append({"name": f"{name} at once", "interval": f"{OFTEN_S}s", "rules": fast_rules})
+        if slow_alerts := [alert for alert in terms.alerts if alert not in fast_alerts]:
+            groups.append({"name": name, "rules": list(map(rule, slow_alerts))})
     return {"groups": groups}
 
 

@@ -1,4 +1,4 @@
-"""Options of the layer: the retention of metrics, and who is alerted; and what can be wrong with them."""
+"""Options of the metrics layer (retention and alert receivers), and their validation."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -29,7 +29,7 @@ class Mail(Section):
 
 
 class Receiver(Section):
-    """Somebody who is told of alerts. Addresses that nobody else may know are in files beside the cluster file."""
+    """A receiver of alerts. Secret URLs are kept in files beside the cluster file."""
 
     mail: Mail | None = Field(default=None, description="By mail.")
     slack: str = Field(
@@ -55,106 +55,116 @@ class MetricsOptions(MonitoringOptions):
 
     @property
     def alerts_somebody(self) -> bool:
-        """It does if the file names a receiver."""
+        """Whether the cluster file names a receiver."""
         return bool(self.alerts)
 
     @property
     def has_heartbeat(self) -> bool:
-        """One does if the file names it."""
+        """Whether the cluster file names a heartbeat URL."""
         return bool(self.heartbeat)
 
 
 def files(layer: Layer) -> Mapping[str, str]:
-    """Return the files of the user that hold addresses and passwords, by the path of their option."""
+    """Return the user's files with URLs and passwords, keyed by the path of their option."""
     options = MetricsOptions.of(layer)
-    found = {"heartbeat": options.heartbeat}
-    for index, each in enumerate(options.alerts):
-        found |= {f"alerts.{index}.{kind}": getattr(each, kind) for kind in ("slack", "teams", "webhook")}
-        found |= {f"alerts.{index}.mail.password": each.mail.password} if each.mail else {}
-    return {option: path for option, path in found.items() if path}
+    paths = {"heartbeat": options.heartbeat}
+    for index, receiver in enumerate(options.alerts):
+        paths |= {f"alerts.{index}.{kind}": getattr(receiver, kind) for kind in ("slack", "teams", "webhook")}
+        paths |= {f"alerts.{index}.mail.password": receiver.mail.password} if receiver.mail else {}
+    return {option: path for option, path in paths.items() if path}
 
 
 def service_files(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
     """Return the files of the cluster's mail service by their options, if alerts use it."""
-    used = any(each.mail and not each.mail.server for each in MetricsOptions.of(layer).alerts)
+    used = any(receiver.mail and not receiver.mail.server for receiver in MetricsOptions.of(layer).alerts)
     return spec.mail.secrets if spec.mail and used else {}
 
 
 def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the two hosts that keep metrics and send alerts, each by itself."""
+    """Return the two hosts that store metrics and send alerts, independently of each other."""
     return spec.pair(layer.hosts)
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return every host: all are looked at."""
+    """Return all hosts, because all are monitored; none if the layer has no hosts."""
     return tuple(host.name for host in spec.hosts) if layer.hosts else ()
 
 
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Refuse somebody who is told in no way, or in two."""
-    for index, each in enumerate(MetricsOptions.of(layer).alerts):
+    """Yield a problem for a receiver without exactly one channel, or with incomplete mail settings."""
+    for index, receiver in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
-        if sum(map(bool, (getattr(each, name) for name in Receiver.model_fields))) != 1:
+        if sum(map(bool, (getattr(receiver, name) for name in Receiver.model_fields))) != 1:
             yield Problem(path, "it is one of mail, slack, teams and webhook", "write each as an item of its own")
-        if each.mail and bool(each.mail.user) != bool(each.mail.password):
+        if receiver.mail and bool(receiver.mail.user) != bool(receiver.mail.password):
             yield Problem((*path, "mail"), "a user needs a password, and a password a user", "give both or none")
-        if each.mail and each.mail.server and not each.mail.sender:
+        if receiver.mail and receiver.mail.server and not receiver.mail.sender:
             yield Problem((*path, "mail"), "a server needs a sender", "add sender: holdfast@example.org")
-        if each.mail and not each.mail.server and (each.mail.user or not spec.mail):
-            hint = "add server" if each.mail.user else "name your mail service under mail, at the top of the file"
+        if receiver.mail and not receiver.mail.server and (receiver.mail.user or not spec.mail):
+            hint = "add server" if receiver.mail.user else "name your mail service under mail, at the top of the file"
             yield Problem((*path, "mail"), "there is no server to send this mail", hint)
 
 
 def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Problem | Finding, ...]:
-    """Refuse files that hold no address of a website, and name those that hold more than their secret."""
+    """Refuse URL files that contain no URL; otherwise report malformed files and weak URLs."""
     forms = {option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts}
-    wrong = tuple(
+    problems = tuple(
         Problem(
-            ("layers", layer.name, *(int(word) if word.isdigit() else word for word in option.split("."))),
+            (
+                "layers",
+                layer.name,
+                *(int(segment) if segment.isdigit() else segment for segment in option.split(".")),
+            ),
             "there is no address in this file",
             "one line that begins with https://",
         )
         for option, text in texts.items()
         if not option.endswith("password") and not text.strip().startswith(("https://", "http://"))
     )
-    return wrong or (*key_files.malformed(layer, texts, forms), *_weak_urls(spec, layer, texts))
+    return problems or (*key_files.malformed(layer, texts, forms), *_weak_urls(spec, layer, texts))
 
 
 def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield URLs that others can read on the way, and a heartbeat that dies with the cluster. None is repeated."""
-    local = {"localhost", "127.0.0.1"}
-    own = {*local, spec.entry.vip, *spec.domains}
-    own |= {name for host in spec.hosts for name in (host.name, host.address, host.public)}
+    """Report unencrypted URLs, and a heartbeat URL inside the cluster. The findings never quote a URL."""
+    loopback = {"localhost", "127.0.0.1"}
+    cluster_addresses = {*loopback, spec.entry.vip, *spec.domains}
+    cluster_addresses |= {name for host in spec.hosts for name in (host.name, host.address, host.public)}
     for option, text in texts.items():
         if url := re.match(r"\s*(?P<scheme>https?)://([^/]*@)?(?P<host>[^/:?\s]+)", text):
-            where = f"layers.{layer.name}.{option}"
-            if option == "heartbeat" and url["host"] in own:
-                yield Finding("this address is in the cluster, and goes down with it", where, "use a service outside")
-            elif url["scheme"] == "http" and url["host"] not in local:
-                what = "this address is not encrypted: anybody on the way can read it, and send false messages"
-                yield Finding(what, where, "use https://")
+            option_path = f"layers.{layer.name}.{option}"
+            if option == "heartbeat" and url["host"] in cluster_addresses:
+                yield Finding(
+                    "this address is in the cluster, and goes down with it", option_path, "use a service outside"
+                )
+            elif url["scheme"] == "http" and url["host"] not in loopback:
+                message = "this address is not encrypted: anybody on the way can read it, and send false messages"
+                yield Finding(message, option_path, "use https://")
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Name what nobody would hear of."""
+    """Yield the failures of which nobody would be notified."""
     options = MetricsOptions.of(layer)
     if len(layer.hosts) == 1 < len(spec.hosts) and options.alerts and not options.heartbeat:
-        what = f"only {layer.hosts[0]} sends alerts: nobody is told when it dies"
-        yield Finding(what, f"layers.{layer.name}.hosts", "name two hosts")
+        message = f"only {layer.hosts[0]} sends alerts: nobody is told when it dies"
+        yield Finding(message, f"layers.{layer.name}.hosts", "name two hosts")
     elif layer.hosts and not options.alerts:
-        where = f"layers.{layer.name}.alerts"
-        yield Finding("nobody is told when something is wrong", where, "add alerts: [{mail: {…}}], or slack, teams")
+        option_path = f"layers.{layer.name}.alerts"
+        yield Finding(
+            "nobody is told when something is wrong", option_path, "add alerts: [{mail: {…}}], or slack, teams"
+        )
     elif layer.hosts and not options.heartbeat:
-        what = "when all servers that send alerts are dead, nobody is told"
-        yield Finding(what, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info")
+        message = "when all servers that send alerts are dead, nobody is told"
+        yield Finding(message, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info")
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield for the design document where metrics are kept, and how alerts go out."""
+    """Yield notes for the design document: where metrics are stored, and how alerts are sent."""
     options = MetricsOptions.of(layer)
-    where = " and server ".join(servers(spec, layer))
-    yield Note(Topic.MONITORING, f"Metrics are kept on server {where} for up to {options.keep[:-1]} days.")
-    if ways := [way for way in Receiver.model_fields if any(getattr(each, way) for each in options.alerts)]:
-        yield Note(Topic.MONITORING, f"Alerts go out by {' and '.join(ways)}.")
+    server_names = " and server ".join(servers(spec, layer))
+    yield Note(Topic.MONITORING, f"Metrics are kept on server {server_names} for up to {options.keep[:-1]} days.")
+    if channels := [
+        channel for channel in Receiver.model_fields if any(getattr(receiver, channel) for receiver in options.alerts)
+    ]:
+        yield Note(Topic.MONITORING, f"Alerts go out by {' and '.join(channels)}.")
     if options.heartbeat:
         yield Note(Topic.MONITORING, "An outside service gets a heartbeat every minute and reports when it stops.")

@@ -1,4 +1,4 @@
-"""What a host says of its own members, once a minute."""
+"""Log lines in which a host reports its unhealthy members, which it probes once a minute."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

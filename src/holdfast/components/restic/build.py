@@ -1,4 +1,4 @@
-"""What saves the files of a host, and what lets other hosts save theirs here."""
+"""Parts that back up the files of a host, and that serve its repositories to other hosts."""
 
 import json
 from collections.abc import Iterable
@@ -40,10 +40,10 @@ STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Where a repository host takes one kind of backups. Each has its own CA: a web host reaches only one.
+    """Where a repository host accepts one kind of backup. Each has its own CA, so a web host reaches only one.
 
-    ``name``: the repository's folder in a storage elsewhere; ``folder``: on a host. ``port`` takes the connections of
-    other hosts, and starts the server that listens on the next one. ``prefix``: of its units and certificates.
+    ``name`` is the repository's folder in an off-site storage, ``folder`` its path on a host. A connection to
+    ``port`` starts the server, which listens on the next port. ``prefix`` marks its units and certificates.
     """
 
     name: str
@@ -53,7 +53,7 @@ class Endpoint:
     prefix: str = ""
 
     def unit(self, part: str) -> str:
-        """Return the name of one of its units."""
+        """Return the full name of one of the endpoint's units."""
         return f"restic-{self.prefix}{part}"
 
 
@@ -62,26 +62,26 @@ DATABASES = Endpoint("databases", "/var/lib/restic/databases", 8435, "saved-data
 
 
 def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
-    """Return the kinds of backups that a host makes or keeps."""
+    """Return the endpoints for the kinds of backup that a host makes or stores."""
     return (FILES, DATABASES) if opens_stores(spec, layer, host) else (FILES,)
 
 
 def _keeps(spec: Spec, layer: Layer, host: str) -> bool:
-    return any(each.host == host for each in repositories(spec, layer))
+    return any(repository.host == host for repository in repositories(spec, layer))
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """An application on the same host starts when its files are there; of its member only the terms are needed."""
-    own = endpoints(spec, layer, host.name)
+    """Declare a member. Applications start after their files are restored, so only their terms are needed."""
+    host_endpoints = endpoints(spec, layer, host.name)
     return Declaration(
         offers=tuple(_offers(spec, layer, host)),
         needs=(
             Need("kept-files", scope="here", first=False, optional=True, flow=False),
             Need("shared-folder", scope="here", optional=True, flow=False),
         ),
-        peers=tuple(Peer(each.port, f"backups of {each.name}") for each in own),
-        ports=tuple(each.port + 1 for each in own if _keeps(spec, layer, host.name)),
-        identities=tuple(each.purpose for each in own),
+        peers=tuple(Peer(endpoint.port, f"backups of {endpoint.name}") for endpoint in host_endpoints),
+        ports=tuple(endpoint.port + 1 for endpoint in host_endpoints if _keeps(spec, layer, host.name)),
+        identities=tuple(endpoint.purpose for endpoint in host_endpoints),
     )
 
 
@@ -89,13 +89,18 @@ def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
     if owners(spec, host.name):
         yield Offer(SavedFilesTerms(), FILES.port)
     if has_database(spec, host.name):
-        yield Offer(StoreTerms(tuple(each.place for each in repositories(spec, layer)), PROGRAM), DATABASES.port)
+        yield Offer(
+            StoreTerms(tuple(repository.place for repository in repositories(spec, layer)), PROGRAM), DATABASES.port
+        )
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    host, every = context.host.name, repositories(context.spec, context.layer)
-    own, keeps = endpoints(context.spec, context.layer, host), _keeps(context.spec, context.layer, host)
+    host, all_repositories = context.host.name, repositories(context.spec, context.layer)
+    host_endpoints, has_repository = (
+        endpoints(context.spec, context.layer, host),
+        _keeps(context.spec, context.layer, host),
+    )
     return (
         Package("restic"),
         Package("python3"),
@@ -103,15 +108,15 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value(KEY), mode=0o600, sensitive=True),
-        *(_store_key() if DATABASES in own else ()),
+        *(_store_key() if DATABASES in host_endpoints else ()),
         *_signing_keys(context),
-        *(part for each in own for part in _certificates(each, host, keeps)),
-        *(part for each in every for part in _storage(each)),
-        _settings(context, own),
+        *(part for endpoint in host_endpoints for part in _certificates(endpoint, host, has_repository)),
+        *(part for repository in all_repositories for part in _storage(repository)),
+        _settings(context, host_endpoints),
         launcher("restic-files", f"{PACKAGE} "),
         *package(__package__, PACKAGE),
-        *((Package("restic-rest-server"), Package("socat")) if keeps else ()),
-        *(part for each in own if keeps for part in _server(each, context.host.address)),
+        *((Package("restic-rest-server"), Package("socat")) if has_repository else ()),
+        *(part for endpoint in host_endpoints if has_repository for part in _server(endpoint, context.host.address)),
         *_units(TIMER, UPKEEP, CHECK),
         *(_units(STATE_TIMER, STATE_UNIT) if storages(context) else ()),
         *map(_first_files, owners(context.spec, host)),
@@ -134,89 +139,100 @@ def _signing_keys(context: Context) -> Iterable[Part]:
 
 
 def _first_files(name: str) -> Step:
-    """Return what brings the files of an application back to a new server; one that was cut off is due again."""
-    are_here = ("grep", "-qsx", "here", f"{KNOWN}/{name}")
-    return Step(f"files of {name}", (PROGRAM, "first", name), are_here, timeout_s=DATA_TIMEOUT_S)
+    """Return the step that restores an application's files to a new server. It runs again if interrupted."""
+    check_argv = ("grep", "-qsx", "here", f"{KNOWN}/{name}")
+    return Step(f"files of {name}", (PROGRAM, "first", name), check_argv, timeout_s=DATA_TIMEOUT_S)
 
 
-def _certificates(endpoint: Endpoint, host: str, keeps: bool) -> Iterable[Part]:
-    # The server reads them at its start, and does not end while clients keep coming.
-    unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if keeps else ("", Effect.NONE)
-    path, name = f"{FOLDER}/{endpoint.prefix}", f"pki/{endpoint.purpose}/{host}"
-    own = f"{value(f'{name}.crt')}\n{value(f'{name}.key')}\n"
-    yield File(f"{path}ca.crt", value(f"pki/ca/{endpoint.purpose}.crt"), unit=unit, effect=effect)
-    yield File(f"{path}host.pem", own, mode=0o600, unit=unit, effect=effect, sensitive=True)
+def _certificates(endpoint: Endpoint, host: str, has_repository: bool) -> Iterable[Part]:
+    # The server reads certificates only at startup, and does not exit while clients keep connecting.
+    unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if has_repository else ("", Effect.NONE)
+    path_prefix, name = f"{FOLDER}/{endpoint.prefix}", f"pki/{endpoint.purpose}/{host}"
+    pem = f"{value(f'{name}.crt')}\n{value(f'{name}.key')}\n"
+    yield File(f"{path_prefix}ca.crt", value(f"pki/ca/{endpoint.purpose}.crt"), unit=unit, effect=effect)
+    yield File(f"{path_prefix}host.pem", pem, mode=0o600, unit=unit, effect=effect, sensitive=True)
 
 
-def _storage(each: Repository) -> Iterable[Part]:
-    """Return what opens a storage elsewhere."""
-    if not each.elsewhere:
+def _storage(repository: Repository) -> Iterable[Part]:
+    """Yield the packages and credentials that an off-site storage needs."""
+    if not repository.elsewhere:
         return
-    if isinstance(each.elsewhere, Sftp):
+    if isinstance(repository.elsewhere, Sftp):
         yield Package("openssh-client")
-    for option, path in each.elsewhere.files.items():
-        yield Secret(f"{each.secrets}/{option}", file=path)
-        yield File(f"{FOLDER}/{each.number}.{option}", value(f"{each.secrets}/{option}"), mode=0o600, sensitive=True)
+    for option, path in repository.elsewhere.files.items():
+        yield Secret(f"{repository.secrets}/{option}", file=path)
+        yield File(
+            f"{FOLDER}/{repository.number}.{option}",
+            value(f"{repository.secrets}/{option}"),
+            mode=0o600,
+            sensitive=True,
+        )
 
 
-def _settings(context: Context, own: tuple[Endpoint, ...]) -> File:
-    applications = (each.offer.terms for each in context.bound(KeptFilesTerms))
+def _settings(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
+    applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
     bulk_load = next((folder.offer.terms.bulk_load for folder in context.bound(SharedFolderTerms)), ())
-    text = {
+    settings = {
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
         "places": _places(context, FILES),
-        "stores": [each | {"is_store": True} for each in _places(context, DATABASES) if DATABASES in own],
+        "stores": [
+            place | {"is_store": True} for place in _places(context, DATABASES) if DATABASES in host_endpoints
+        ],
         "applications": {
-            each.application: {
-                "folders": each.folders,
-                "user": each.user,
-                "shared": each.shared,
-                "standby": each.standby,
-                "has_outsiders": has_outsiders(context.spec, context.layer, each.application),
+            kept_files.application: {
+                "folders": kept_files.folders,
+                "user": kept_files.user,
+                "shared": kept_files.shared,
+                "standby": kept_files.standby,
+                "has_outsiders": has_outsiders(context.spec, context.layer, kept_files.application),
                 "bulk_load": bulk_load,
             }
-            for each in applications
+            for kept_files in applications
         },
     }
     for binding in context.bound(SharedFolderTerms):
         if (terms := binding.offer.terms).local_copy:
-            text["local_copy"] = {"path": terms.local_copy, "mounted": terms.mounted, "is_current": terms.is_current}
-    content = json.dumps(text, indent=1, sort_keys=True) + "\n"
+            settings["local_copy"] = {
+                "path": terms.local_copy,
+                "mounted": terms.mounted,
+                "is_current": terms.is_current,
+            }
+    content = json.dumps(settings, indent=1, sort_keys=True) + "\n"
     return File(f"{FOLDER}/files.json", content, mode=0o600)
 
 
 def _places(context: Context, endpoint: Endpoint) -> list[dict[str, object]]:
-    """Return the repositories for one kind of backups, as the program on this host reads them."""
-    host, kept = context.host.name, looked_after(context)
+    """Return the settings of the repositories for one kind of backup, as this host's program reads them."""
+    host, maintained = context.host.name, looked_after(context)
     return [
-        {"place": each.place, "kept": each in kept, "here": each.host == host}
-        | _way(context.spec, each, endpoint, host, sends_state=each in kept and endpoint is FILES)
-        for each in repositories(context.spec, context.layer)
+        {"place": repository.place, "kept": repository in maintained, "here": repository.host == host}
+        | _way(context.spec, repository, endpoint, host, sends_state=repository in maintained and endpoint is FILES)
+        for repository in repositories(context.spec, context.layer)
     ]
 
 
-def _way(spec: Spec, each: Repository, endpoint: Endpoint, host: str, sends_state: bool) -> dict[str, object]:
-    """Return how a host reaches a repository; ``sends_state``: it sends the cluster's state to that place."""
-    if each.elsewhere:
-        files = f"{FOLDER}/{each.number}."
-        sealed = way_to(each.elsewhere, f"{folder_of(spec)}/{SEALED}", files)["repository"]
-        state = {"state": sealed} if sends_state else {}
-        return {**way_to(each.elsewhere, f"{folder_of(spec)}/{endpoint.name}", files), **state}
-    if each.host == host:
+def _way(spec: Spec, repository: Repository, endpoint: Endpoint, host: str, sends_state: bool) -> dict[str, object]:
+    """Return the settings by which a host reaches a repository. ``sends_state`` adds the state repository."""
+    if repository.elsewhere:
+        path_prefix = f"{FOLDER}/{repository.number}."
+        state_url = way_to(repository.elsewhere, f"{folder_of(spec)}/{SEALED}", path_prefix)["repository"]
+        state = {"state": state_url} if sends_state else {}
+        return {**way_to(repository.elsewhere, f"{folder_of(spec)}/{endpoint.name}", path_prefix), **state}
+    if repository.host == host:
         return {"repository": endpoint.folder}
     return {
-        "address": (each.host, endpoint.port),
-        "repository": f"rest:https://{each.host}:{endpoint.port}/",
+        "address": (repository.host, endpoint.port),
+        "repository": f"rest:https://{repository.host}:{endpoint.port}/",
         "certificates": (f"{FOLDER}/{endpoint.prefix}ca.crt", f"{FOLDER}/{endpoint.prefix}host.pem"),
     }
 
 
 def _server(endpoint: Endpoint, address: str) -> Iterable[Part]:
-    """Return what lets others save backups here: a server that runs only while somebody does."""
+    """Yield the parts of a socket-activated server that accepts backups from other hosts."""
     yield Directory(endpoint.folder, mode=0o700)
     server, socket = endpoint.unit(SERVER), endpoint.unit(SOCKET)
-    # The server does not end while clients keep coming.
+    # The server does not exit while clients keep connecting, so a change must reload it.
     effects = {SERVER: (server, Effect.RELOAD), SOCKET: (socket, Effect.RESTART)}
     for part in (REPOSITORY, SERVER, DOOR, SOCKET):
         text = render(
@@ -242,16 +258,18 @@ def _units(timer: str, *services: str) -> Iterable[Part]:
 
 
 def data(context: Context) -> tuple[str, ...]:
-    """Return the folders of this host's repositories, if it has some."""
+    """Return the folders of this host's repositories, if any."""
     spec, layer, host = context.spec, context.layer, context.host.name
-    return tuple(each.folder for each in endpoints(spec, layer, host) if _keeps(spec, layer, host))
+    return tuple(endpoint.folder for endpoint in endpoints(spec, layer, host) if _keeps(spec, layer, host))
 
 
 def history(context: Context) -> History:
-    """Return what new repositories get from old ones, with the spare copies of their keys."""
+    """Return the files to copy from old repositories to new ones, including the spare copies of their keys."""
     root, digest = "/var/lib/restic", "?" * 64
-    own = [folder.removeprefix(f"{root}/") for folder in data(context)]
-    frame = (f"{each}/{part}" for each in own for part in ("*", "keys/*"))
-    stored = tuple(f"{each}/{part}/{digest}" for each in own for part in ("data/*", "index", "snapshots"))
-    keys = tuple(f"{each}/config" for each in own)
-    return History(root, "root", ("spare*", "spare*/**/*", *frame, *stored), stored, keys, lock=f"{root}/lock")
+    folder_names = [folder.removeprefix(f"{root}/") for folder in data(context)]
+    structure = (f"{name}/{part}" for name in folder_names for part in ("*", "keys/*"))
+    content = tuple(f"{name}/{part}/{digest}" for name in folder_names for part in ("data/*", "index", "snapshots"))
+    configs = tuple(f"{name}/config" for name in folder_names)
+    return History(
+        root, "root", ("spare*", "spare*/**/*", *structure, *content), content, configs, lock=f"{root}/lock"
+    )

@@ -1,4 +1,4 @@
-"""What only these repositories can suffer: a backup that is larger than the room that is left."""
+"""The fault specific to these repositories: a backup that is larger than the free space."""
 
 from holdfast.components.injections import HEADROOM_PERCENT, fill_disk, on_each_host
 from holdfast.components.restic.build import DATABASES, PROGRAM, endpoints
@@ -9,19 +9,20 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
-    """Return the fault of repositories that hosts of the cluster keep for databases."""
+    """Return the fault for database repositories on the cluster's own hosts, if there are any."""
     places = {
-        each.host: each.place
+        repository.host: repository.place
         for context in contexts
-        for each in repositories(context.spec, context.layer)
-        if each.host == context.host.name and DATABASES in endpoints(context.spec, context.layer, each.host)
+        for repository in repositories(context.spec, context.layer)
+        if repository.host == context.host.name
+        and DATABASES in endpoints(context.spec, context.layer, repository.host)
     }
 
     def flood(host: str) -> Injection:
-        # It never ends, so it never becomes a snapshot. The next prune removes what it has left.
-        endless = (PROGRAM, "keep", places[host], "drill", "log", "drill", "--", "cat", "/dev/urandom")
+        # This backup never ends, so it never becomes a snapshot. The next prune removes its data.
+        endless_backup = (PROGRAM, "keep", places[host], "drill", "log", "drill", "--", "cat", "/dev/urandom")
         percent = BACKUPS_REFUSED_PERCENT - HEADROOM_PERCENT
-        return fill_disk(host, percent, endless, "kept for databases", "the backup was cut off")
+        return fill_disk(host, percent, endless_backup, "kept for databases", "the backup was cut off")
 
     fault = Fault(
         "restic-flood",

@@ -1,4 +1,4 @@
-"""What the repositories have of files."""
+"""The inventory of file backups in the repositories."""
 
 import json
 from collections.abc import Mapping
@@ -12,9 +12,9 @@ from holdfast.model.terms import KeptFilesTerms
 
 
 def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
-    """Ask a member for all repositories that it reaches."""
-    kept = (each.offer.terms for each in context.bound(KeptFilesTerms))
-    expected = frozenset(_name(each.application, context.host.name) for each in kept if each.folders)
+    """Return the query that lists the backups in all repositories that a member reaches."""
+    applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
+    expected = frozenset(_name(terms.application, context.host.name) for terms in applications if terms.folders)
     return Inventory((PROGRAM, "list", *listing_options(False, folder)), read_inventory, expected)
 
 
@@ -23,38 +23,38 @@ def _name(application: str, host: str) -> str:
 
 
 def read_inventory(output: Output) -> tuple[Backups, ...]:
-    """Read what each repository has of the files of each application on each host."""
+    """Parse the listing into one entry per repository, application and host."""
     if output.exit_code:
         return ()
     places = [(place, _backups(place)) for place in json.loads(output.stdout)]
-    names = {each.database for _, found in places for each in found}
-    silent = (
+    names = {backups.database for _, place_backups in places for backups in place_backups}
+    empty_places = (
         Backups(name, place["place"], problem=place["error"])
         for name in names
-        for place, found in places
-        if not found
+        for place, place_backups in places
+        if not place_backups
     )
-    return (*(each for _, found in places for each in found), *silent)
+    return (*(backups for _, place_backups in places for backups in place_backups), *empty_places)
 
 
 def _backups(place: Mapping[str, Any]) -> tuple[Backups, ...]:
-    proven = time_of(place["proven"]) if place["proven"] else None
-    found: dict[str, list[Backup]] = {}
+    verified_at = time_of(place["proven"]) if place["proven"] else None
+    by_name: dict[str, list[Backup]] = {}
     faults = {}
     for backup in place["backups"]:
         name = _name(backup["application"], backup["host"])
-        found.setdefault(name, []).append(full_backup(backup))
+        by_name.setdefault(name, []).append(full_backup(backup))
         faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
-    # The first one alone covers the moment at which it ended, no more.
+    # A single backup covers only the moment at which it ended.
     return tuple(
         Backups(
             name,
             place["place"],
-            tuple(made),
-            max(made[-1].begun, made[0].ended),
-            proven=proven,
+            tuple(backups),
+            max(backups[-1].begun, backups[0].ended),
+            proven=verified_at,
             problem=place["error"],
             fault=faults[name],
         )
-        for name, made in found.items()
+        for name, backups in by_name.items()
     )

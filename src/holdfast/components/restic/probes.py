@@ -1,4 +1,4 @@
-"""Whether files are saved, and what came of reading what is kept here."""
+"""The probe of file backups and of repository verification."""
 
 from functools import partial
 
@@ -19,7 +19,7 @@ echo '}'"""
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Read what was written down about the last backup, and about the copies of the cluster's state."""
+    """Return the probe that reads the state files of backups, verifications and uploads of the cluster's state."""
     places = storages(context)
     read = partial(read_files, saves=bool(owners(context.spec, context.host.name)), storages=places)
     return (Probe("files", ("sh", "-c", SCRIPT, STATE), read, units=(UPKEEP, *((STATE_UNIT,) if places else ()))),)

@@ -1,4 +1,4 @@
-"""The cluster's own state in a storage elsewhere, for the day when no server is left."""
+"""Off-site copies of the cluster's state, for recovery after the loss of all servers."""
 
 from holdfast.components.restic.storage import way_to
 from holdfast.model.backup import FETCHED_IN, STATE, StateCopy
@@ -7,13 +7,17 @@ from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import Elsewhere, Repository, folder_of, repositories
 from holdfast.model.templates import render
 
-# What its repository is called, beside that of the backups.
+# The name of the state's repository, which lies beside that of the backups.
 SEALED = "sealed"
 
 
 def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
-    """Return the copies that are outside of the cluster."""
-    return tuple(_copy(spec, each, each.elsewhere) for each in repositories(spec, layer) if each.elsewhere)
+    """Return a `StateCopy` for every off-site storage."""
+    return tuple(
+        _copy(spec, repository, repository.elsewhere)
+        for repository in repositories(spec, layer)
+        if repository.elsewhere
+    )
 
 
 def _copy(spec: Spec, repository: Repository, elsewhere: Elsewhere) -> StateCopy:

@@ -1,4 +1,4 @@
-"""How the engine is told of a storage elsewhere."""
+"""restic's connection settings for an off-site storage."""
 
 from collections.abc import Mapping
 
@@ -6,35 +6,38 @@ from holdfast.model.parts import literal
 from holdfast.model.storage import S3, Elsewhere, Sftp
 
 
-def way_to(place: Elsewhere, folder: str, files: str) -> Mapping[str, object]:
-    """Return the address of a repository in a folder there, and the engine's options and environment for it.
+def way_to(place: Elsewhere, folder: str, path_prefix: str) -> Mapping[str, object]:
+    """Return the address, options and environment for the repository in ``folder`` of a storage.
 
-    ``files``: what the paths of the storage's own files begin with.
+    The paths of the storage's credential files start with ``path_prefix``.
     """
     match place:
         case S3():
-            name, _, port = place.endpoint.partition(":")
-            # Stores of one's own have no name for each bucket.
+            host, _, port = place.endpoint.partition(":")
+            # Self-hosted stores have no DNS name for each bucket.
             lookup = "dns" if place.endpoint.endswith(".amazonaws.com") else "path"
             return {
-                "address": (name, int(port or 443)),
+                "address": (host, int(port or 443)),
                 "repository": f"s3:https://{place.endpoint}/{place.bucket}/{folder}",
-                "options": [f"--option=s3.bucket-lookup={lookup}", *([f"--cacert={files}ca"] if place.ca else [])],
+                "options": [
+                    f"--option=s3.bucket-lookup={lookup}",
+                    *([f"--cacert={path_prefix}ca"] if place.ca else []),
+                ],
                 "environment": {
                     "AWS_ACCESS_KEY_ID": literal(place.access_key),
                     "AWS_DEFAULT_REGION": literal(place.region),
                 },
-                "secrets": {"AWS_SECRET_ACCESS_KEY": f"{files}secret_key"},
+                "secrets": {"AWS_SECRET_ACCESS_KEY": f"{path_prefix}secret_key"},
             }
         case Sftp():
-            name, _, port = place.server.partition(":")
+            host, _, port = place.server.partition(":")
             ssh = (
-                f"-i {files}key -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 "
-                f"-o UserKnownHostsFile={files}known_hosts -o ServerAliveInterval=30"
+                f"-i {path_prefix}key -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 "
+                f"-o UserKnownHostsFile={path_prefix}known_hosts -o ServerAliveInterval=30"
             )
             return {
-                "address": (name, int(port or 22)),
-                "repository": f"sftp://{literal(place.user)}@{name}:{port or 22}/{place.path.rstrip('/')}/{folder}",
+                "address": (host, int(port or 22)),
+                "repository": f"sftp://{literal(place.user)}@{host}:{port or 22}/{place.path.rstrip('/')}/{folder}",
                 "options": [f"--option=sftp.args={ssh}"],
             }
     raise TypeError(f"no way to {place.place}")

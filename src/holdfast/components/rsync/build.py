@@ -1,4 +1,4 @@
-"""On one host: the server that the other site reads from, and the program that reads from the other site."""
+"""The parts of one host: the server that the other site reads from, and the mirror that reads from that site."""
 
 import json
 
@@ -15,17 +15,17 @@ PORT, PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
 SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
 PACKAGE = "files_mirror"
-# In socat's words. It verifies the other side by default.
+# In socat's syntax. socat verifies the peer by default.
 TLS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """The hosts that keep the files, if there are two sites."""
+    """Return the hosts that store the files, if there are two sites."""
     return layer.hosts if spec.sites else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Works on the folder that is mounted here, and talks to the other site."""
+    """Declare a member: it needs the shared folder on its host, and connects to the other site."""
     return Declaration(
         needs=(Need("shared-folder", scope="here", flow=False),),
         peers=(Peer(PORT, "files follow", between_sites=True),),
@@ -35,10 +35,10 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    own, facts = f"pki/{PURPOSE}/{context.host.name}", settings(context)
+    identity_name, mirror_settings = f"pki/{PURPOSE}/{context.host.name}", settings(context)
     programs = package(__package__, PACKAGE)
-    identity = f"{value(f'{own}.crt')}\n{value(f'{own}.key')}\n"
-    values = facts | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
+    identity = f"{value(f'{identity_name}.crt')}\n{value(f'{identity_name}.key')}\n"
+    values = mirror_settings | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
     values["is_current"] = " ".join(_folder(context).is_current)
     return (
         *map(Package, ("python3", "rsync")),
@@ -48,7 +48,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _of(SERVER, f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
         File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
         File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),
-        _of(MIRROR, f"{FOLDER}/settings.json", json.dumps(facts, indent=1) + "\n"),
+        _of(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
         _of(SERVER, f"/etc/systemd/system/{SERVER}", render(__package__, "server.service.j2", **values)),
         _of(MIRROR, f"/etc/systemd/system/{MIRROR}", render(__package__, "mirror.service.j2", **values)),
         Unit(SERVER),
@@ -78,8 +78,8 @@ def settings(context: Context) -> dict[str, object]:
 
 
 def forget_sites(context: Context) -> tuple[str, ...]:
-    """Remove the folder's state: its term would hold up the first ones of later sites."""
-    return ("rm", "-f", "--", *(f"{mounted(context.layer.name)}/.mirror.{each}" for each in ("json", "lock")))
+    """Return the command that removes the mirror's state. Its term would block the first terms of later sites."""
+    return ("rm", "-f", "--", *(f"{mounted(context.layer.name)}/.mirror.{suffix}" for suffix in ("json", "lock")))
 
 
 def _folder(context: Context) -> SharedFolderTerms:

@@ -1,4 +1,4 @@
-"""Whether both services run, why the last copy failed, and whether files of a lost site wait for somebody."""
+"""The mirror's probe: whether both services run, why the last copy failed, and whether a lost site left files."""
 
 from holdfast.components.rsync.build import MIRROR, SERVER
 from holdfast.components.rsync.readings import KEPT, read_mirror
@@ -9,7 +9,7 @@ from holdfast.model.site_state import REPORTS
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """How far the files are behind is part of the site's own reading."""
+    """Return the mirror's probe. The lag of the files is reported in the site's reading instead."""
     layer = context.layer.name
     script = (
         f"systemctl is-active {SERVER} {MIRROR}; grep -s . {REPORTS}/{layer}/failure; "

@@ -1,22 +1,24 @@
-"""What the answer of its probe means."""
+"""Interpret the output of the mirror's probe."""
 
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, by_code
 
-# Before a folder with files that this site had when it was given up.
+# Prefix of a line that names a folder with files that this site had when it was declared lost.
 KEPT = "kept: "
 
 
 def read_mirror(output: Output) -> Reading:
-    """Read systemd's word for the server and for the mirror, why the last step failed, and a `KEPT` folder."""
+    """Parse the states of the server and mirror units, the last failure, and any `KEPT` lines."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
-    server, mirror, *rest = output.stdout.splitlines()
+    server, mirror, *details = output.stdout.splitlines()
     if {server, mirror} != {"active"}:
         return Reading(State.DOWN, reason=f"its server is {server}, and its mirror {mirror}")
-    failures = [f"mirroring fails: {each}" for each in rest if not each.startswith(KEPT)]
+    failures = [f"mirroring fails: {line}" for line in details if not line.startswith(KEPT)]
     advice = "has files that the other site lacks or has changed: copy back what you need, then delete that folder"
-    kept = (
-        (Code.FILES_OF_LOST_SITE, f"{each.removeprefix(KEPT)} {advice}") for each in rest if each.startswith(KEPT)
+    lost_files = (
+        (Code.FILES_OF_LOST_SITE, f"{line.removeprefix(KEPT)} {advice}") for line in details if line.startswith(KEPT)
     )
-    return Reading(State.OK, warnings=by_code((*((Code.MIRROR_FAILING, each) for each in failures[:1]), *kept)))
+    return Reading(
+        State.OK, warnings=by_code((*((Code.MIRROR_FAILING, failure) for failure in failures[:1]), *lost_files))
+    )

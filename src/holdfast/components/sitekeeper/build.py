@@ -15,7 +15,7 @@ UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
 PACKAGE = "site_tool"
 COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
 AS_SERVICE = ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups")
-# The term and the gate. With an old term, a host would overrule the sites that it has later.
+# The term and the gate. A leftover term would override the terms of sites that the host joins later.
 STATE = (f"/var/lib/{NAME}", f"/run/{NAME}")
 # The service keeps an open gate open, unless the term names the other site.
 # A host that has not finished joining may have neither the folder nor the user.
@@ -23,12 +23,12 @@ OPEN_GATE = ("sh", "-c", f'[ -e {IN_CHARGE} ] || [ ! -d /run/{NAME} ] || "$@"', 
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Every host that has a site."""
+    """Return every host that belongs to a site."""
     return tuple(host.name for host in spec.hosts if host.site)
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Each host hears all others, at both sites."""
+    """Declare a member: every host connects to all others, at both sites."""
     return Declaration(peers=(Peer(PORT, "which site is in charge", between_sites=True),), identities=(PURPOSE,))
 
 
@@ -36,14 +36,14 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     programs = package(__package__, PACKAGE)
     unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND, digest=digest(programs))
-    own = f"pki/{PURPOSE}/{context.host.name}"
+    identity_name = f"pki/{PURPOSE}/{context.host.name}"
     return (
         Package("python3"),
         User(NAME),
         Directory(FOLDER, group=NAME, mode=0o750),
         File(f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
-        File(f"{FOLDER}/host.crt", value(f"{own}.crt")),
-        File(f"{FOLDER}/host.key", value(f"{own}.key"), group=NAME, mode=0o640, sensitive=True),
+        File(f"{FOLDER}/host.crt", value(f"{identity_name}.crt")),
+        File(f"{FOLDER}/host.key", value(f"{identity_name}.key"), group=NAME, mode=0o640, sensitive=True),
         *programs,
         launcher("site-tool", f"{PACKAGE} "),
         File(GATE, render(__package__, "gate.sh.j2", in_charge=IN_CHARGE), mode=0o755),
@@ -58,7 +58,7 @@ def _settings(context: Context) -> str:
     settings = {
         "host": context.host.name,
         "site": context.host.site,
-        "sites": [each.name for each in spec.sites],
+        "sites": [site.name for site in spec.sites],
         "near": {host.name: host.address for host in spec.hosts},
         "far": {host.name: host.address for host in spec.other.hosts},
         "layers": list(followers(spec)),
@@ -69,10 +69,10 @@ def _settings(context: Context) -> str:
 
 
 def followers(spec: Spec) -> dict[str, tuple[str, ...]]:
-    """Return the layers whose data follow, each with its hosts at one site."""
+    """Return the layers whose data is replicated between the sites, with their hosts at one site."""
     return {layer.name: layer.hosts for layer in (*spec.of_kind("database"), *spec.of_kind("files"))}
 
 
 def begin_term(term: Term) -> tuple[str, ...]:
-    """Return the command that gives a host a new term. It passes that on to all others."""
+    """Return the command that gives a host a new term, which the host passes on to all others."""
     return (*AS_SERVICE, *COMMAND, json.dumps(asdict(term)))

@@ -1,4 +1,4 @@
-"""Which site is in charge as one host sees it, and how far the other one is behind."""
+"""The probe of a host's view: which site is in charge, and how far the standby site is behind."""
 
 from functools import partial
 
@@ -10,11 +10,11 @@ from holdfast.model.site_state import VIEW
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Read the host's clock and its view."""
+    """Return the probe that reads the host's clock and its view of both sites."""
     spec = context.spec
     assert spec.other
     files = [layer.name for layer in spec.of_kind("files")]
     read = partial(read_site, files=files, site=context.host.site, near=followers(spec), far=followers(spec.other))
-    # The folder is the service's: root follows no link there.
+    # The service owns the folder, so root must not follow symlinks there.
     script = f"date +%s.%N && dd if={VIEW} iflag=nofollow status=none"
     return (Probe("site", ("sh", "-c", script), read, units=(UNIT,)),)

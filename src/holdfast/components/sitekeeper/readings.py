@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the site probe."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -8,17 +8,17 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.site_state import SiteView
 from holdfast.model.warnings import Code
 
-# A heartbeat is written, read and passed on once a second each; more than this is lag.
+# A heartbeat is written, read and passed on once a second each; a longer delay is lag.
 READY_S = 10.0
-# Files are copied in passes, and each looks at all of them.
+# Files are copied in passes, and a pass may examine all of them.
 FILES_READY_S = 600.0
 Layers = Mapping[str, Sequence[str]]
 
 
 def read_site(output: Output, site: str, near: Layers, far: Layers, files: Sequence[str] = ()) -> Reading:
-    """Read the host's clock, and its view below. ``near`` and ``far``: hosts by layer, here and at the other site.
+    """Interpret the probe's output: the host's clock, followed by its view.
 
-    ``files``: the layers among them that are folders.
+    ``near`` and ``far`` map layers to their hosts at this and the other site. ``files`` names the layers of folders.
     """
     if output.exit_code:
         return Reading(State.DOWN, reason=f"does not run: {output.stderr.strip() or 'no answer'}")
@@ -26,44 +26,44 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     now, view = float(clock), records.parse(SiteView, text)
     if now - view.at > site_state.FRESH_S:
         return Reading(State.DOWN, reason=f"has not looked for {now - view.at:.0f} s: it would miss a switch")
-    own = view.term.site == site
-    standby = far if own else near
+    is_active_site = view.term.site == site
+    standby = far if is_active_site else near
     writing = [
-        name for name, hosts in near.items() if any(each.writes for each in view.reports(name, hosts).values())
+        name for name, hosts in near.items() if any(report.writes for report in view.reports(name, hosts).values())
     ]
-    if view.term.lost and not own:
-        # A lost site returns with its folders open, and closes them within seconds. Its gate lets no upload in.
+    if view.term.lost and not is_active_site:
+        # A lost site returns with its folders open, and closes them within seconds. Its gate blocks uploads.
         writing = [name for name in writing if name not in files]
-    late = "; ".join(_late(view, standby, files))
+    not_ready = "; ".join(_late(view, standby, files))
     facts = {
         site_state.TERM: str(view.term.number),
         site_state.SITE: view.term.site,
         site_state.WRITING: ", ".join(writing),
         site_state.AWAITED: ", ".join(name for name in near if name not in writing),
-        site_state.NOT_READY: late,
-        "standby ready": str(int(not late)),
+        site_state.NOT_READY: not_ready,
+        "standby ready": str(int(not not_ready)),
         **dict(_lag(view, standby)),
         **dict(_transactions(view, near)),
     }
-    if own and not view.in_charge:
+    if is_active_site and not view.in_charge:
         reason = "serves nothing until most hosts of both sites confirm that this one is in charge"
         remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
-    # Only a warning: the site in charge must stay changeable without the other one.
-    warnings = {Code.STANDBY_SITE_NOT_READY: f"the standby site is not ready: {late}"} if late else {}
-    return Reading(State.OK, "active host" if own else "standby host", facts=facts, warnings=warnings)
+    # Only a warning: changes to the site in charge must remain possible without the standby.
+    warnings = {Code.STANDBY_SITE_NOT_READY: f"the standby site is not ready: {not_ready}"} if not_ready else {}
+    return Reading(State.OK, "active host" if is_active_site else "standby host", facts=facts, warnings=warnings)
 
 
 def _lag(view: SiteView, standby: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in standby.items():
-        if until := max((each.until for each in view.reports(layer, hosts).values()), default=0.0):
+        if until := max((report.until for report in view.reports(layer, hosts).values()), default=0.0):
             yield site_state.UNTIL + layer, f"{until:.3f}"
             yield site_state.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
 
 
 def _transactions(view: SiteView, near: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in near.items():
-        if count := max((each.transactions for each in view.reports(layer, hosts).values()), default=0):
+        if count := max((report.transactions for report in view.reports(layer, hosts).values()), default=0):
             yield site_state.TRANSACTIONS + layer, str(count)
 
 

@@ -1,4 +1,4 @@
-"""A copy of an application with its real data, on which the code may be changed."""
+"""Staging: a copy of an application with its real data, in which the code may be changed."""
 
 from holdfast.components.staging.build import build, command, declare, place
 from holdfast.components.staging.probes import probes

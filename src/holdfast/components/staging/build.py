@@ -1,4 +1,4 @@
-"""The copy on its host: an application like any other, which has a database server as its only worker."""
+"""Parts of a staging copy: an ordinary application whose only worker is a database server."""
 
 import json
 import posixpath
@@ -37,7 +37,7 @@ from holdfast.model.templates import program, render
 from holdfast.model.terms import LocalSqlTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
-# Production comes first, also when memory runs out.
+# Production has priority, also when memory runs out.
 LIMITS = ("CPUWeight=20", "IOWeight=20", "MemoryMax=1G", "OOMScoreAdjust=500")
 PHP_CHILDREN = 6
 
@@ -49,7 +49,7 @@ def place(spec: Spec, site: Layer) -> tuple[str, ...]:
 
 
 def obstacle(spec: Spec, site: Layer) -> str:
-    """Say why an application can have no copy; "" if it can."""
+    """Return why an application cannot have a staging copy, or "" if it can."""
     options = AppOptions.of(site)
     reasons = {
         "staging does not work with two sites yet": spec.sites,
@@ -59,14 +59,14 @@ def obstacle(spec: Spec, site: Layer) -> str:
         f"the copy would be called {Names(site).member}, as a layer is": Names(site).member in spec.layers,
         f"the copy's user {Names(site).user} would have more than 32 letters": len(Names(site).user) > 32,
     }
-    return next((why for why, holds in reasons.items() if holds), "")
+    return next((reason for reason, applies in reasons.items() if applies), "")
 
 
 def originals(spec: Spec, site: Layer) -> tuple[str, ...]:
-    """Return the names under which production is visited, the longest first."""
-    own = [each for each in AppOptions.of(site).domains if not is_wildcard(each)]
-    edges = (spec.host(each).external_address for each in spec.hosts_of("edge"))
-    return tuple(sorted(own or [spec.entry.visited_as or next(edges)], key=len, reverse=True))
+    """Return the domains or addresses under which visitors reach production, the longest first."""
+    domains = [domain for domain in AppOptions.of(site).domains if not is_wildcard(domain)]
+    edges = (spec.host(host).external_address for host in spec.hosts_of("edge"))
+    return tuple(sorted(domains or [spec.entry.visited_as or next(edges)], key=len, reverse=True))
 
 
 def _domain(spec: Spec, site: Layer) -> str:
@@ -78,22 +78,22 @@ def _has_database(spec: Spec, site: Layer) -> bool:
 
 
 def copy_of(spec: Spec, site: Layer) -> Layer:
-    """Return the copy as a layer. It gets only what is named here: no job, cache, shared folder or given secret."""
-    names, own = Names(site), AppOptions.of(site)
+    """Return the copy as a layer. It inherits no job, cache, shared folder or user-supplied secret."""
+    names, original = Names(site), AppOptions.of(site)
     layer = replace(site, name=names.layer, hosts=place(spec, site), owner=site.name)
     production = re.compile(rf"(?<![\w.@-])({'|'.join(map(re.escape, originals(spec, site)))})(?![\w.-])")
-    environment = {name: production.sub(_domain(spec, site), text) for name, text in own.environment.items()}
+    environment = {name: production.sub(_domain(spec, site), text) for name, text in original.environment.items()}
     database = Worker(command=f"{names.program('serve')} {names.program('database')} serve {_server(names)}")
     options = AppOptions.model_construct(
-        command=f"{names.program('serve')} {own.command or php_command(layer)}",
-        php=own.php and posixpath.normpath(f"{directory(site)}/{own.php}"),
+        command=f"{names.program('serve')} {original.command or php_command(layer)}",
+        php=original.php and posixpath.normpath(f"{directory(site)}/{original.php}"),
         port=names.port,
-        environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if own.php else {}),
-        # New values: with those of production, whoever breaks into the copy could forge its cookies.
-        secrets=own.secrets,
+        environment=environment | ({"PHP_CHILDREN": str(PHP_CHILDREN)} if original.php else {}),
+        # These get new values: with production's, an intruder in the copy could forge production's cookies.
+        secrets=original.secrets,
         workers={"database": database} if _has_database(spec, site) else {},
         database=NO_DATABASE,
-        database_tls=own.database_tls,
+        database_tls=original.database_tls,
         cache=NO_CACHE,
         mail="catch",
     )
@@ -105,7 +105,7 @@ def _server(names: Names) -> str:
 
 
 def declare(spec: Spec, site: Layer, host: Host) -> Declaration:
-    """Offers itself to the edge. Of production's database it needs only the terms: the firewall keeps it out."""
+    """Offer the copy to the edge. It needs only the terms of production's database, which the firewall blocks."""
     names, declared = Names(site), declare_application(spec, copy_of(spec, site), host)
     terms = StagingTerms(_domain(spec, site), names.password, originals(spec, site))
     return replace(
@@ -113,57 +113,64 @@ def declare(spec: Spec, site: Layer, host: Host) -> Declaration:
         offers=(Offer(terms, names.port, trusting=True),),
         needs=(*declared.needs, Need("sql", AppOptions.of(site).database, optional=True, flow=False)),
         ports=(names.database_port,),
-        untrusted=tuple(replace(each, user=_unnumbered(each.user)) for each in declared.untrusted),
+        untrusted=tuple(replace(entry, user=_unnumbered(entry.user)) for entry in declared.untrusted),
     )
 
 
 def _unnumbered(user: User) -> User:
-    """It shares no folder, and must not take the number that a later application needs."""
+    """Drop the fixed UID: the copy shares no folder, and must not take a UID that a later application needs."""
     return replace(user, number=0)
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of the copy. Its units run from the start, and wait for `holdfast staging create`."""
-    site, names, own = context.layer, Names(context.layer), _as_application(context)
-    properties, web = _properties(site, own.layer), unit(own.layer)
-    words = {"names": names, "current": directory(site), "installed": INSTALLED}
-    serve = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **words)
+    site, names, app_context = context.layer, Names(context.layer), _as_application(context)
+    properties, web_unit = _properties(site, app_context.layer), unit(app_context.layer)
+    variables = {"names": names, "current": directory(site), "installed": INSTALLED}
+    serve = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **variables)
     run = render(
-        __package__, "run.sh.j2", properties=SANDBOX + properties, environment=environment_file(own.layer), **words
+        __package__,
+        "run.sh.j2",
+        properties=SANDBOX + properties,
+        environment=environment_file(app_context.layer),
+        **variables,
     )
     drop_in = render(__package__, "staging.conf.j2", properties=properties)
     return (
-        *(_unnumbered(each) if isinstance(each, User) else each for each in build_application(own)),
+        *(_unnumbered(part) if isinstance(part, User) else part for part in build_application(app_context)),
         Secret(names.password, length=20),
         Directory(names.folder, group=names.user, mode=0o750),
-        *(Directory(f"{names.folder}/{each}", names.user, names.user, 0o700) for each in ("code", "database")),
+        *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
         File(names.program("serve"), serve, mode=0o755),
         File(names.program("command"), run, mode=0o755),
         File(names.program("tool"), program(__package__, "tool"), mode=0o755),
-        File(names.setting("staging.json"), _settings(context, own.layer)),
-        *(systemd_drop_in(each, drop_in) for each in (web, *everywhere(own.layer))),
-        *_database(own, names),
-        *(_for_php(context, web) if AppOptions.of(site).php else ()),
+        File(names.setting("staging.json"), _settings(context, app_context.layer)),
+        *(systemd_drop_in(unit_name, drop_in) for unit_name in (web_unit, *everywhere(app_context.layer))),
+        *_database(app_context, names),
+        *(_for_php(context, web_unit) if AppOptions.of(site).php else ()),
     )
 
 
 def _as_application(context: Context) -> Context:
-    """Return what the copy knows as an application: that its database is the one at its own port."""
+    """Return the copy's context as an application, with its database bound to the copy's own server."""
     names, port = Names(context.layer), Names(context.layer).database_port
-    bindings = [each for each in context.bindings if not isinstance(each.offer.terms, SqlTerms)]
-    for each in context.bound(SqlTerms)[:1]:
-        terms = replace(each.offer.terms, secrets=f"{names.secrets}database", stand_in=None)
-        # Views and triggers name the user that they belong to.
-        need = replace(each.need, account=account(context.layer))
-        bindings.append(replace(each, offer=Offer(terms, port), need=need))
+    bindings = [binding for binding in context.bindings if not isinstance(binding.offer.terms, SqlTerms)]
+    for binding in context.bound(SqlTerms)[:1]:
+        terms = replace(binding.offer.terms, secrets=f"{names.secrets}database", stand_in=None)
+        # Keep production's account name, because views and triggers name their owner.
+        need = replace(binding.need, account=account(context.layer))
+        bindings.append(replace(binding, offer=Offer(terms, port), need=need))
         route = Offer(LocalSqlTerms(port, (port, port)), port)
-        bindings.append(Binding(each.client, each.client, context.host, route, need))
-    outgoing = replace(context.outgoing, ports=tuple(each for each in context.outgoing.ports if each != port))
+        bindings.append(Binding(binding.client, binding.client, context.host, route, need))
+    outgoing = replace(
+        context.outgoing,
+        ports=tuple(outgoing_port for outgoing_port in context.outgoing.ports if outgoing_port != port),
+    )
     return replace(context, layer=copy_of(context.spec, context.layer), bindings=tuple(bindings), outgoing=outgoing)
 
 
 def _properties(site: Layer, copy: Layer) -> tuple[str, ...]:
-    """Return what lets the copy find its own things at production's paths, which settings and programs name."""
+    """Return unit settings that mount the copy's files at production's paths, which settings and programs use."""
     folder = Names(site).folder
     return (
         f"TemporaryFileSystem={home(site)}:ro",
@@ -174,27 +181,27 @@ def _properties(site: Layer, copy: Layer) -> tuple[str, ...]:
     )
 
 
-def _database(own: Context, names: Names) -> Iterator[Part]:
-    for each in own.bound(SqlTerms):
-        secret = each.offer.terms.secret(each.need.account)
+def _database(app_context: Context, names: Names) -> Iterator[Part]:
+    for binding in app_context.bound(SqlTerms):
+        secret = binding.offer.terms.secret(binding.need.account)
         yield Package("openssl")
         yield Secret(secret, kept="it opens only the staging copy, and goes with holdfast staging remove")
         yield File(names.setting("database-password"), value(secret), group=names.user, mode=0o640, sensitive=True)
-        yield File(names.program("database"), each.offer.terms.standalone, mode=0o755)
+        yield File(names.program("database"), binding.offer.terms.standalone, mode=0o755)
 
 
-def _for_php(context: Context, web: str) -> Iterator[Part]:
+def _for_php(context: Context, web_unit: str) -> Iterator[Part]:
     names = Names(context.layer)
-    words = {"names": names, "domain": _domain(context.spec, context.layer), "current": directory(context.layer)}
-    ini = render(__package__, "staging.ini.j2", **words)
-    yield File(names.setting("php/staging.ini"), ini, unit=web, effect=Effect.RESTART)
+    variables = {"names": names, "domain": _domain(context.spec, context.layer), "current": directory(context.layer)}
+    ini = render(__package__, "staging.ini.j2", **variables)
+    yield File(names.setting("php/staging.ini"), ini, unit=web_unit, effect=Effect.RESTART)
     for name in ("prepend.php", "update.php"):
-        yield File(names.setting(name), render(__package__, f"{name}.j2", **words))
+        yield File(names.setting(name), render(__package__, f"{name}.j2", **variables))
 
 
 def _settings(context: Context, copy: Layer) -> str:
     site, names, options = context.layer, Names(context.layer), AppOptions.of(context.layer)
-    elsewhere = shared(context.spec, site)
+    shared_paths = shared(context.spec, site)
     load = (names.program("database"), "load", f"{names.folder}/database", account(site))
     has_database = _has_database(context.spec, site)
     settings = {
@@ -205,13 +212,13 @@ def _settings(context: Context, copy: Layer) -> str:
         "listens": [(context.host.address, names.port), *[("127.0.0.1", names.database_port)] * has_database],
         "original": called(site),
         "release": directory(site),
-        "files": {each: elsewhere.get(each, f"{state(site)}/{each}") for each in sorted(options.files)},
+        "files": {folder: shared_paths.get(folder, f"{state(site)}/{folder}") for folder in sorted(options.files)},
         "files_in_code": bool(options.php),
         "load": (*load, names.setting("database-password")) if has_database else (),
     }
     return json.dumps(settings, indent=1) + "\n"
 
 
-def command(context: Context, words: tuple[str, ...]) -> tuple[str, ...]:
-    """Return how a command is run with the copy's files, environment and user."""
-    return (Names(context.layer).program("command"), *words)
+def command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the command that runs ``argv`` with the copy's files, environment and user."""
+    return (Names(context.layer).program("command"), *argv)

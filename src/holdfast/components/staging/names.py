@@ -1,4 +1,4 @@
-"""What a copy is called, and where its things are. ``site`` is always the layer of the application itself."""
+"""The names, paths and ports of a staging copy. ``site`` is always the layer of the production application."""
 
 from dataclasses import dataclass
 
@@ -6,69 +6,69 @@ from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer
 
 ROOT = "/var/lib/holdfast-staging"
-# Each copy has two of so many ports, which follow from the name of its application.
+# Each copy uses one pair of ports from this range, chosen by a hash of its application's name.
 FIRST_PORT, PAIRS = 18000, 500
 
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Those of the copy of one application."""
+    """The names of one application's staging copy."""
 
     site: Layer
 
     @property
     def member(self) -> str:
-        """What it is called in the design."""
+        """The copy's member name in the design."""
         return "staging" if self.site.name == self.site.kind else f"staging-{self.site.name}"
 
     @property
     def layer(self) -> str:
-        """What it is called as an application. No layer of a file has a _, so it takes nobody's user or folder."""
+        """The copy's layer name. Real layers have no _ in their names, so users and folders cannot collide."""
         return f"staging_{self.site.name}"
 
     @property
     def user(self) -> str:
-        """Its system user."""
+        """The copy's system user."""
         return f"app-{self.layer}"
 
     @property
     def folder(self) -> str:
-        """Root's folder with its code and its database: the copy cannot put a link in the place of either."""
+        """The parent of the copy's code and database. Root owns it, so the copy cannot replace either by a link."""
         return f"{ROOT}/{self.site.name}"
 
     @property
     def made(self) -> str:
-        """The file that says when it got its data; it runs only while that is there."""
+        """The file that records when the copy got its data. The copy runs only while this file exists."""
         return f"{self.folder}/made"
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """The port of the copy's application."""
         return FIRST_PORT + 2 * self.site.number_below(PAIRS)
 
     @property
     def database_port(self) -> int:
-        """Where its database listens."""
+        """The port of the copy's database."""
         return self.port + 1
 
     @property
     def secrets(self) -> str:
-        """What the names of its secrets begin with."""
+        """The prefix of the copy's secret names."""
         return f"{self.user}/"
 
     @property
     def password(self) -> str:
-        """The name of the visitors' password. No variable has a - in its name."""
+        """The secret name of the visitors' password. Its hyphen keeps it distinct from any variable name."""
         return f"{self.secrets}visitor-password"
 
     def setting(self, name: str) -> str:
-        """Return one of its files of settings."""
+        """Return the path of one of the copy's configuration files."""
         return f"/etc/{self.user}/{name}"
 
     def program(self, name: str) -> str:
-        """Return one of its programs."""
+        """Return the path of one of the copy's programs."""
         return f"{LIBRARY}/{self.user}-{name}"
 
-    def tool(self, *words: str) -> tuple[str, ...]:
-        """Return how `service/tool.py` is called."""
-        return (self.program("tool"), self.setting("staging.json"), *words)
+    def tool(self, *arguments: str) -> tuple[str, ...]:
+        """Return the command line that runs `service/tool.py` for this copy."""
+        return (self.program("tool"), self.setting("staging.json"), *arguments)

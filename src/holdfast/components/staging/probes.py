@@ -1,4 +1,4 @@
-"""Since when the copy has its data. Its pages are not asked: a copy is there to be broken."""
+"""Probe when the staging copy got its data. Its pages are not checked, because a copy is allowed to break."""
 
 from holdfast.components.staging.names import Names
 from holdfast.components.staging.readings import read_made
@@ -7,5 +7,5 @@ from holdfast.model.probes import Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Read the note that `holdfast staging create` leaves."""
+    """Return the probe that reads the timestamp written by `holdfast staging create`."""
     return (Probe("made", ("sh", "-c", '[ ! -e "$0" ] || cat "$0"', Names(context.layer).made), read_made),)

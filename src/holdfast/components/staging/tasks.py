@@ -1,4 +1,4 @@
-"""What an operator has done to a copy."""
+"""The tasks and commands by which an operator manages a staging copy."""
 
 from datetime import datetime
 
@@ -22,21 +22,29 @@ rmdir "$root" 2> /dev/null || true
 """
 
 
-def fill(context: Context, dump: tuple[str, ...], asked: datetime) -> Task:
-    """Give the copy the code and data of production. ``dump``: prints its database; empty when it has none."""
-    what = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
-    why = "the database comes from the backups; the files of production are only read"
-    return data_task(context.member, Names(context.layer).tool("fill", *dump), what, why, "made", asked, aside=False)
+def fill(context: Context, dump: tuple[str, ...], requested_at: datetime) -> Task:
+    """Return the task that copies production's code and data. ``dump`` prints the database dump, if any."""
+    description = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
+    reason = "the database comes from the backups; the files of production are only read"
+    return data_task(
+        context.member,
+        Names(context.layer).tool("fill", *dump),
+        description,
+        reason,
+        "made",
+        requested_at,
+        aside=False,
+    )
 
 
 def halt(site: Layer) -> tuple[str, ...]:
-    """Return the command that ends the programs of a copy, if a host has one. Its units stay, and wait."""
+    """Return the command that stops a copy's programs, if the host has a copy. Its units remain and wait."""
     names = Names(site)
     return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.made, names.user)
 
 
 def purge(site: Layer) -> tuple[str, ...]:
-    """Return the command that removes what is left of a copy on a host, when no design has it any more."""
+    """Return the command that removes a copy's leftovers from a host once it has left the design."""
     names = Names(site)
     return (
         "bash",
@@ -52,6 +60,6 @@ def purge(site: Layer) -> tuple[str, ...]:
 
 
 def update(site: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the words that update WordPress on the copy, or install some plugins; none without PHP."""
-    root = AppOptions.of(site).php
-    return ("php", Names(site).setting("update.php"), root, *plugins) if root else ()
+    """Return the command that updates the copy's WordPress or installs ``plugins``; empty without PHP."""
+    document_root = AppOptions.of(site).php
+    return ("php", Names(site).setting("update.php"), document_root, *plugins) if document_root else ()

@@ -1,4 +1,4 @@
-"""syslog-ng: sends the log lines of every host to the servers that keep them."""
+"""syslog-ng: sends the log lines of every host to the log servers."""
 
 from holdfast.components.syslogng.build import build, declare, place
 from holdfast.components.syslogng.probes import probes

@@ -1,4 +1,4 @@
-"""One small process for each server that keeps lines: a dead one never holds up the others."""
+"""Build one small sender process per log server, so that a dead server never blocks the others."""
 
 import re
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ from holdfast.model.terms import LogFileTerms, LogStoreTerms
 
 NAME = "syslogng"
 FOLDER = f"/etc/{NAME}"
-# What is longer is cut at its end. Servers take 1 MB, in which a quotation mark counts twice.
+# Longer lines are truncated. Log servers accept 1 MB, and escaping doubles each quotation mark.
 LINE_MAX_BYTES = 300_000
 
 
@@ -22,7 +22,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Lines wait in the journal until a server takes them. What writes files of its own says so."""
+    """Need the log servers and any local log files. Lines wait in the journal until a server accepts them."""
     files = Need("log-file", scope="here", first=False, optional=True, flow=False)
     return Declaration(needs=(Need("log-store", first=False), files))
 
@@ -46,27 +46,27 @@ def unit_for(server: str) -> str:
 
 
 def _sender(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
-    to, terms, unit = server.host.name, server.offer.terms, unit_for(server.host.name)
-    config = f"{FOLDER}/{to}.conf"
+    server_name, terms, unit = server.host.name, server.offer.terms, unit_for(server.host.name)
+    config = f"{FOLDER}/{server_name}.conf"
     text = render(
         __package__,
         "sender.conf.j2",
         host=context.host.name,
-        url=f"https://{to}:{server.offer.port}{terms.path}",
+        url=f"https://{server_name}:{server.offer.port}{terms.path}",
         user=terms.user,
         password=value(terms.secret),
         folder=FOLDER,
-        files=[_file(each.offer.terms) for each in context.bound(LogFileTerms)],
+        files=[_file(log_file.offer.terms) for log_file in context.bound(LogFileTerms)],
         shown=LINE_MAX_BYTES,
     )
     text += context.spec.rotation.comment
     yield File.private(config, text, NAME, unit, Effect.RESTART)
-    service = render(__package__, "sender.service.j2", name=NAME, to=to, config=config)
+    service = render(__package__, "sender.service.j2", name=NAME, to=server_name, config=config)
     yield systemd_unit(unit, service)
     yield Unit(unit, verify=("syslog-ng", "--syntax-only", f"--cfgfile={config}"))
 
 
 def _file(terms: LogFileTerms) -> dict[str, str]:
-    """Return what the template has to know; ``line``: how a line is made of its fields, in this engine's words."""
-    line = re.sub(r"\{(\w+)\}", lambda found: f"${{{terms.name}.{found.group(1)}}}", terms.text)
+    """Return the template variables for a log file. ``line`` is its line format in syslog-ng's syntax."""
+    line = re.sub(r"\{(\w+)\}", lambda match: f"${{{terms.name}.{match.group(1)}}}", terms.text)
     return {**asdict(terms), "line": line}

@@ -1,4 +1,4 @@
-"""Whether the lines of a host are sent to every server."""
+"""Probe whether a host's log lines reach every log server."""
 
 from holdfast.components.syslogng.build import NAME, unit_for
 from holdfast.components.syslogng.readings import read_statistics
@@ -7,7 +7,7 @@ from holdfast.model.probes import Probe
 from holdfast.model.quoting import shell
 from holdfast.model.terms import LogStoreTerms
 
-# The names of all servers.
+# Arguments: the names of all log servers.
 STATISTICS = f"""
 for server in "$@"; do
     echo "to $server"
@@ -17,6 +17,6 @@ done
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask every process what it has sent."""
-    servers = [each.host.name for each in context.bound(LogStoreTerms)]
+    """Return the probe that reads the statistics of every sender."""
+    servers = [binding.host.name for binding in context.bound(LogStoreTerms)]
     return (Probe("senders", shell(STATISTICS, *servers), read_statistics, tuple(map(unit_for, servers))),)

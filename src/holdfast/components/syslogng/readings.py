@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the syslog-ng probe."""
 
 import re
 
@@ -9,15 +9,15 @@ _DROPPED = re.compile(r"^dst\.http;.*;dropped;(\d+)$", re.MULTILINE)
 
 
 def read_statistics(output: Output) -> Reading:
-    """Read the statistics of every sender. Lines that a dead server does not take are no fault of this member."""
+    """Read the statistics of every sender. Lines waiting for a dead server do not degrade this member."""
     if output.exit_code:
         return Reading(State.DOWN, reason=output.stderr.strip() or "no answer")
-    _, *found = _SENDER.split(output.stdout)
-    statistics = dict(zip(found[::2], found[1::2], strict=True))
+    _, *sections = _SENDER.split(output.stdout)
+    statistics = dict(zip(sections[::2], sections[1::2], strict=True))
     if not statistics or not all("SourceName;" in text for text in statistics.values()):
         raise ValueError(output.stdout[:200])
     dropped = {server: sum(map(int, _DROPPED.findall(text))) for server, text in statistics.items()}
-    if lost := {server: number for server, number in dropped.items() if number}:
-        reason = ", ".join(f"{number} lines were not taken by {server}" for server, number in lost.items())
+    if lost := {server: count for server, count in dropped.items() if count}:
+        reason = ", ".join(f"{count} lines were not taken by {server}" for server, count in lost.items())
         return Reading(State.DEGRADED, reason=reason, remedy="journalctl on that host still shows them")
     return Reading(State.OK)

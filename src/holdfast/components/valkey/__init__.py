@@ -1,4 +1,4 @@
-"""The cache: one primary, replicas, and sentinels that agree on who leads."""
+"""The cache: one primary, its replicas, and sentinels that elect the primary."""
 
 from holdfast.components.valkey.build import build, data, declare, place, switchover
 from holdfast.components.valkey.faults import MILESTONES, faults

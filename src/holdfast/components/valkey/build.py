@@ -1,4 +1,4 @@
-"""The cache on one host: a server where data is kept, a sentinel where one is wanted."""
+"""Build the cache on one host: a server on data hosts, and a sentinel on sentinel hosts."""
 
 import json
 from dataclasses import replace
@@ -23,31 +23,31 @@ USERS = ("app", "operator", "probe", "replication", "sentinel")
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """The data hosts, and those that only run a sentinel."""
+    """Return the data hosts and the hosts that only run a sentinel."""
     return tuple(sorted({*layer.hosts, *sentinel_hosts(spec, layer)}))
 
 
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Offers the cache where data is kept; talks replication and sentinel to its peers."""
-    # Clients use the first port too, and what they say twice would cost them half of the cache's speed.
+    """Offer the cache on data hosts, and declare the replication and sentinel connections between peers."""
+    # Clients use the first port too, and duplicating their packets would halve the cache's speed.
     names = names_of(layer)
-    watching = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
-    peers = (watching, Peer(names.sentinel_port, "sentinels voting", twice=True))
+    replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
+    peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
     offers = (Offer(_terms(names), names.port),) if host.name in layer.hosts else ()
     return Declaration(offers, peers=peers)
 
 
 def _terms(names: Names) -> CacheTerms:
-    # Deleting what is not there changes nothing, but only a primary that accepts writes answers it:
+    # Deleting a missing key changes nothing, but succeeds only on a primary that accepts writes:
     # a replica refuses, and so does a primary that was cut off or replaced and has no replica left.
-    # QUIT in the same breath: after a refusal the connection ends at once, not at the checker's timeout.
+    # QUIT is sent along, so that a refusal ends the connection at once and not at the checker's timeout.
     checks = ((f"AUTH probe {value(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
     return CacheTerms(scheme="rediss", user="app", secret=names.secret("app"), checks=checks)
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    here, names = context.host.name, names_of(context.layer)
+    host_name, names = context.host.name, names_of(context.layer)
     return (
         *(Secret(names.secret(user)) for user in USERS),
         Package("valkey-tools"),
@@ -56,20 +56,20 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher("cache-tool", f"{PACKAGE}."),
         File(names.script("probe"), _probe(context), mode=0o755),
         File(names.probe_password, f"REDISCLI_AUTH={value(names.secret('probe'))}\n", mode=0o600, sensitive=True),
-        *(_server(context) if here in context.layer.hosts else ()),
-        *(_sentinel(context) if here in sentinel_hosts(context.spec, context.layer) else ()),
-        *(_flush(names) if context.spec.sites and here in context.layer.hosts else ()),
+        *(_server(context) if host_name in context.layer.hosts else ()),
+        *(_sentinel(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
+        *(_flush(names) if context.spec.sites and host_name in context.layer.hosts else ()),
     )
 
 
 def _programs(context: Context) -> tuple[Part, ...]:
-    """They are early: a primary switches over before its turn to be changed, and must not do so with old bugs."""
+    """Return the programs. They are installed early, as a primary switches over before its turn to be updated."""
     parts = (
         *package(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
         # Under its old name: `holdfast switchover` also calls it on servers that are not updated yet.
         File(f"{LIBRARY}/{PACKAGE}/handover.py", program(__package__, "switchover")),
     )
-    return tuple(replace(each, early=True) if isinstance(each, File) else each for each in parts)
+    return tuple(replace(part, early=True) if isinstance(part, File) else part for part in parts)
 
 
 def _flush(names: Names) -> tuple[Part, ...]:
@@ -93,9 +93,9 @@ def switchover(context: Context, to_host: str) -> Task:
 
 
 def _facts(context: Context) -> str:
-    """Return what the programs must know: `service/cache.py` says what each word means."""
+    """Return the JSON settings of the cache's programs. `service/cache.py` explains the keys."""
     names, options = names_of(context.layer), ValkeyOptions.of(context.layer)
-    sized = [context.spec.host(name) for name in context.layer.hosts if options.memory_percent(name)]
+    auto_sized_hosts = [context.spec.host(name) for name in context.layer.hosts if options.memory_percent(name)]
     facts = {
         "group": names.group,
         "own": context.host.address,
@@ -112,7 +112,7 @@ def _facts(context: Context) -> str:
         "sentinel_settings": names.sentinel_settings,
         "put_aside": PROGRAM,
         "layer": context.layer.name,
-        "claims": {host.address: memory_claims(context.spec, host.name) for host in sized},
+        "claims": {host.address: memory_claims(context.spec, host.name) for host in auto_sized_hosts},
     }
     return json.dumps(facts, indent=2, sort_keys=True) + "\n"
 
@@ -137,7 +137,7 @@ def _warned(context: Context) -> str:
 
 
 def _tls(context: Context) -> str:
-    """Either copy of the host's certificate: sentinels only speak to members of the cluster."""
+    """Return the folder of a copy of the host's certificate. Either will do: sentinels only contact members."""
     folder = names_of(context.layer).folder
     return f"{folder}/tls" if context.host.name in context.layer.hosts else f"{folder}/sentinel-tls"
 
@@ -169,13 +169,13 @@ def _server(context: Context) -> tuple[Part, ...]:
 
 def _sentinel(context: Context) -> tuple[Part, ...]:
     names = names_of(context.layer)
-    unit, folder, warned = names.sentinel, names.folder, names.script("warned")
+    unit, folder, warning_script = names.sentinel, names.folder, names.script("warned")
     peers = [peer.address for peer in context.peers]
-    values = {"host": context.host, "warned": warned, **_named(context)}
+    values = {"host": context.host, "warned": warning_script, **_named(context)}
     return (
         Package("valkey-sentinel"),
         *_certificate(context, f"{folder}/sentinel-tls", unit),
-        File(warned, _warned(context), mode=0o755),
+        File(warning_script, _warned(context), mode=0o755),
         _private(f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_named(context)),
         _private(names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD, **values),
         systemd_drop_in(unit, render(__package__, "sentinel.service.j2", names=names, peers=peers)),
@@ -185,7 +185,9 @@ def _sentinel(context: Context) -> tuple[Part, ...]:
 
 def _named(context: Context) -> dict[str, object]:
     names, rotation = names_of(context.layer), context.spec.rotation
-    accepted = {user: " ".join(f">{each}" for each in rotation.accepted(names.secret(user))) for user in USERS}
+    accepted = {
+        user: " ".join(f">{password}" for password in rotation.accepted(names.secret(user))) for user in USERS
+    }
     passwords = {user: value(names.secret(user)) for user in USERS}
     return {"names": names, "password": passwords, "accepted": accepted, "check_key": CHECK_KEY}
 
@@ -196,7 +198,7 @@ def _private(path: str, template: str, unit: str, effect: Effect, **values: obje
 
 
 def _certificate(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
-    """Return a copy of the host's certificate for one unit: a file tells one unit only that it changed."""
+    """Return a copy of the host's certificate for one unit, because a changed file can reload only one unit."""
     name = f"pki/host/{context.host.name}"
     contents = {"ca.crt": "pki/ca.crt", "host.crt": f"{name}.crt", "host.key": f"{name}.key"}
     return tuple(
@@ -214,5 +216,5 @@ def _certificate(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
 
 
 def data(context: Context) -> tuple[str, ...]:
-    """Return the folder of the server; a host with a sentinel only has no data."""
+    """Return the server's data folder; none on a host that only runs a sentinel."""
     return (names_of(context.layer).state,) if context.host.name in context.layer.hosts else ()

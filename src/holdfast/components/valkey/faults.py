@@ -1,4 +1,4 @@
-"""What only this engine can suffer, and the steps of its failover in the sentinels' own words."""
+"""Valkey's own faults, and the sentinel log lines that mark the steps of a failover."""
 
 from holdfast.components.injections import hang_unit, keep_down, on_each_host
 from holdfast.components.valkey.names import FIRST, names_of
@@ -15,10 +15,10 @@ MILESTONES = (
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name: context for context in contexts}
+    contexts_by_host = {context.host.name: context for context in contexts}
     sentinel = names_of(contexts[0].layer).sentinel if contexts else ""
 
-    def majority_down(_aim: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
+    def majority_down(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return tuple(keep_down(host, sentinel) for host in _majority(contexts))
 
     return (
@@ -37,7 +37,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "cache_primary",
             "nothing changes for clients",
             "the sentinel on {hosts} stood still and is in TILT until 30 s after that",
-            on_each_host(known, lambda host: hang_unit(host, sentinel)),
+            on_each_host(contexts_by_host, lambda host: hang_unit(host, sentinel)),
             hold_s=10.0,
         ),
     )

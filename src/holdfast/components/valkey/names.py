@@ -1,4 +1,4 @@
-"""What a cache is called on its hosts: ports, units, paths, its secrets."""
+"""The names that a cache uses on its hosts: ports, units, paths and secrets."""
 
 from dataclasses import dataclass
 
@@ -7,7 +7,7 @@ from holdfast.model.spec import Layer
 
 # Starts one of the programs that all caches of a host share.
 TOOL = f"{LIBRARY}/cache-tool"
-# Where a cache that is not called just so listens: one of so many pairs of ports, which follows from its name.
+# A cache with a custom name uses one pair of ports from this range, chosen by a hash of the name.
 FIRST_PORT, PAIRS = 10000, 5000
 
 
@@ -15,9 +15,9 @@ FIRST_PORT, PAIRS = 10000, 5000
 class Names:
     """The names of one cache, the same on all of its hosts.
 
-    ``group``: what its sentinels call it. ``folder``: its configuration; ``state``: what its engines write.
-    ``facts``: what its programs must know; not in the folder, where the engine's user may write, as it holds the
-    operator's password. ``library``: of its scripts. ``secrets``: what the names of its passwords begin with.
+    ``group``: the cache's name in the sentinels. ``folder``: its configuration. ``state``: the engines' data.
+    ``facts``: the settings file of its programs. That holds the operator's password, so it is outside ``folder``,
+    which the engine's user may write to. ``library``: its scripts' folder. ``secrets``: its secret names' prefix.
     """
 
     group: str
@@ -34,7 +34,7 @@ class Names:
 
     @property
     def sentinel_settings(self) -> str:
-        """What each start of the sentinel makes its own file from."""
+        """The base file from which the sentinel's configuration is generated at each start."""
         return f"{self.folder}/sentinel.base.conf"
 
     @property
@@ -48,11 +48,11 @@ class Names:
         return f"sizing-{self.group}.service"
 
     def script(self, name: str) -> str:
-        """Return the path of one of its scripts."""
+        """Return the path of one of the cache's scripts."""
         return f"{self.library}/cache-{name}"
 
     def program(self, name: str) -> tuple[str, ...]:
-        """Return how one of the programs is called for it, without further arguments."""
+        """Return the command line that runs a shared program for this cache, without further arguments."""
         return (TOOL, name, self.facts)
 
     def secret(self, user: str) -> str:
@@ -61,28 +61,28 @@ class Names:
 
 
 def names_of(layer: Layer) -> Names:
-    """Return the names of the cache that a layer is."""
-    own = layer.name
-    if own in ("", layer.kind):
+    """Return the names of a cache layer."""
+    name = layer.name
+    if name in ("", layer.kind):
         return FIRST
     port = FIRST_PORT + 2 * layer.number_below(PAIRS)
     return Names(
-        group=own,
+        group=name,
         port=port,
         sentinel_port=port + 1,
         # Debian's templates for one server of several.
-        server=f"valkey-server@{own}.service",
-        sentinel=f"valkey-sentinel@{own}.service",
-        folder=f"/etc/valkey/{own}",
-        state=f"/var/lib/valkey-{own}",
-        facts=f"/etc/holdfast/cache-{own}.json",
-        probe_password=f"/etc/holdfast/cache-{own}-probe.env",
-        library=f"{LIBRARY}/cache-{own}",
-        secrets=f"cache-{own}",
+        server=f"valkey-server@{name}.service",
+        sentinel=f"valkey-sentinel@{name}.service",
+        folder=f"/etc/valkey/{name}",
+        state=f"/var/lib/valkey-{name}",
+        facts=f"/etc/holdfast/cache-{name}.json",
+        probe_password=f"/etc/holdfast/cache-{name}-probe.env",
+        library=f"{LIBRARY}/cache-{name}",
+        secrets=f"cache-{name}",
     )
 
 
-# Those of the cache that is called just that.
+# The names of the layer that is simply called "cache".
 FIRST = Names(
     group="cache",
     port=6379,

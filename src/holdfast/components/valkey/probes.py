@@ -1,4 +1,4 @@
-"""Who leads the cache, who follows, and whether the sentinels could agree on another."""
+"""Probe the roles of the cache's servers, and whether the sentinels could elect a new primary."""
 
 from collections.abc import Mapping
 
@@ -11,22 +11,22 @@ from holdfast.model.probes import REQUEST_S, Held, Probe, Reading, State, Watch
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the server where data is kept, and the sentinel where there is one."""
-    here, names = context.host.name, names_of(context.layer)
-    ask = names.script("probe")
-    server = Probe("server", (ask, "server"), read_server, (names.server,), REQUEST_S)
-    keeps_data = here in context.layer.hosts
-    # On a host with data the server's role is the member's; alone, the sentinel's is.
+    """Return the probes for this host's server and sentinel, if it runs them."""
+    host_name, names = context.host.name, names_of(context.layer)
+    script = names.script("probe")
+    server = Probe("server", (script, "server"), read_server, (names.server,), REQUEST_S)
+    keeps_data = host_name in context.layer.hosts
+    # The member takes its role from the server, or from the sentinel on a host without data.
     reader = read_sentinel if keeps_data else read_sentinel_only
-    sentinel = Probe("sentinel", (ask, "sentinel"), reader, (names.sentinel,), REQUEST_S)
+    sentinel = Probe("sentinel", (script, "sentinel"), reader, (names.sentinel,), REQUEST_S)
     return (
         *((server,) if keeps_data else ()),
-        *((sentinel,) if here in sentinel_hosts(context.spec, context.layer) else ()),
+        *((sentinel,) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
     )
 
 
 def watches(context: Context) -> tuple[Watch, ...]:
-    """Whether this host's server is a primary that accepts writes."""
+    """Return the watch that reports whether this host's server is a primary that accepts writes."""
     if context.host.name not in context.layer.hosts:
         return ()
     return (
@@ -45,29 +45,31 @@ def _name(context: Context) -> str:
 
 
 def read_accepting(answer: str) -> Held | None:
-    """Read one answer: the role, and how many good replicas it has (0: it refuses writes; ``-``: it never does)."""
-    role, _, good = answer.partition(" ")
-    if role not in ("master", "slave") or not good:
+    """Parse a role and a count of good replicas. With 0 a primary refuses writes; ``-`` means it needs none."""
+    role, _, good_replicas = answer.partition(" ")
+    if role not in ("master", "slave") or not good_replicas:
         return None
-    return Held(role == "master" and good != "0")
+    return Held(role == "master" and good_replicas != "0")
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Two primaries that both accept writes: what one of them accepts will be lost."""
-    leading = [
+    """Report several primaries that accept writes at once, because all but one will lose those writes."""
+    writable_hosts = [
         member.host
         for member, reading in sorted(readings.items())
         if reading.role == PRIMARY and reading.facts.get("accepts_writes") == "yes"
     ]
-    return (f"the caches of {' and '.join(leading)} accept writes at once",) if len(leading) > 1 else ()
+    return (f"the caches of {' and '.join(writable_hosts)} accept writes at once",) if len(writable_hosts) > 1 else ()
 
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Say why a member cannot be replaced: another one has the data, and a majority of sentinels is there."""
+    """Return why a member cannot be replaced, or "" if another is primary and a sentinel majority remains."""
     if not any(reading.role == PRIMARY for reading in others.values()):
         return "no other member is the primary, so the data may be on its disk alone"
-    there = [member.host for member, reading in others.items() if reading.state not in (State.DOWN, State.UNKNOWN)]
+    reachable_hosts = [
+        member.host for member, reading in others.items() if reading.state not in (State.DOWN, State.UNKNOWN)
+    ]
     needed = (len(others) + 1) // 2 + 1
-    if len(there) >= needed:
+    if len(reachable_hosts) >= needed:
         return ""
-    return f"{needed} other sentinels must agree on who leads, and only {', '.join(there)} answers"
+    return f"{needed} other sentinels must agree on who leads, and only {', '.join(reachable_hosts)} answers"

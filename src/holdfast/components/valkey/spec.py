@@ -1,4 +1,4 @@
-"""Options of the cache layer, where its sentinels run, and what its shape would cost."""
+"""Options of the cache layer, the placement of its sentinels, and the weaknesses of its topology."""
 
 from collections.abc import Iterator
 from typing import Annotated, Literal
@@ -13,12 +13,12 @@ from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
 
 SENTINELS = 3
-# Silence of the primary until another one takes writes: measured 2.0 to 2.2 s.
+# From the primary's failure until another server accepts writes. Measured: 2.0 to 2.2 s.
 FAILOVER_S = 3.0
 _UNITS = {"kb": 2**10, "mb": 2**20, "gb": 2**30}
 # An empty server takes 1 MB, its replicas and sentinels some more.
 MEMORY_MIN = "4mb"
-# The policy by which nothing is safe in a full cache.
+# The eviction policy under which a full cache may evict any key.
 ANY_KEY = "allkeys-lru"
 
 
@@ -53,13 +53,13 @@ class ValkeyOptions(Options):
         return _bytes(self.maxmemory)
 
     def memory_percent(self, _host: str) -> int:
-        """Return a small share, unless the file gives a size: saving its data can take as much again."""
+        """Return a small share, as saving the data can double the memory use; 0 if ``maxmemory`` is set."""
         return 0 if "maxmemory" in self.model_fields_set else 6
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse caches whose names lead to the same ports."""
-    others = (each for each in spec.of_kind(layer.kind) if each.name < layer.name and each.engine == layer.engine)
+    others = (cache for cache in spec.of_kind(layer.kind) if cache.name < layer.name and cache.engine == layer.engine)
     return tuple(
         Problem(
             ("layers", layer.owner or layer.name),
@@ -75,8 +75,8 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 def sentinel_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that run a sentinel, sorted.
 
-    They are the hosts of the layer, which keep the data, and, when these are two, one more in another zone: two
-    alone could not agree on anything when one of them is gone. A single data host has nobody to fail over to.
+    These are the layer's data hosts. Two data hosts get a third sentinel in another zone, because two sentinels
+    lose their majority when one fails. A single data host cannot fail over, so it gets none.
     """
     return spec.spread(layer.hosts, (host.name for host in spec.hosts), SENTINELS) if len(layer.hosts) > 1 else ()
 
@@ -89,67 +89,69 @@ def quorum(spec: Spec, layer: Layer) -> int:
 def min_replicas(layer: Layer) -> int:
     """Return how many replicas must follow for the primary to accept writes.
 
-    One, so that a primary cut off from the others stops accepting what would be lost. With two data
-    hosts the loss of one would then stop all writes: there availability wins.
+    Normally one, so that an isolated primary stops accepting writes that would be lost. With two data hosts,
+    losing either would then stop all writes, so availability takes precedence there.
     """
     return 1 if len(layer.hosts) >= 3 else 0
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return what the loss of a host or zone would cost the cache, and what it throws away by itself."""
+    """Return the findings about evicted jobs, and about the loss of a host or zone."""
     return (*_lost_jobs(spec, layer), *_lost_hosts(spec, layer))
 
 
 def _lost_jobs(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """An application with workers, and no cache that keeps what never expires."""
+    """Return a finding if an application has workers, but all its caches may evict keys without expiry."""
     site = spec.layers.get(layer.owner)
     if site is None or not isinstance(site.options, SiteOptions) or not site.options.keeps_jobs:
         return ()
-    if any(ValkeyOptions.of(each).eviction != ANY_KEY for each in spec.caches_of(site)):
+    if any(ValkeyOptions.of(cache).eviction != ANY_KEY for cache in spec.caches_of(site)):
         return ()
-    what = f"{layer.written} drops any key when it is full, also jobs that workers of {site.name} find there"
+    description = f"{layer.written} drops any key when it is full, also jobs that workers of {site.name} find there"
     remedy = "keep jobs in the database, or in a cache of their own: queue: {kind: cache, eviction: noeviction}"
-    return (Finding(what, f"layers.{layer.written}.eviction", remedy),)
+    return (Finding(description, f"layers.{layer.written}.eviction", remedy),)
 
 
 def _lost_hosts(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    data, sentinels = layer.hosts, sentinel_hosts(spec, layer)
-    if len(data) == 1:
-        what = "one host keeps the cache: without it the cache is gone"
-        yield Finding(what, data[0], "add a second and a third host")
+    data_hosts, sentinels = layer.hosts, sentinel_hosts(spec, layer)
+    if len(data_hosts) == 1:
+        description = "one host keeps the cache: without it the cache is gone"
+        yield Finding(description, data_hosts[0], "add a second and a third host")
     elif len(sentinels) < SENTINELS:
-        what = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
-        yield Finding(what, ", ".join(sentinels), "add a third host to the cluster")
+        description = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
+        yield Finding(description, ", ".join(sentinels), "add a third host to the cluster")
     elif crowded := spec.majority_zone(sentinels):
-        zone, where = crowded[0], ", ".join(crowded[1])
-        what = "losing it leaves no majority of sentinels, and the cache does not fail over"
-        yield Finding(f"{where} share zone {zone}: {what}", where, "spread the cache over three zones")
-    if len(data) == 2:
-        what = "with two cache hosts, a primary that is cut off goes on accepting writes, which are lost afterwards"
-        yield Finding(what, ", ".join(data), "add a third cache host", severity="info")
+        zone, host_list = crowded[0], ", ".join(crowded[1])
+        description = "losing it leaves no majority of sentinels, and the cache does not fail over"
+        yield Finding(f"{host_list} share zone {zone}: {description}", host_list, "spread the cache over three zones")
+    if len(data_hosts) == 2:
+        description = (
+            "with two cache hosts, a primary that is cut off goes on accepting writes, which are lost afterwards"
+        )
+        yield Finding(description, ", ".join(data_hosts), "add a third cache host", severity="info")
 
 
-def _outage(seconds: float, what: str, lost: str = "") -> Outage:
-    return Outage(seconds, what, lost, Impact.CACHE)
+def _outage(seconds: float, description: str, lost: str = "") -> Outage:
+    return Outage(seconds, description, lost, Impact.CACHE)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
-    """Return what the death of members costs, by the rules of sentinels."""
+    """Return the outage that a loss of members causes, given the sentinels' quorum rules."""
     spec, layer = context.spec, context.layer
-    data = loss.left & set(layer.hosts)
-    if not data:
+    data_hosts = loss.left & set(layer.hosts)
+    if not data_hosts:
         return _outage(LASTING, "the cache is down", "all its entries")
-    if len(data) == len(layer.hosts) == 1:
+    if len(data_hosts) == len(layer.hosts) == 1:
         return NONE
     if len(loss.left & set(sentinel_hosts(spec, layer))) < quorum(spec, layer):
         return _outage(LASTING, "the cache has no quorum and refuses writes", "its newest entries")
-    if len(data) <= min_replicas(layer):
+    if len(data_hosts) <= min_replicas(layer):
         return _outage(LASTING, "the cache has no replica and refuses writes", "its newest entries")
     return _outage(FAILOVER_S, "the cache fails over", "its newest entries")
 
 
 def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:
-    """Yield for the design document what it is good for."""
+    """Yield the design document's note on what the cache is suitable for."""
     yield Note(
         Topic.ARCHITECTURE,
         "Valkey is the cache. A failure can lose its newest entries, so what matters belongs in the database.",

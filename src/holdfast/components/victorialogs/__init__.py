@@ -1,4 +1,4 @@
-"""VictoriaLogs: the log lines of all hosts, on two servers that each have everything."""
+"""VictoriaLogs: stores the log lines of all hosts on two servers, each with a full copy."""
 
 from holdfast.components.victorialogs.build import ARCHIVE, DAYS, build, declare, history
 from holdfast.components.victorialogs.probes import probes

@@ -1,4 +1,4 @@
-"""The server that keeps log lines: built from Debian's own source package, which Debian ships without a program."""
+"""Build the log server. It is compiled from Debian's source package, because Debian ships no executable."""
 
 import json
 from collections.abc import Iterable
@@ -23,14 +23,14 @@ ARCHIVE = f"/var/lib/{NAME}-archive"
 # Each day has a folder of its own.
 DAYS = f"/var/lib/{NAME}/partitions"
 LOGIN, PASSWORD = "holdfast", "logs/password"
-# Who writes lines says when, what, and by whom they were written.
+# The URL names the fields that hold a line's time, message and origin.
 INSERT = "/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file"
-# Two processors build it in a minute; those of a small server that has other things to do take longer.
+# Compiling takes a minute on two processors, and longer on a small, busy server.
 BUILD_S = 1800.0
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Take lines from every host, and ask the other server for what is missing here."""
+    """Offer log storage to every host, and need the other server to fetch missing lines from."""
     store = Offer(LogStoreTerms(path=INSERT, user=LOGIN, secret=PASSWORD), PORT)
     archive = Offer(KeptFilesTerms(layer.name, folders=(ARCHIVE,), user=NAME), PORT)
     offers = (store, archive) if is_archived(spec) else (store,)
@@ -38,27 +38,27 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
 
 
 def is_archived(spec: Spec) -> bool:
-    """Return whether there are backups, for which finished hours are written into files."""
+    """Return whether the cluster has backups, in which case finished hours are archived as files."""
     return bool(spec.of_kind("backup"))
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server."""
     host = context.host
-    script, built = (render(__package__, f"{name}.sh.j2", server=SERVER) for name in ("build", "built"))
+    script, check_script = (render(__package__, f"{name}.sh.j2", server=SERVER) for name in ("build", "built"))
     curl = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value(PASSWORD))
     return (
         User(NAME),
         Directory(FOLDER),
         Directory(f"{FOLDER}/tls"),
-        # Read again every second.
+        # The server rereads these every second.
         File(f"{FOLDER}/tls/ca.crt", value("pki/ca.crt")),
         File(f"{FOLDER}/tls/host.crt", value(f"pki/host/{host.name}.crt")),
         File.private(f"{FOLDER}/tls/host.key", value(f"pki/host/{host.name}.key"), NAME),
         Secret(PASSWORD, length=48),
         File.private(f"{FOLDER}/password", value(PASSWORD), NAME),
         File.private(f"{FOLDER}/curl", curl, NAME),
-        Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", built), timeout_s=BUILD_S, ahead=True),
+        Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", check_script), timeout_s=BUILD_S, ahead=True),
         *running_unit(UNIT, _unit(context)),
         *_upkeep(context),
     )
@@ -82,13 +82,13 @@ def _unit(context: Context) -> str:
 
 
 def _upkeep(context: Context) -> Iterable[Part]:
-    """Return what gets lines from the other server that this one missed, and writes files for the backups."""
+    """Yield the parts of the timer that fetches missing lines from the other server and archives them."""
     options, stores = LogsOptions.of(context.layer), context.bound(LogStoreTerms)
-    room_bytes = options.room_gb * 10**9
-    archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": room_bytes}
+    quota_bytes = options.room_gb * 10**9
+    archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": quota_bytes}
     settings = {
         "own": f"{context.host.name}:{PORT}",
-        "others": [f"{each.host.name}:{PORT}" for each in stores if each.host != context.host],
+        "others": [f"{store.host.name}:{PORT}" for store in stores if store.host != context.host],
         "archive": archive if is_archived(context.spec) else None,
     }
     yield Package("python3")
@@ -102,8 +102,8 @@ def _upkeep(context: Context) -> Iterable[Part]:
 
 
 def history(context: Context) -> History:
-    """Return the finished hours as files. Lines are compared instead: hosts send a new server their journals."""
-    # The program travels along: a host that leaves is not upgraded. The lock is against the run of a killed apply.
+    """Return the archive to copy. Live lines are backfilled, as hosts also send a new server their journals."""
+    # The program is passed inline, as a leaving host is not upgraded. The lock excludes the run of a killed apply.
     python = ("env", f"--chdir={LIBRARY}", "python3", "-BEs", "-c", program(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")
     return History(ARCHIVE, NAME, ("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill=backfill)

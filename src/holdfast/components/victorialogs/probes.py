@@ -1,4 +1,4 @@
-"""Whether a server takes lines."""
+"""Probe whether a log server accepts lines."""
 
 from holdfast.components.victorialogs.build import DAYS, FOLDER, PORT, UNIT
 from holdfast.components.victorialogs.readings import read_metrics
@@ -8,7 +8,7 @@ from holdfast.model.probes import REQUEST_S, Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask it for its own metrics."""
+    """Return the probes for the server's metrics and for damaged data that was put aside."""
     url = f"https://{context.host.name}:{PORT}/metrics"
-    ask = ("curl", "--config", f"{FOLDER}/curl", url)
-    return (Probe("metrics", ask, read_metrics, (UNIT,), REQUEST_S), aside(DAYS, UNIT))
+    argv = ("curl", "--config", f"{FOLDER}/curl", url)
+    return (Probe("metrics", argv, read_metrics, (UNIT,), REQUEST_S), aside(DAYS, UNIT))

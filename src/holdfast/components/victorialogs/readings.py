@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the log server's probe."""
 
 import re
 
@@ -8,7 +8,7 @@ _METRIC = re.compile(r"^(vl_[a-z_]+)(?:\{[^}]*\})? ([0-9.e+-]+)$", re.MULTILINE)
 
 
 def read_metrics(output: Output) -> Reading:
-    """Read its own metrics. With little room left on its disk it takes no more lines."""
+    """Read the server's metrics. A server with a nearly full disk becomes read-only."""
     if output.exit_code:
         return Reading(State.DOWN, reason=output.stderr.strip() or "no answer")
     metrics: dict[str, float] = {}
@@ -16,6 +16,6 @@ def read_metrics(output: Output) -> Reading:
         metrics[name] = metrics.get(name, 0.0) + float(number)
     facts = {"lines": f"{metrics['vl_storage_rows']:.0f}", "bytes": f"{metrics['vl_data_size_bytes']:.0f}"}
     if metrics["vl_storage_is_read_only"]:
-        why = "takes no more lines: its disk is nearly full; they wait on the hosts that wrote them"
-        return Reading(State.DEGRADED, reason=why, facts=facts, remedy="make room on its disk")
+        reason = "takes no more lines: its disk is nearly full; they wait on the hosts that wrote them"
+        return Reading(State.DEGRADED, reason=reason, facts=facts, remedy="make room on its disk")
     return Reading(State.OK, facts=facts)

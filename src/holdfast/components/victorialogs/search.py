@@ -1,4 +1,4 @@
-"""How lines are searched, and what an answer holds."""
+"""Build log search queries and parse their results."""
 
 import json
 import re
@@ -14,17 +14,17 @@ MILDEST = len(LEVELS) - 1
 
 
 def log_search(context: Context) -> LogSearch:
-    """Return how the server of this host is asked."""
-    ask = ("curl", "--config", f"{FOLDER}/curl", f"https://{context.host.name}:{PORT}/select/logsql/query")
+    """Return the search command and result parser for this host's log server."""
+    argv = ("curl", "--config", f"{FOLDER}/curl", f"https://{context.host.name}:{PORT}/select/logsql/query")
 
     def search(query: LogQuery) -> tuple[str, ...]:
-        return (*ask, "--data", f"limit={query.most}", "--data-urlencode", f"query={condition(query)}")
+        return (*argv, "--data", f"limit={query.most}", "--data-urlencode", f"query={condition(query)}")
 
     return LogSearch(search, read_lines)
 
 
 def condition(query: LogQuery) -> str:
-    """Return a query in LogsQL."""
+    """Translate a query into LogsQL."""
     return " ".join(_conditions(query)) or "*"
 
 
@@ -32,15 +32,15 @@ def _conditions(query: LogQuery) -> Iterator[str]:
     if query.since or query.until:
         begin = _moment(query.since or datetime.fromtimestamp(0, UTC))
         yield f"_time:[{begin}, {_moment(query.until or datetime(2200, 1, 1, tzinfo=UTC))}]"
-    for name, some in (("host", query.hosts), ("unit", query.units)):
-        if some:
-            yield f"{{{name}=~{json.dumps('|'.join(map(re.escape, some)))}}}"
+    for name, values in (("host", query.hosts), ("unit", query.units)):
+        if values:
+            yield f"{{{name}=~{json.dumps('|'.join(map(re.escape, values)))}}}"
     if query.level < MILDEST:
         yield f"level:<={query.level}"
     for word in query.words:
-        # In any case of letters, by words that the index knows: a search without regard to case reads every line.
-        forms = dict.fromkeys((word, *((word.capitalize(), word.upper()) if word.islower() else ())))
-        yield f"({' or '.join(json.dumps(each, ensure_ascii=False) for each in forms)})"
+        # Match the common capitalisations through the index. A case-insensitive search would read every line.
+        spellings = dict.fromkeys((word, *((word.capitalize(), word.upper()) if word.islower() else ())))
+        yield f"({' or '.join(json.dumps(spelling, ensure_ascii=False) for spelling in spellings)})"
 
 
 def _moment(moment: datetime) -> str:
@@ -48,20 +48,20 @@ def _moment(moment: datetime) -> str:
 
 
 def read_lines(text: str) -> tuple[LogLine, ...]:
-    """Read an answer. Raises ValueError when it is none."""
-    # Texts may have other signs that end a line in Python's eyes.
-    return tuple(_line(each) for each in text.split("\n") if each)
+    """Parse a search result. Raises ValueError if it is malformed."""
+    # Not splitlines(): messages may contain other characters that Python treats as line breaks.
+    return tuple(_line(line) for line in text.split("\n") if line)
 
 
 def _line(text: str) -> LogLine:
-    found = object_in(text)
-    if "_time" not in found:
+    record = object_in(text)
+    if "_time" not in record:
         raise ValueError(text)
     return LogLine(
-        datetime.fromisoformat(found["_time"]),
-        found.get("host", ""),
-        # Of a process that has ended by the time it is read, the journal knows no unit.
-        found.get("unit") or found.get("program", ""),
-        int(found.get("level", MILDEST)),
-        found.get("_msg", ""),
+        datetime.fromisoformat(record["_time"]),
+        record.get("host", ""),
+        # The journal records no unit for a process that had already exited when its line was read.
+        record.get("unit") or record.get("program", ""),
+        int(record.get("level", MILDEST)),
+        record.get("_msg", ""),
     )

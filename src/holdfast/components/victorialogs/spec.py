@@ -1,4 +1,4 @@
-"""Options of the layer: how long lines are kept, and how much room they may take."""
+"""Options of the logs layer: retention and disk quota."""
 
 from collections.abc import Iterator
 from typing import Annotated
@@ -32,43 +32,43 @@ class LogsOptions(Options):
 
     @property
     def room_gb(self) -> int:
-        """The room as a number."""
+        """The disk quota in GB."""
         return int(self.room[:-2]) * (1000 if self.room.endswith("tb") else 1)
 
     @property
     def lines_a_day(self) -> int:
-        """How many lines a day fit, if all of them are to stay for `keep`."""
+        """The number of lines per day that fit in the quota if all are retained for `keep`."""
         return self.room_gb * 10**9 // LINE_BYTES // int(self.keep[:-1])
 
     def hosts_with_files(self, spec: Spec, hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the servers: each has files with finished hours."""
+        """Return the log servers, each of which has an archive of finished hours."""
         return spec.pair(hosts) if hosts else ()
 
 
 def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the two hosts that keep log lines, each all of them."""
+    """Return the two hosts that each store all log lines."""
     return spec.pair(layer.hosts) if layer.hosts else ()
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Name lines that are lost early: with one host, or for lack of room."""
+    """Yield findings about log lines that may be lost early: a single server, or too small a quota."""
     if len(servers(spec, layer)) == 1 and len(spec.hosts) > 1:
-        what = f"all log lines are lost with host {layer.hosts[0]}"
-        yield Finding(what, f"layers.{layer.name}.hosts", "name two hosts", severity="info")
+        description = f"all log lines are lost with host {layer.hosts[0]}"
+        yield Finding(description, f"layers.{layer.name}.hosts", "name two hosts", severity="info")
     options = LogsOptions.of(layer)
     if layer.hosts and (lines := options.lines_a_day) < QUIET_LINES_A_DAY * len(spec.hosts):
-        what = f"logs will be deleted before {options.keep}: {options.room} hold only {lines:,} lines a day"
-        yield Finding(what, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year")
+        description = f"logs will be deleted before {options.keep}: {options.room} hold only {lines:,} lines a day"
+        yield Finding(description, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year")
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield for the design document how long lines are kept, and on what condition."""
+    """Yield the design document's notes on log retention and its limits."""
     options = LogsOptions.of(layer)
-    where = " and server ".join(servers(spec, layer))
+    server_list = " and server ".join(servers(spec, layer))
     archive = f" A compressed archive of {options.archive[:-1]} days goes into the backups."
     yield Note(
         Topic.MONITORING,
-        f"Logs are kept on server {where} for {options.keep[:-1]} days, or until they fill "
+        f"Logs are kept on server {server_list} for {options.keep[:-1]} days, or until they fill "
         f"{options.room_gb:,} GB; then the oldest day is deleted. That is room for about "
         f"{round(options.lines_a_day, -3):,} lines a day, and each request writes at least one."
         f"{archive if spec.of_kind('backup') else ''}",

@@ -1,4 +1,4 @@
-"""holdfast-watch: a dead leader's host is fenced and deposed within seconds instead of at the end of its lease."""
+"""holdfast-watch: fences and deposes a dead leader within seconds, instead of waiting for its lease to expire."""
 
 from holdfast.components.watcher.build import build, declare, lift_fence, place
 from holdfast.components.watcher.probes import probes

@@ -1,4 +1,4 @@
-"""Where the service runs, what it must know, and its files."""
+"""Place the watcher on the database hosts, and build its settings and files."""
 
 import json
 from collections.abc import Iterable
@@ -12,15 +12,15 @@ from holdfast.model.sql import FailoverTerms
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
 
-# The name of the Python package as it is on the servers.
+# The name of the Python package on the servers.
 PACKAGE = "holdfast_watch"
-# Where the service of a database with a name of its own listens: one of so many, which follows from the name.
+# The watcher of a database with a custom name uses a port from this range, chosen by a hash of the name.
 FIRST_PORT, PORTS = 7400, 200
 
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What the service of one database is called on its hosts. ``own``: what is added to the names of the first."""
+    """The names of one database's watcher. ``own`` is their suffix: "" for the default layer, else "-NAME"."""
 
     own: str
     port: int
@@ -32,40 +32,40 @@ class Names:
 
     @property
     def unit(self) -> str:
-        """The unit."""
+        """The systemd unit."""
         return f"{self.service}.service"
 
     @property
     def settings(self) -> str:
-        """What the service is told."""
+        """The path of the settings file."""
         return f"/etc/holdfast/watch{self.own}.json"
 
     @property
     def tls(self) -> str:
-        """The folder of its certificates."""
+        """The folder of the watcher's certificates."""
         return f"/etc/holdfast/watch-tls{self.own}"
 
     @property
     def tables(self) -> dict[str, str]:
-        """The tables of packet rules, by what they are for."""
-        own = self.own.replace("-", "_")
-        return {name: f"holdfast_{name}{own}" for name in ("fence", "self_fence", "local_dcs")}
+        """The names of the nftables tables, by purpose."""
+        suffix = self.own.replace("-", "_")
+        return {name: f"holdfast_{name}{suffix}" for name in ("fence", "self_fence", "local_dcs")}
 
 
 def names_of(layer: Layer) -> Names:
-    """Return the names of the service that watches over a database."""
+    """Return the names of a database layer's watcher."""
     if layer.name == layer.kind:
         return Names("", 7901)
     return Names(f"-{layer.name}", FIRST_PORT + layer.number_below(PORTS))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """The hosts of the database, if it has early failover."""
+    """Return the hosts of the database, if it has early failover."""
     return layer.hosts if layer.options.fails_over_early(spec, layer.hosts) else ()
 
 
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """Needs the dcs, and the terms of the database (whose API its peers may reach anyway)."""
+    """Need the dcs and the database's failover terms. The database's API is already open to its peers."""
     port = names_of(layer).port
     return Declaration(
         needs=(Need("dcs"), Need("failover", layer.name, flow=False)),
@@ -100,16 +100,16 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def lift_fence(context: Context, host: Host) -> tuple[str, ...]:
-    """Return the command that lifts a fence against this host, and no other. The service's files may be gone."""
+    """Return the command that lifts a fence only if it targets ``host``. It works without the watcher's files."""
     script = 'if "$1" list table inet "$2" | grep -qF "ip daddr $3 "; then "$1" delete table inet "$2"; fi'
     return ("sh", "-c", script, "-", "/usr/sbin/nft", names_of(context.layer).tables["fence"], host.address)
 
 
 def _certificates(names: Names, host: str) -> Iterable[File]:
-    """Return by what it is known to the dcs and to the database's API, and by whom these are."""
-    for use, purpose, authority in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
-        # A reload adds to the CAs that it trusts; only a restart makes it forget one.
-        yield _restarting(names, f"{names.tls}/{use}-ca.crt", value(authority))
+    """Yield the client certificates, keys and trusted CAs for the dcs and for the database's API."""
+    for use, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
+        # A reload only adds trusted CAs. Removing one takes a restart.
+        yield _restarting(names, f"{names.tls}/{use}-ca.crt", value(ca_certificate))
         yield _certificate(names, f"{use}.crt", f"pki/{purpose}/{host}.crt")
         yield _certificate(names, f"{use}.key", f"pki/{purpose}/{host}.key", mode=0o600)
 
@@ -120,31 +120,35 @@ def _certificate(names: Names, name: str, content: str, mode: int = 0o644) -> Fi
 
 
 def _restarting(names: Names, path: str, content: str) -> File:
-    # A restart costs nobody anything: a fence stays in force, a new process goes on where the old one was.
+    # A restart is harmless: a fence stays in force, and the new process resumes where the old one stopped.
     return File(path, content, unit=names.unit, effect=Effect.RESTART)
 
 
 def settings(context: Context) -> dict[str, object]:
     """Return the fields of `Settings` in `service/settings.py`."""
-    databases, own = context.bound(FailoverTerms), names_of(context.layer)
-    near, far = ([f"https://{each}" for each in group] for group in context.endpoints(DcsTerms))
+    databases, names = context.bound(FailoverTerms), names_of(context.layer)
+    near, far = ([f"https://{endpoint}" for endpoint in group] for group in context.endpoints(DcsTerms))
     return {
         "name": context.host.name,
         "hosts": {binding.host.name: binding.host.address for binding in databases},
-        "port": own.port,
-        # The service restarts with it.
+        "port": names.port,
+        # A code change alters this digest, which restarts the service.
         "program": digest(package(__package__, PACKAGE)),
-        # With asynchronous replication no promise of replicas can bind the leader.
+        # With asynchronous replication, the replicas' promises cannot stop the leader from committing.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,
-        "ours": f"/holdfast-watch/{context.spec.name}{own.own}/",
+        "ours": f"/holdfast-watch/{context.spec.name}{names.own}/",
         "tls": {
-            use: {"ca": f"{own.tls}/{use}-ca.crt", "cert": f"{own.tls}/{use}.crt", "key": f"{own.tls}/{use}.key"}
+            use: {
+                "ca": f"{names.tls}/{use}-ca.crt",
+                "cert": f"{names.tls}/{use}.crt",
+                "key": f"{names.tls}/{use}.key",
+            }
             for use in ("store", "database")
         },
         "store": {
             "gateway": context.bound(DcsTerms)[0].offer.terms.gateway,
             "endpoints": [*near, *far],
-            # With this its leader is moved and the databases' managers are kept near: one service of a host does so.
+            # Used to move the dcs leader and keep managers on the local member. One watcher per host does that.
             "near": near[0] if near and _is_first(context) else "",
             "far": far,
         },
@@ -153,10 +157,10 @@ def settings(context: Context) -> dict[str, object]:
 
 
 def _is_first(context: Context) -> bool:
-    """Tell whether no other database of this host is watched that comes before this one."""
-    here = (
+    """Return whether this is the host's first watched database: the default layer, then in order of name."""
+    sort_keys = (
         (layer.name != layer.kind, layer.name)
         for layer in context.spec.of_kind(context.layer.kind)
         if context.host.name in place(context.spec, layer)
     )
-    return min(here)[1] == context.layer.name
+    return min(sort_keys)[1] == context.layer.name

@@ -1,4 +1,4 @@
-"""Health of the service, and the fence that its host may hold."""
+"""Probe the watcher's health, and any fence that its host holds."""
 
 from holdfast.components.watcher.build import names_of
 from holdfast.components.watcher.readings import read_watch
@@ -7,7 +7,7 @@ from holdfast.model.probes import Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """What the service wrote last, and the time: an old status is that of a service that hangs."""
+    """Return the probe that reads the host's time and the status file. A stale file means the watcher hangs."""
     names = names_of(context.layer)
     argv = ("sh", "-c", f"date +%s && cat /run/{names.service}/status.json")
     return (Probe("watch", argv, read_watch, units=(names.unit,)),)

@@ -14,62 +14,62 @@ PORT = 51820
 UNIT, FOLLOWER = "holdfast-wireguard.service", "holdfast-wireguard-follow.service"
 PROGRAM, SETTINGS = f"{LIBRARY}/wireguard-tunnel", "/etc/holdfast/wireguard.json"
 KEYS = "/var/lib/holdfast/wireguard"
-# Less the headers of IPv4, UDP and WireGuard.
+# The packet size minus the IPv4, UDP and WireGuard headers.
 MTU_BYTES = TUNNEL_PACKET_BYTES - 20 - 8 - 32
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Every host, if the file asks for it."""
+    """Return every host, if the cluster file enables WireGuard."""
     return on_all_hosts(spec, layer) if spec.wireguard else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Its packets are all that travels between the public addresses."""
+    """Declare the tunnel's port, which carries the only traffic between the public addresses."""
     return Declaration(peers=(Peer(PORT, "the tunnel", "udp", between_sites=True, outside=True),))
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     phase = context.spec.rotation
-    make = "make-next" if phase is Phase.ACCEPT else "make"
+    make_verb = "make-next" if phase is Phase.ACCEPT else "make"
     unit = render(__package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL, keys=KEYS)
     return (
         *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
         File(PROGRAM, program(__package__, "tunnel"), mode=0o755, early=True),
-        KeyPair(_public_keys(context.host), make=(PROGRAM, make), show=(PROGRAM, "show")),
+        KeyPair(_public_keys(context.host), make=(PROGRAM, make_verb), show=(PROGRAM, "show")),
         # Never a restart: that would cut the host off.
         File(SETTINGS, json.dumps(settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RELOAD),
         Unit(UNIT),
         # The unit stays "active" when somebody removes the interface or adds a peer.
         Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
-        # Once: later a dead host must not hold up an apply.
+        # Only once, so that a dead host does not block later applies.
         Step("reach the other hosts", (PROGRAM, "greet"), unless=("test", "-e", f"{KEYS}/greeted"), timeout_s=120),
         *(_switching() if phase is Phase.SWITCH else ()),
     )
 
 
 def _switching() -> tuple[Part, ...]:
-    """Return the second phase of a rotation. A step that interrupts waits until the follower runs on all hosts."""
+    """Return the parts of a rotation's second phase. Its step waits until the follower runs on all hosts."""
     follower = running_unit(FOLLOWER, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
-    # Its effect makes hosts take turns: of two that begin a handshake at once, both may have to wait 5 s.
+    # The effect makes hosts take turns. If two begin a handshake at once, both may have to wait 5 s.
     switch = Step("use the new key", (PROGRAM, "switch"), ("test", "!", "-e", f"{KEYS}/next"), Effect.RESTART, 120)
     return (*follower, switch)
 
 
 def settings(context: Context) -> dict[str, object]:
-    """Return all that the program must know."""
-    spec, other = context.spec, context.spec.other
-    hosts = (*spec.hosts, *(other.hosts if other else ()))
+    """Return the settings of the tunnel program."""
+    spec, other_site = context.spec, context.spec.other
+    hosts = (*spec.hosts, *(other_site.hosts if other_site else ()))
     return {
         "interface": TUNNEL,
         "port": PORT,
         "mtu_bytes": MTU_BYTES,
         "prefix": spec.network.prefixlen,
-        "routes": [str(other.network)] if other else [],
-        # Keys are made after the plan, which must know that this file will change.
+        "routes": [str(other_site.network)] if other_site else [],
+        # Keys are generated after planning, so this flag lets the plan show that the file will change.
         "rotating": spec.rotation.overlaps,
-        # With its keys, so that new ones are loaded.
+        # Includes the host's own keys, so that new ones trigger a reload.
         "host": _described(context.host),
         "peers": [_described(host) for host in hosts if host != context.host],
     }

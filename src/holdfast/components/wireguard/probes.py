@@ -1,4 +1,4 @@
-"""Whether the tunnel is as written, and who is heard through it."""
+"""Probe whether the tunnel matches its settings, and which peers are reachable through it."""
 
 from functools import partial
 
@@ -9,5 +9,5 @@ from holdfast.model.probes import Probe
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
-    """Ask the interface, not the unit."""
+    """Return the probe that inspects the interface itself, not just the unit's state."""
     return (Probe("tunnel", (PROGRAM, "status"), partial(read_tunnel, port=PORT), units=(UNIT,)),)

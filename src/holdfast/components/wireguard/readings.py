@@ -1,4 +1,4 @@
-"""What the answers of its probes mean."""
+"""Interpret the output of the tunnel's probe."""
 
 import json
 
@@ -13,9 +13,9 @@ def read_tunnel(output: Output, port: int) -> Reading:
     """Read the tunnel's state. A silent peer is only a warning: it may be dead, which is no fault of this host."""
     if output.exit_code:
         return Reading(State.DOWN, reason=f"the tunnel {output.silence}")
-    found = json.loads(output.stdout)
-    if found["differs"]:
-        return Reading(State.DEGRADED, reason=found["differs"])
-    silent = [name for name, age_s in found["handshakes"].items() if age_s is None or age_s > SESSION_S]
-    text = f"no handshake with {', '.join(silent)}: it is down, or {port}/udp is blocked on the way"
-    return Reading(State.OK, warnings={Code.TUNNEL_PEER_SILENT: text} if silent else {})
+    status = json.loads(output.stdout)
+    if status["differs"]:
+        return Reading(State.DEGRADED, reason=status["differs"])
+    silent = [name for name, age_s in status["handshakes"].items() if age_s is None or age_s > SESSION_S]
+    warning = f"no handshake with {', '.join(silent)}: it is down, or {port}/udp is blocked on the way"
+    return Reading(State.OK, warnings={Code.TUNNEL_PEER_SILENT: warning} if silent else {})

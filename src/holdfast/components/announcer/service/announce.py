@@ -1,6 +1,6 @@
-"""``announce announce|dry-run SETTINGS``: leads customers here if they belong here, or tries whether it could.
+"""``announce announce|dry-run SETTINGS``: direct traffic here if it belongs here, or test whether that would work.
 
-Why either one failed is kept in the state folder, in a file with its name, until it succeeds.
+The error of either command stays in a file of the same name in the state folder, until the command succeeds.
 """
 
 import re
@@ -17,23 +17,23 @@ from .hook import Hook
 from .providers import PROVIDERS, DigitalOcean, Hetzner, Refused
 from .settings import Settings
 
-# A busy holder may lose the floating address for a moment. The provider should not hear of that.
+# A busy holder may lose the floating address for a moment. That should not cause a move at the provider.
 SETTLE_S = 1.0
 # Hetzner Cloud allows a request a second for a whole project, and two hosts may wait for a move at once.
 POLL_S = 2.0
-# An API of which nothing is known may allow as few as 50 moves an hour.
+# An unknown API may allow as few as 50 moves an hour.
 LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 300.0
-# A host that reaches no other one leaves them an address that they have taken from it for so long. Not for ever: they
-# may have died since.
+# An isolated host waits this long before it takes back an address that another host took from it. Not for ever: the
+# others may have died since.
 LEFT_S = 90.0
-# Every API refuses a call now and then. So many failures in a row are worth a person's attention.
+# Every API refuses a call now and then. Only this many failures in a row are reported.
 REPORTED_FROM = 5
-# The others come of an answer that is not as its provider documents it.
+# All but Failed result from a response that differs from the provider's documentation.
 TROUBLE = (Failed, LookupError, TypeError, ValueError)
 
 
 def claim(settings: Settings) -> str | None:
-    """Return the term in which customers belong here, "" without sites; None when they belong elsewhere."""
+    """Return the current term ("" without sites) if traffic belongs on this host, else None."""
     try:
         if settings.holder and not holds(settings):
             return None
@@ -43,28 +43,28 @@ def claim(settings: Settings) -> str | None:
 
 
 def holds(settings: Settings) -> bool:
-    """Return whether this host was elected, and has the address. That alone may be a network manager's work."""
-    shown = ("ip", "address", "show", "to", settings.addresses[0])
-    return Path(settings.holder).read_text().strip() == "1" and bool(commands.output(shown, settings.timeout_s))
+    """Return whether this host was elected and has the address. A network manager may add the address by itself."""
+    argv = ("ip", "address", "show", "to", settings.addresses[0])
+    return Path(settings.holder).read_text().strip() == "1" and bool(commands.output(argv, settings.timeout_s))
 
 
 def api_of(settings: Settings) -> Hetzner | DigitalOcean:
-    """Return the API of the provider that the settings name."""
+    """Return a client for the configured provider's API. Raises Failed if the key file holds no plain token."""
     token = Path(settings.key).read_text().strip()
     if not re.fullmatch(r"[!-~]+", token):
         raise Failed("the key file must hold the API token, and nothing else")
     return PROVIDERS[settings.provider](settings.endpoint, token, settings.addresses[0])
 
 
-def must_leave(settings: Settings, done: Path) -> bool:
-    """Return whether this host is alone, and had the address a moment ago: if it is gone, another one lives."""
-    alone = Path(settings.alone)
-    is_alone = alone.exists() and alone.read_text().strip() == "1"
-    return settings.can_ask and is_alone and time.time() - done.stat().st_mtime < LEFT_S
+def must_leave(settings: Settings, done_file: Path) -> bool:
+    """Return whether this host is isolated and recently had the address. If that is gone, another host is alive."""
+    alone_file = Path(settings.alone)
+    is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
+    return settings.can_ask and is_alone and time.time() - done_file.stat().st_mtime < LEFT_S
 
 
 def way_of(settings: Settings, term: str) -> Hetzner | DigitalOcean | Hook:
-    """Return what leads customers here."""
+    """Return the object that directs traffic here: a provider's API or the user's hook."""
     return api_of(settings) if settings.provider else Hook(settings, term)
 
 
@@ -78,92 +78,92 @@ def stays(settings: Settings, term: str) -> bool:
 
 
 def lead(settings: Settings, term: str, is_news: bool, may_move: bool) -> None:
-    """Ask where the address is, move it if it is elsewhere, and wait until it is here. Raises one of `TROUBLE`."""
-    way = way_of(settings, term)
-    if way.is_here() and (not (is_news and settings.holder) or stays(settings, term)):
+    """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `TROUBLE`."""
+    mover = way_of(settings, term)
+    if mover.is_here() and (not (is_news and settings.holder) or stays(settings, term)):
         return
     if not may_move:
         raise Failed(
             "another host has taken the address, and this one reaches no other: it does not take it back yet"
         )
     if settings.holder:
-        # The question has used up a part of that time.
+        # The query above has used up part of the settling time.
         held_s = time.time() - Path(settings.holder).stat().st_mtime
         time.sleep(min(SETTLE_S, max(0.0, SETTLE_S - held_s)))
     if claim(settings) != term:
         return
-    way.move()
+    mover.move()
     if settings.can_ask:
         print(f"the provider is moving {settings.addresses[0]} here", flush=True)
     wait_until(
         "the provider to move the address",
-        lambda: claim(settings) != term or way.has_arrived(),
+        lambda: claim(settings) != term or mover.has_arrived(),
         settings.timeout_s,
         max(POLL_S, settings.takes_s / 10),
     )
 
 
 def announce(settings: Settings, term: str | None) -> None:
-    """Lead customers here if they belong here. Raises one of `TROUBLE`.
+    """Direct traffic here if it belongs here. Raises one of `TROUBLE`.
 
-    An address that other hosts could hold is looked after each time: one that was cut off may have claimed it.
+    An address that other hosts could hold is verified on every run, because an isolated host may have claimed it.
     """
-    done, wanted = Path(settings.state, "done"), f"{term} {settings}"
-    is_news = not done.exists() or done.read_text() != wanted
-    if term is not None and (is_news or settings.holder or settings.can_ask):
-        lead(settings, term, is_news, may_move=is_news or not must_leave(settings, done))
+    done_file, fingerprint = Path(settings.state, "done"), f"{term} {settings}"
+    is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
+    if term is not None and (is_new_claim or settings.holder or settings.can_ask):
+        lead(settings, term, is_new_claim, may_move=is_new_claim or not must_leave(settings, done_file))
     if term is None or claim(settings) != term:
-        done.unlink(missing_ok=True)
+        done_file.unlink(missing_ok=True)
         return
-    done.write_text(wanted)
-    if is_news:
+    done_file.write_text(fingerprint)
+    if is_new_claim:
         print(f"customers are led to {', '.join(settings.addresses)}")
 
 
 def pause_s(settings: Settings, failures: int, error: Exception) -> float:
-    """Return how long to leave the provider alone after so many failures in a row, the last one with this error.
+    """Return the delay before the next attempt, after ``failures`` in a row of which ``error`` was the last.
 
-    The first is tried again at once: customers are waiting.
+    The first failure is retried at once, because visitors are waiting.
     """
     longest_s = LONGEST_PAUSE_S if settings.provider else LONGEST_PAUSE_OF_HOOK_S
-    wished_s = min(error.retry_s, LONGEST_RETRY_AFTER_S) if isinstance(error, Refused) else 0.0
-    return max(wished_s, min(longest_s, 1.5 ** min(failures - 1, 20) - 1))
+    retry_after_s = min(error.retry_s, LONGEST_RETRY_AFTER_S) if isinstance(error, Refused) else 0.0
+    return max(retry_after_s, min(longest_s, 1.5 ** min(failures - 1, 20) - 1))
 
 
 def explained(settings: Settings, error: Exception) -> str:
-    """Return an error as one line for people."""
+    """Format an error as one readable line."""
     text = str(error) if isinstance(error, Failed) else f"the answer makes no sense: {error!r}"
     return last_words(text, Path(settings.key).read_text())
 
 
 def attempt(settings: Settings) -> bool:
-    """Announce once, and back off if that fails. Return whether all is done.
+    """Announce once, and back off if that fails. Return whether it succeeded.
 
-    The pause is not systemd's, which would go on after the address has come back or a new key has arrived.
+    The backoff is not left to systemd, which would keep waiting after the address came back or a new key arrived.
     """
-    term, key = claim(settings), Path(settings.key)
-    count, report = Path(settings.state, "failures"), Path(settings.state, "announce")
-    tried = key.read_text()
+    term, key_file = claim(settings), Path(settings.key)
+    count_file, report_file = Path(settings.state, "failures"), Path(settings.state, "announce")
+    key_used = key_file.read_text()
     try:
         announce(settings, term)
     except TROUBLE as error:
-        failures, why = records.read_or(int, count, 0) + 1, explained(settings, error)
-        count.write_text(str(failures))
-        report.write_text(why if failures >= REPORTED_FROM else "")
-        print(f"announce failed: {why}", flush=True)
+        failures, reason = records.read_or(int, count_file, 0) + 1, explained(settings, error)
+        count_file.write_text(str(failures))
+        report_file.write_text(reason if failures >= REPORTED_FROM else "")
+        print(f"announce failed: {reason}", flush=True)
         wait_s = pause_s(settings, failures, error)
-        holds_within(lambda: (claim(settings), key.read_text()) != (term, tried), wait_s, interval_s=0.5)
+        holds_within(lambda: (claim(settings), key_file.read_text()) != (term, key_used), wait_s, interval_s=0.5)
         return False
-    count.unlink(missing_ok=True)
-    report.write_text("")
+    count_file.unlink(missing_ok=True)
+    report_file.write_text("")
     return True
 
 
 def dry_run(settings: Settings) -> str:
-    """Return why customers could not be led here, "" when they could."""
+    """Return the reason why traffic could not be directed here, or "" if it could."""
     try:
         if settings.provider:
-            # One refusal must not be a warning for a whole day.
+            # A single refusal must not cause a warning for a whole day.
             retried(lambda: api_of(settings).is_here(), TROUBLE, 3 * POLL_S, POLL_S)
         else:
             Hook(settings, "").dry_run()
@@ -172,9 +172,9 @@ def dry_run(settings: Settings) -> str:
     return ""
 
 
-def main(verb: str, file: str) -> int:
-    """Return 1 when systemd must start it again."""
-    settings = records.read(Settings, Path(file))
+def main(verb: str, settings_file: str) -> int:
+    """Run the command ``verb``. Return 1 if systemd must start it again."""
+    settings = records.read(Settings, Path(settings_file))
     Path(settings.state).mkdir(mode=0o700, exist_ok=True)
     if verb == "announce":
         return int(not attempt(settings))

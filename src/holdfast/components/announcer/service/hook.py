@@ -1,4 +1,4 @@
-"""The user's own commands, and updates of a name server."""
+"""Direct traffic with the user's own commands, or by updating a name server."""
 
 import os
 from dataclasses import dataclass
@@ -13,25 +13,25 @@ TTL_S = 30
 
 @dataclass(frozen=True, slots=True)
 class Hook:
-    """What leads customers here in one term, where Holdfast does not know the API. Every call may raise Failed."""
+    """Directs traffic here during one term, without a built-in provider API. Every method may raise Failed."""
 
     settings: Settings
     term: str
 
     def is_here(self) -> bool:
-        """Return whether customers are known to be led here. Exit code 1 says no; a higher one is no answer."""
+        """Return whether traffic is known to come here. Exit code 1 means no; a higher one is an error."""
         return bool(self.settings.is_here) and self._run(("sh", "-ec", self.settings.is_here), answers=(0, 1)) == 0
 
     def move(self) -> None:
-        """Lead customers here."""
+        """Direct traffic here."""
         self._change(self.settings.command, dry=False)
 
     def has_arrived(self) -> bool:
-        """Return whether that is done. Where nobody can be asked, the command's success must do."""
+        """Return whether the move is complete. Without an ``is_here`` command, it is assumed to be."""
         return not self.settings.is_here or self.is_here()
 
     def dry_run(self) -> None:
-        """Try the key, and change nothing."""
+        """Test the key without changing anything."""
         self._change(self.settings.dry_run, dry=True)
 
     def _change(self, command: str, dry: bool) -> None:
@@ -48,19 +48,19 @@ class Hook:
             "HOLDFAST_ADDRESS": self.settings.addresses[0],
             "HOLDFAST_KEY_FILE": self.settings.key,
         }
-        # A group of its own: the timeout also ends its children, which might otherwise move the address much later.
-        done = commands.run(argv, self.settings.timeout_s, feed=stdin, env=environment, process_group=0).as_text()
-        if done.exit_code not in answers:
-            raise Failed((done.stderr or done.stdout).strip() or f"exit code {done.exit_code}")
-        return done.exit_code
+        # In its own process group, so the timeout also kills its children, which might move the address much later.
+        result = commands.run(argv, self.settings.timeout_s, feed=stdin, env=environment, process_group=0).as_text()
+        if result.exit_code not in answers:
+            raise Failed((result.stderr or result.stdout).strip() or f"exit code {result.exit_code}")
+        return result.exit_code
 
 
 def updates(settings: Settings, dry: bool) -> str:
     """Return the input of nsupdate: one atomic update for each name, as they may be in different zones."""
     lines = [f"server {settings.dns}"]
     for name in settings.names:
-        added = (f"update add {name}. {TTL_S} A {address}" for address in settings.addresses)
+        additions = (f"update add {name}. {TTL_S} A {address}" for address in settings.addresses)
         # Deleting a record that does not exist changes nothing, but needs the same key and the same permission.
-        lines += [f"update delete {name}. A 0.0.0.0"] if dry else [f"update delete {name}. A", *added]
+        lines += [f"update delete {name}. A 0.0.0.0"] if dry else [f"update delete {name}. A", *additions]
         lines.append("send")
     return "\n".join(lines) + "\n"

@@ -1,6 +1,6 @@
-"""The APIs of Hetzner Cloud and DigitalOcean, as far as a floating address needs them.
+"""Minimal clients for the floating addresses of Hetzner Cloud and DigitalOcean.
 
-Their own tools are not used: three calls do not pay for them, and only one of the two is in Debian.
+The providers' own tools are not used: three calls do not justify them, and only one of the two is in Debian.
 """
 
 import http.client
@@ -12,13 +12,13 @@ from urllib.parse import urlsplit
 
 from holdfast.host.errors import Failed
 
-# There every server of a cloud learns who it is, without a token.
+# The metadata service, from which a cloud server gets its own ID without a token.
 METADATA = "http://169.254.169.254"
 TIMEOUT_S = 10.0
 
 
 class Refused(Failed):
-    """An API answered with an error. ``retry_s``: for how long it wants to be left alone, 0 if it does not say."""
+    """An API returned an error. ``retry_s`` is its Retry-After header, or 0 without one."""
 
     def __init__(self, message: str, retry_s: float) -> None:
         super().__init__(message)
@@ -26,31 +26,33 @@ class Refused(Failed):
 
 
 def request(endpoint: str, path: str, token: str = "", body: object = None) -> Any:
-    """Return the JSON that answers a GET, or the POST of a body. Raises Failed.
+    """Send a GET, or a POST if there is a ``body``, and return the decoded JSON response. Raises Failed.
 
-    It follows no redirect, which would hand the token to another host.
+    Redirects are not followed, because they would hand the token to another host.
     """
-    place = urlsplit(endpoint)
-    kind = http.client.HTTPSConnection if place.scheme == "https" else http.client.HTTPConnection
+    url = urlsplit(endpoint)
+    connection_class = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
     headers = {"Content-Type": "application/json", "User-Agent": "holdfast"}
     headers |= {"Authorization": f"Bearer {token}"} if token else {}
     method, text = ("GET", None) if body is None else ("POST", json.dumps(body))
     try:
-        with closing(kind(place.netloc, timeout=TIMEOUT_S)) as connection:
+        with closing(connection_class(url.netloc, timeout=TIMEOUT_S)) as connection:
             connection.request(method, path, text, headers)
-            answer = connection.getresponse()
-            data = answer.read()
-        if answer.status < http.client.MULTIPLE_CHOICES:
+            response = connection.getresponse()
+            data = response.read()
+        if response.status < http.client.MULTIPLE_CHOICES:
             return json.loads(data)
     except (OSError, ValueError, http.client.HTTPException) as error:
-        raise Failed(f"no usable answer from {place.netloc}: {error}") from None
-    retry = answer.getheader("Retry-After", "")
-    said = " ".join(data.decode(errors="replace").split())
-    raise Refused(f"{place.netloc} answers {answer.status}: {said}", float(retry) if retry.isdecimal() else 0.0)
+        raise Failed(f"no usable answer from {url.netloc}: {error}") from None
+    retry_after = response.getheader("Retry-After", "")
+    detail = " ".join(data.decode(errors="replace").split())
+    raise Refused(
+        f"{url.netloc} answers {response.status}: {detail}", float(retry_after) if retry_after.isdecimal() else 0.0
+    )
 
 
 class Api:
-    """One address at a provider, seen from this server for one attempt. Every call may raise Failed."""
+    """A provider's API for one address, as used by this server for one attempt. Every method may raise Failed."""
 
     ENDPOINT: str
     OWN_ID: str
@@ -65,7 +67,7 @@ class Api:
         return int(request(METADATA, self.OWN_ID))
 
     def call(self, path: str, body: object = None) -> Any:
-        """Return the API's answer."""
+        """Send an authenticated request and return the decoded response."""
         return request(self.endpoint, path, self.token, body)
 
 
@@ -76,14 +78,14 @@ class Hetzner(Api):
 
     @cached_property
     def floating_ip(self) -> Any:
-        """What the project's list says of the address. The API finds none by its address."""
+        """The address's entry in the project's list of Floating IPs. The API has no lookup by address."""
         page = 1
         while page:
-            answer = self.call(f"/v1/floating_ips?page={page}&per_page=50")
-            for each in answer["floating_ips"]:
-                if each["ip"] == self.address:
-                    return each
-            page = answer["meta"]["pagination"]["next_page"]
+            response = self.call(f"/v1/floating_ips?page={page}&per_page=50")
+            for floating_ip in response["floating_ips"]:
+                if floating_ip["ip"] == self.address:
+                    return floating_ip
+            page = response["meta"]["pagination"]["next_page"]
         raise Failed(f"the token's project has no Floating IP {self.address}")
 
     def is_here(self) -> bool:
@@ -91,12 +93,12 @@ class Hetzner(Api):
         return bool(self.floating_ip["server"] == self.server)
 
     def move(self) -> None:
-        """Begin to assign it to this server."""
+        """Start assigning the address to this server."""
         path = f"/v1/floating_ips/{self.floating_ip['id']}/actions/assign"
         self.action = self.call(path, {"server": self.server})["action"]["id"]
 
     def has_arrived(self) -> bool:
-        """Return whether that is done."""
+        """Return whether the move is complete."""
         action = self.call(f"/v1/actions/{self.action}")["action"]
         if action["status"] == "error":
             raise Failed(f"Hetzner gave up the move: {action['error']['message']}")
@@ -109,17 +111,17 @@ class DigitalOcean(Api):
     ENDPOINT, OWN_ID = "https://api.digitalocean.com", "/metadata/v1/id"
 
     def is_here(self) -> bool:
-        """Return whether the address is assigned to this Droplet, and stays: a locked one may be on its way out."""
-        found = self.call(f"/v2/reserved_ips/{self.address}")["reserved_ip"]
-        return self.server == (found["droplet"] or {}).get("id") and not found.get("locked")
+        """Return whether the address is assigned to this Droplet and not locked. A locked one may be moving away."""
+        reserved_ip = self.call(f"/v2/reserved_ips/{self.address}")["reserved_ip"]
+        return self.server == (reserved_ip["droplet"] or {}).get("id") and not reserved_ip.get("locked")
 
     def move(self) -> None:
-        """Begin to assign it to this Droplet."""
+        """Start assigning the address to this Droplet."""
         body = {"type": "assign", "droplet_id": self.server}
         self.action = self.call(f"/v2/reserved_ips/{self.address}/actions", body)["action"]["id"]
 
     def has_arrived(self) -> bool:
-        """Return whether that is done."""
+        """Return whether the move is complete."""
         status = self.call(f"/v2/reserved_ips/{self.address}/actions/{self.action}")["action"]["status"]
         if status == "errored":
             raise Failed("DigitalOcean gave up the move")

@@ -1,15 +1,15 @@
-"""What the design tells the announcer."""
+"""The announcer's settings, as written by the design."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The options of ``announce``, and what this host must know beside them.
+    """The options of ``announce``, and facts about this host.
 
     ``in_charge``: the file that holds the term while this site is in charge; "" if that does not matter. ``holder``:
-    the file that says whether this host holds the floating address; "" if no other host could. ``alone``: the file
-    that says whether it reaches no other edge host. ``addresses``: where customers must go.
+    the file that records whether this host holds the floating address; "" if no other host could. ``alone``: the
+    file that records whether it reaches no other edge host. ``addresses``: where traffic must go.
     """
 
     state: str
@@ -36,5 +36,5 @@ class Settings:
 
     @property
     def timeout_s(self) -> float:
-        """How long a command or a move may take: to begin again is no faster than to wait."""
+        """The time limit of a command or a move. It is generous, because starting over is no faster than waiting."""
         return max(30.0, 2 * self.takes_s)

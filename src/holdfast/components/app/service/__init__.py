@@ -1,1 +1,1 @@
-"""Programs that are shipped to servers as they are."""
+"""Programs that are shipped to servers unchanged."""

@@ -1,9 +1,9 @@
 #!/usr/bin/python3 -Es
-"""A folder that a host had for itself becomes a shared one. This runs as the application's own user.
+"""Turn a host's local folder into a shared one. Runs as the application's own user.
 
-sharing check OWN SHARED [OWN SHARED …]     say why one of them cannot be shared
+sharing check OWN SHARED [OWN SHARED …]     fail with the reason if a folder cannot be shared
 sharing merge OWN SHARED [OWN SHARED …]     copy the files there, and leave a link; the application is stopped
-sharing tell OWN …                          say what `merge` has done, once
+sharing tell OWN …                          print the report of `merge`, once
 """
 
 import filecmp
@@ -20,26 +20,29 @@ from holdfast.host import files
 from holdfast.host.errors import Failed
 
 SQLITE, SMALLEST_PAGE = b"SQLite format 3\0", 512
-# Holdfast's own note of the releases that ran here.
+# Holdfast's own record of the releases that ran here.
 NOT_SHARED = ".released"
 NOTE_LENGTH = 2000
 
 
-def check(own: Path, shared: Path) -> None:
-    """Raise Failed when sharing would damage files, or hide them. Raises OSError for one that cannot be read."""
-    if not os.path.lexists(own):
+def check(local_folder: Path, shared: Path) -> None:
+    """Raise Failed if sharing would damage or hide files. Raises OSError for a file that cannot be read."""
+    if not os.path.lexists(local_folder):
         return
-    if own.is_symlink():
-        before = own.readlink()
-        if before != shared and before.is_dir() and any(before.iterdir()):
+    if local_folder.is_symlink():
+        old_target = local_folder.readlink()
+        if old_target != shared and old_target.is_dir() and any(old_target.iterdir()):
             raise Failed(
-                f"the files of {own} are in {before}, and would now be looked for in {shared}. Put `files` back into "
-                f"its former order, or move them there and remove the link {own} on every host"
+                f"the files of {local_folder} are in {old_target}, and would now be looked for in {shared}. "
+                "Put `files` back into its former order, "
+                f"or move them there and remove the link {local_folder} on every host"
             )
         return
-    if not os.access(own.parent, os.W_OK):
-        raise Failed(f"{own} cannot become a link: give {own.parent} to the application's user (chown)")
-    for path in entries(own):
+    if not os.access(local_folder.parent, os.W_OK):
+        raise Failed(
+            f"{local_folder} cannot become a link: give {local_folder.parent} to the application's user (chown)"
+        )
+    for path in entries(local_folder):
         if is_sqlite(path):
             raise Failed(
                 f"{path} is an SQLite database, which a shared folder would damage. Name its folder under "
@@ -48,17 +51,17 @@ def check(own: Path, shared: Path) -> None:
 
 
 def is_sqlite(path: Path) -> bool:
-    """Tell whether a file is such a database. Few need opening, and the application may remove any meanwhile."""
+    """Return whether a file is an SQLite database. Most are ruled out by size; any may vanish meanwhile."""
     with suppress(FileNotFoundError):
-        found = path.lstat()
-        if stat.S_ISREG(found.st_mode) and found.st_size % SMALLEST_PAGE == 0:
+        file_stat = path.lstat()
+        if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size % SMALLEST_PAGE == 0:
             with path.open("rb") as file:
                 return file.read(len(SQLITE)) == SQLITE
     return False
 
 
 def entries(folder: Path) -> Iterator[Path]:
-    """Yield all that is below a folder, each directory before its content. Raises OSError."""
+    """Yield all paths below a folder, each directory before its contents. Raises OSError."""
     for path in sorted(folder.iterdir()) if folder.is_dir() else ():
         if path.name != NOT_SHARED:
             yield path
@@ -66,96 +69,100 @@ def entries(folder: Path) -> Iterator[Path]:
                 yield from entries(path)
 
 
-def merge(own: Path, shared: Path) -> None:
-    """Make a folder a link to the shared one, which gets its files."""
-    if not own.is_symlink():
-        files.remove_empty(own)
-        if own.is_dir():
-            hand_over(own, shared)
-    if not own.is_symlink() or own.readlink() != shared:
-        files.link(own, str(shared))
+def merge(local_folder: Path, shared: Path) -> None:
+    """Copy a local folder's files into the shared folder, and replace it with a link to that."""
+    if not local_folder.is_symlink():
+        files.remove_empty(local_folder)
+        if local_folder.is_dir():
+            hand_over(local_folder, shared)
+    if not local_folder.is_symlink() or local_folder.readlink() != shared:
+        files.link(local_folder, str(shared))
 
 
-def hand_over(own: Path, shared: Path) -> None:
-    """Copy a folder's files into the shared one, and put it aside. After an interruption it goes on."""
-    check(own, shared)
-    names = (own.with_name(f"{own.name}.before-sharing{number or ''}") for number in count())
-    aside = next(each for each in names if not os.path.lexists(each))
+def hand_over(local_folder: Path, shared: Path) -> None:
+    """Copy a local folder's files into the shared one, then rename it. Safe to repeat after an interruption."""
+    check(local_folder, shared)
+    names = (local_folder.with_name(f"{local_folder.name}.before-sharing{number or ''}") for number in count())
+    old_copy = next(candidate for candidate in names if not os.path.lexists(candidate))
     try:
         shared.stat()
     except PermissionError:
         # A standby site's folder is closed, and its mirror would delete what was copied there.
-        note = f"{own} is shared now, but this site stands by: what this host had is only in {aside}."
+        report = f"{local_folder} is shared now, but this site stands by: what this host had is only in {old_copy}."
     else:
-        note = bring_all(own, shared, aside)
+        report = bring_all(local_folder, shared, old_copy)
     with suppress(Failed, OSError):
-        files.replace(note_file(own), f"{note}\n".encode(errors="replace"))
-    files.move(own, aside)
+        files.replace(note_file(local_folder), f"{report}\n".encode(errors="replace"))
+    files.move(local_folder, old_copy)
 
 
-def bring_all(own: Path, shared: Path, aside: Path) -> str:
-    """Copy a folder's files into the shared one; return the words for the operator."""
-    differing = [path.relative_to(own) for path in entries(own) if not bring(path, shared / path.relative_to(own))]
-    note = f"{own} is shared now. What this host had is also in {aside}: delete that when all is well."
+def bring_all(local_folder: Path, shared: Path, old_copy: Path) -> str:
+    """Copy a local folder's files into the shared one, and return a report for the operator."""
+    differing = [
+        path.relative_to(local_folder)
+        for path in entries(local_folder)
+        if not bring(path, shared / path.relative_to(local_folder))
+    ]
+    report = f"{local_folder} is shared now. What this host had is also in {old_copy}: delete that when all is well."
     if differing:
-        note += f" Other hosts had different files under {len(differing)} of its names, such as {differing[0]}."
-        note += " The newer ones are shared."
+        report += f" Other hosts had different files under {len(differing)} of its names, such as {differing[0]}."
+        report += " The newer ones are shared."
     files.flush(shared)
-    return note
+    return report
 
 
 def bring(path: Path, target: Path) -> bool:
-    """Copy one thing, unless something newer is there; return False when what was there differs from it."""
-    mine = path.lstat()
+    """Copy a file, folder or link, unless the target is newer. Return False if an existing target differed."""
+    source_stat = path.lstat()
     try:
-        there = target.lstat()
+        target_stat = target.lstat()
     except FileNotFoundError:
-        there = None
-    if there and stat.S_IFMT(there.st_mode) != stat.S_IFMT(mine.st_mode):
+        target_stat = None
+    if target_stat and stat.S_IFMT(target_stat.st_mode) != stat.S_IFMT(source_stat.st_mode):
         raise Failed(f"{path} and {target} are not of one kind (file, folder, link): rename one of them")
-    if stat.S_ISDIR(mine.st_mode):
-        target.mkdir(mode=mine.st_mode & 0o777 | 0o700, exist_ok=True)
-    elif stat.S_ISLNK(mine.st_mode):
-        if there:
+    if stat.S_ISDIR(source_stat.st_mode):
+        target.mkdir(mode=source_stat.st_mode & 0o777 | 0o700, exist_ok=True)
+    elif stat.S_ISLNK(source_stat.st_mode):
+        if target_stat:
             return target.readlink() == path.readlink()
         target.symlink_to(path.readlink())
-    elif stat.S_ISREG(mine.st_mode):
-        same = not there or filecmp.cmp(path, target, shallow=False)
-        if not there or (not same and there.st_mtime_ns < mine.st_mtime_ns):
+    elif stat.S_ISREG(source_stat.st_mode):
+        same = not target_stat or filecmp.cmp(path, target, shallow=False)
+        if not target_stat or (not same and target_stat.st_mtime_ns < source_stat.st_mtime_ns):
             # Not files.copy, which lists the whole folder for each file.
             draft = target.with_name(f".sharing-{os.uname().nodename}")
             draft.unlink(missing_ok=True)
             shutil.copyfile(path, draft)
-            draft.chmod(mine.st_mode & 0o777)
-            os.utime(draft, ns=(mine.st_atime_ns, mine.st_mtime_ns))
+            draft.chmod(source_stat.st_mode & 0o777)
+            os.utime(draft, ns=(source_stat.st_atime_ns, source_stat.st_mtime_ns))
             files.move(draft, target)
         return same
     return True
 
 
-def note_file(own: Path) -> Path:
-    """Return where `merge` leaves its words for the operator."""
-    return own.with_name(f"{own.name}.untold")
+def note_file(local_folder: Path) -> Path:
+    """Return the file in which `merge` leaves its report for the operator."""
+    return local_folder.with_name(f"{local_folder.name}.untold")
 
 
-def tell(note: Path) -> None:
-    """Print a note and remove it. The application may have put anything in its place."""
+def tell(report_path: Path) -> None:
+    """Print a report and remove it. The file is untrusted: the application may have replaced it."""
     with suppress(OSError):
-        if note.is_file():
-            with note.open(errors="replace") as file:
+        if report_path.is_file():
+            with report_path.open(errors="replace") as file:
                 print("".join(filter(str.isprintable, file.read(NOTE_LENGTH))))
-            note.unlink()
+            report_path.unlink()
 
 
-def main(verb: str, *words: str) -> None:
-    """Do what the first word says. Raises Failed, OSError."""
-    paths = [Path(each) for each in words]
+def main(verb: str, *arguments: str) -> None:
+    """Run the subcommand ``verb``. Raises Failed or OSError."""
+    paths = [Path(argument) for argument in arguments]
     if verb == "tell":
-        for own in paths:
-            tell(note_file(own))
+        for local_folder in paths:
+            tell(note_file(local_folder))
         return
-    for own, shared in zip(paths[::2], paths[1::2], strict=True):
-        {"check": check, "merge": merge}[verb](own, shared)
+    for local_folder, shared in zip(paths[::2], paths[1::2], strict=True):
+        {"check": check, "merge": merge}[verb](local_folder, shared)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
 #!/usr/bin/python3 -BEs
-"""app-single SETTINGS [began JOB | ended JOB | status]: what runs once in the cluster runs here, or elsewhere.
+"""app-single SETTINGS [began JOB | ended JOB | status]: the guard that runs single workers and jobs on one host.
 
-The guards of all hosts want the same lock. Who has it starts the target with all single workers and timers, and
-renews its lease. A guard that cannot renew it kills them all long before the lease ends and another one may start
-them: they never run twice. The settings name the lock, the target and its units.
+The guards of all hosts compete for one lock. The holder starts the target with all single workers and timers, and
+renews its lease. A guard that cannot renew the lease kills them long before it expires and another guard may start
+them, so they never run twice. The settings name the lock, the target and its units.
 """
 
 import json
@@ -24,17 +24,17 @@ from holdfast.host.peers import credentials
 from holdfast.host.waiting import FOREVER
 
 Data = dict[str, Any]
-# A lease ends so long after its last renewal; so often it is renewed; so long after the last one all is killed.
-# (A try takes `REQUEST_TIMEOUT_S` for each broker.)
+# The lease's lifetime, the interval of renewals, and the time after the last renewal at which all units are killed.
+# (An attempt takes up to `REQUEST_TIMEOUT_S` for each broker.)
 LEASE_S, RENEW_S, FENCE_AFTER_S = 10, 2.0, 5.0
-# So often the others look whether they are needed.
+# How often the other guards try to take the lock.
 POLL_S = 2.0
 REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
-# Taking writes twice to the disks of the dcs, and a lock whose answer is lost stays taken until its lease ends.
+# Taking the lock costs two disk writes in the dcs, and if the response is lost it stays taken until the lease ends.
 TAKE_TIMEOUT_S = 2.0
-# What is told of units.
+# The unit properties that `status` reports.
 ASKED = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
-# How a job ended that a release, or another restart, did not wait for any longer.
+# The result of a job that a release or another restart stopped waiting for.
 STOPPED = "stopped"
 
 
@@ -47,7 +47,7 @@ class Job(NamedTuple):
 
 
 class Settings(NamedTuple):
-    """The ``lock`` and the way to its brokers, and the ``target`` with the ``units`` that run on one host only."""
+    """The ``lock`` and how to reach its brokers, and the ``target`` with the ``units`` that run on one host only."""
 
     lock: str
     host: str
@@ -59,7 +59,7 @@ class Settings(NamedTuple):
 
 
 class Store:
-    """The application's lock and notes in the dcs, through the brokers: see `LockTerms`."""
+    """The application's lock and job records in the dcs, accessed through the brokers: see `LockTerms`."""
 
     def __init__(self, settings: Settings) -> None:
         # Certificates are read again for each connection.
@@ -69,7 +69,7 @@ class Store:
         self._lock = settings.lock
 
     def take(self) -> str:
-        """Return the lease under which the lock is ours now, "" when somebody else has it. Raises DcsError."""
+        """Take the lock and return its lease, or "" if another host holds it. Raises DcsError."""
         if self.read("host"):
             return ""
         # The first broker is the one that has just answered.
@@ -85,22 +85,22 @@ class Store:
         self._ask("/release", lease=lease)
 
     def read(self, name: str) -> str:
-        """Return what stands under a name, "" for nothing. Raises DcsError."""
+        """Return the text stored under a name, or "" if there is none. Raises DcsError."""
         return str(self._ask("/read", name=name)["text"])
 
     def write(self, name: str, text: str) -> None:
-        """Write something under a name. Raises DcsError."""
+        """Store a text under a name. Raises DcsError."""
         self._ask("/write", name=name, text=text)
 
-    def _ask(self, path: str, **words: str) -> Data:
-        return self._brokers.post(path, {"lock": self._lock} | words)
+    def _ask(self, path: str, **fields: str) -> Data:
+        return self._brokers.post(path, {"lock": self._lock} | fields)
 
 
-def systemctl(*words: str) -> str:
-    """Run systemctl and return its output. Raises Failed if it cannot start: the guard's end then kills all units."""
+def systemctl(*arguments: str) -> str:
+    """Run systemctl and return stdout. Raises Failed if it cannot start: the guard's exit then kills all units."""
     # A stop waits for a job as long as its unit allows; the watchdog ends a guard that hangs.
-    done = commands.systemctl(*words, timeout_s=FOREVER)
-    return done.checked() if done.exit_code == commands.NOT_FOUND else done.stdout
+    result = commands.systemctl(*arguments, timeout_s=FOREVER)
+    return result.checked() if result.exit_code == commands.NOT_FOUND else result.stdout
 
 
 def say(text: str) -> None:
@@ -109,40 +109,40 @@ def say(text: str) -> None:
 
 
 def watch(settings: Settings) -> None:
-    """Take the lease whenever nobody else has it, until this service ends."""
-    store, over = Store(settings), threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: over.set())
-    # What a guard before this one left: another host may have begun already.
+    """Take the lock whenever it is free, until this service stops."""
+    store, stopping = Store(settings), threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stopping.set())
+    # Kill whatever a previous guard left running: another host may have taken over already.
     systemctl("kill", "--signal=KILL", *settings.units)
     systemctl("stop", settings.target)
     notify("READY=1")
-    while not over.is_set():
+    while not stopping.is_set():
         notify("WATCHDOG=1")
         with suppress(DcsError):
             if lease := store.take():
-                hold(store, settings, lease, over)
-        over.wait(POLL_S)
+                hold(store, settings, lease, stopping)
+        stopping.wait(POLL_S)
 
 
-def hold(store: Store, settings: Settings, lease: str, over: threading.Event) -> None:
-    """Run all that runs once, for as long as the lease is ours. Raises DcsError, but only before the start."""
-    late = overdue(store, settings)
-    # Taking the lock and reading the notes may have used up the lease, or the time to kill within it.
+def hold(store: Store, settings: Settings, lease: str, stopping: threading.Event) -> None:
+    """Run the single workers and jobs for as long as the lease is held. Raises DcsError only before they start."""
+    overdue_units = overdue(store, settings)
+    # Taking the lock and reading the job records may have used up the lease, or the margin for fencing.
     notify("WATCHDOG=1")
-    renewed = time.monotonic()
-    if not store.renew(lease) or time.monotonic() - renewed > FENCE_AFTER_S:
+    renewed_at = time.monotonic()
+    if not store.renew(lease) or time.monotonic() - renewed_at > FENCE_AFTER_S:
         say("cannot renew the lease in time: starting nothing")
         return
     say("this host runs the single workers and jobs now")
-    systemctl("start", "--no-block", settings.target, *late)
-    while not over.wait(RENEW_S):
+    systemctl("start", "--no-block", settings.target, *overdue_units)
+    while not stopping.wait(RENEW_S):
         notify("WATCHDOG=1")
-        asked = time.monotonic()
+        requested_at = time.monotonic()
         try:
-            renewed = asked if store.renew(lease) else 0.0
+            renewed_at = requested_at if store.renew(lease) else 0.0
         except DcsError as error:
             say(str(error))
-        if time.monotonic() - renewed > FENCE_AFTER_S:
+        if time.monotonic() - renewed_at > FENCE_AFTER_S:
             say("cannot renew the lease: killing the single workers and jobs before another host takes over")
             systemctl("stop", "--no-block", settings.target)
             systemctl("kill", "--signal=KILL", *settings.units)
@@ -154,85 +154,85 @@ def hold(store: Store, settings: Settings, lease: str, over: threading.Event) ->
 
 
 def overdue(store: Store, settings: Settings) -> list[str]:
-    """Return the units of jobs that are due now; say which job died with its host.
+    """Return the units of the jobs that are due now, and log the jobs that died with their host.
 
-    Their time came while no host had the lease, or a release cut them off.
+    A job is due if its time came while no host held the lease, or if a release interrupted it.
     """
-    found, now = [], datetime.now(UTC)
+    due_units, now = [], datetime.now(UTC)
     for name, job in settings.jobs.items():
-        last = json.loads(store.read(f"jobs/{name}") or "{}")
-        if last.get("began") and not last.get("ended"):
-            last |= {"ended": now.isoformat(), "result": "cut off"}
-            say(f"job {name} was cut off on {last['host']}")
-        if last.get("result") == STOPPED:
-            say(f"job {name} was cut off on {last['host']} by a restart: it runs again")
-            found.append(job.unit)
-        elif last and following(job.at, datetime.fromisoformat(last["due"])) < now:
-            found.append(job.unit)
+        last_run = json.loads(store.read(f"jobs/{name}") or "{}")
+        if last_run.get("began") and not last_run.get("ended"):
+            last_run |= {"ended": now.isoformat(), "result": "cut off"}
+            say(f"job {name} was cut off on {last_run['host']}")
+        if last_run.get("result") == STOPPED:
+            say(f"job {name} was cut off on {last_run['host']} by a restart: it runs again")
+            due_units.append(job.unit)
+        elif last_run and following(job.at, datetime.fromisoformat(last_run["due"])) < now:
+            due_units.append(job.unit)
         else:
-            last["due"] = now.isoformat()
-        store.write(f"jobs/{name}", json.dumps(last))
-    return found
+            last_run["due"] = now.isoformat()
+        store.write(f"jobs/{name}", json.dumps(last_run))
+    return due_units
 
 
 def following(calendar: str, after: datetime) -> datetime:
-    """Return when a schedule is due for the first time after a moment; far away when it never is."""
+    """Return the first time after ``after`` at which a schedule is due, or ``datetime.max`` if it never is."""
     argv = ("systemd-analyze", "calendar", f"--base-time={after:%Y-%m-%d %H:%M:%S} UTC", calendar)
-    told = commands.run(argv, CALENDAR_TIMEOUT_S, env=os.environ | {"TZ": "UTC"}).stdout
-    for line in told.splitlines():
-        words = line.split()
-        if line.strip().startswith("Next elapse:") and len(words) >= 5:
-            return datetime.fromisoformat(f"{words[3]} {words[4]}").replace(tzinfo=UTC)
+    stdout = commands.run(argv, CALENDAR_TIMEOUT_S, env=os.environ | {"TZ": "UTC"}).stdout
+    for line in stdout.splitlines():
+        fields = line.split()
+        if line.strip().startswith("Next elapse:") and len(fields) >= 5:
+            return datetime.fromisoformat(f"{fields[3]} {fields[4]}").replace(tzinfo=UTC)
     return datetime.max.replace(tzinfo=UTC)
 
 
 def note(settings: Settings, event: str, name: str) -> None:
-    """Write down that a job began or ended, and how."""
+    """Record in the dcs that a job began, or that it ended and with which result."""
     store, now, calendar = Store(settings), datetime.now(UTC), settings.jobs[name].at
     with suppress(DcsError):
-        known: Data = json.loads(store.read(f"jobs/{name}") or "{}")
+        job_state: Data = json.loads(store.read(f"jobs/{name}") or "{}")
         if event == "began":
-            known = begun(known, calendar, now) | {"host": settings.host}
+            job_state = begun(job_state, calendar, now) | {"host": settings.host}
         else:
-            how = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
+            outcome = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
             if is_stopping(settings.target):
-                how["result"] = STOPPED
-            known |= ended(known, calendar, now) | how
-        store.write(f"jobs/{name}", json.dumps(known))
+                outcome["result"] = STOPPED
+            job_state |= ended(job_state, calendar, now) | outcome
+        store.write(f"jobs/{name}", json.dumps(job_state))
 
 
 def is_stopping(target: str) -> bool:
-    """Return whether all that runs once here is being stopped: a release, a restart, a shutdown."""
+    """Return whether the target is being stopped, as for a release, a restart or a shutdown."""
     return bool(systemctl("show", "--property=Job", "--value", target).strip().strip("0"))
 
 
-def begun(last: Data, calendar: str, now: datetime) -> Data:
-    """Return what is known of a job that begins: also how late it is."""
-    due = following(calendar, datetime.fromisoformat(last["due"])) if "due" in last else now
+def begun(last_run: Data, calendar: str, now: datetime) -> Data:
+    """Return the record of a job that starts now, including its delay."""
+    due = following(calendar, datetime.fromisoformat(last_run["due"])) if "due" in last_run else now
     return {"began": now.isoformat(), "due": now.isoformat(), "late_s": max(int((now - due).total_seconds()), 0)}
 
 
-def ended(last: Data, calendar: str, now: datetime) -> Data:
-    """Return what is new of a job that ends: also the time that it left out because it was still at work."""
-    due = following(calendar, datetime.fromisoformat(last["began"])) if "began" in last else now
+def ended(last_run: Data, calendar: str, now: datetime) -> Data:
+    """Return the fields to add when a job ends. ``left_out`` is a due time that it missed by still running."""
+    due = following(calendar, datetime.fromisoformat(last_run["began"])) if "began" in last_run else now
     return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
 
 
 def status(settings: Settings) -> Data:
-    """Return who has the lease, how its units are when it is this host, and how each job ended last."""
+    """Return the lock's holder, the states of the units if that is this host, and each job's last run."""
     store = Store(settings)
     host = store.read("host")
     units = settings.units if host == settings.host else []
-    states = systemctl("show", f"--property={ASKED}", *units).split("\n\n") if units else []
-    told = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in states]
+    blocks = systemctl("show", f"--property={ASKED}", *units).split("\n\n") if units else []
+    unit_states = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
     jobs = {name: json.loads(store.read(f"jobs/{name}") or "{}") for name in settings.jobs}
-    active = {each["Id"] for each in told if each["ActiveState"] in ("activating", "active")}
+    active = {unit_state["Id"] for unit_state in unit_states if unit_state["ActiveState"] in ("activating", "active")}
     busy = {name: job.stop_within_s for name, job in settings.jobs.items() if job.unit in active}
-    return {"host": host, "here": host == settings.host, "units": told, "jobs": jobs, "busy": busy}
+    return {"host": host, "here": host == settings.host, "units": unit_states, "jobs": jobs, "busy": busy}
 
 
 def main() -> None:
-    """Do what the words say."""
+    """Run the subcommand given on the command line."""
     settings = records.parse(Settings, Path(sys.argv[1]).read_text())
     if sys.argv[2:3] == ["status"]:
         try:

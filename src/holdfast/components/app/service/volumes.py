@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -Es
-"""Refuses a container image with a `VOLUME`: Podman erases those whenever the container stops.
+"""Refuse a container image with a `VOLUME`: Podman erases volumes whenever the container stops.
 
 volumes CONTAINER [ALLOWED_PATH…] IMAGE_FOLDER
 
@@ -22,7 +22,7 @@ from holdfast.host.errors import Failed
 def read_volumes(image: Path) -> set[str]:
     """Return the absolute paths of the volumes that a directory in the OCI layout declares.
 
-    Raises Failed if it is no readable image.
+    Raises Failed if the directory is not a readable image.
     """
     try:
         index = json.loads((image / "index.json").read_bytes())
@@ -40,9 +40,9 @@ def _read_blob(image: Path, digest: str) -> Any:
 
 
 def refuse_volumes(container: str, allowed: Collection[str], new: set[str], running: set[str]) -> None:
-    """Raise Failed, with the way forward, if the new or the running image has a volume that is not allowed."""
-    kept = f"/var/lib/{container}"
-    erased = sorted((new | running) - {kept, *allowed})
+    """Raise Failed, with instructions, if the new or the running image has a volume that is not allowed."""
+    state_dir = f"/var/lib/{container}"
+    erased = sorted((new | running) - {state_dir, *allowed})
     if not erased:
         return
     lines = [f"the image declares VOLUME {json.dumps(erased)}, and every restart or reboot erases the files there."]
@@ -52,7 +52,7 @@ def refuse_volumes(container: str, allowed: Collection[str], new: set[str], runn
             # Not straight into the application's folder, where root could follow a link.
             copy = ("podman", "cp", f"{container}:{path}", f"/root/{container}{path.replace('/', '-')}")
             lines.append(f"  {shlex.join(copy)}")
-    lines.append(f"Configure the application to keep its data in {kept}, and move any saved files there.")
+    lines.append(f"Configure the application to keep its data in {state_dir}, and move any saved files there.")
     lines.append(f"Then add to its layer: discard_volumes: {json.dumps(sorted({*allowed, *erased}))}")
     raise Failed("\n".join(lines))
 

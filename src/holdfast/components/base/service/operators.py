@@ -1,8 +1,8 @@
 #!/usr/bin/python3 -Es
-"""Who may log in: base-operators check|settle USER LIST
+"""base-operators check|settle USER LIST: restrict SSH logins to the listed keys.
 
-The user's authorized_keys becomes a copy of the list. It is no file of the design: those are removed when the design
-gives them up, and then nobody could log in.
+The user's authorized_keys becomes a copy of the list. It is not a file of the design, because such a file is removed
+when the design drops it, and then nobody could log in.
 """
 
 import os
@@ -19,48 +19,50 @@ REMOVED = "removed_keys"
 
 
 def keys_in(path: Path) -> list[str]:
-    """Return the lines of a file that let somebody in."""
+    """Return the key lines of a file, without comments and blank lines."""
     lines = path.read_text(errors="replace").splitlines() if path.exists() else []
     return [line for line in map(str.strip, lines) if line and not line.startswith("#")]
 
 
-def unlisted(folder: Path, wanted: list[str]) -> list[str]:
-    """Return the lines with keys that are not wanted."""
-    data = {line.split()[1] for line in wanted}
-    return [line for name in (KEYS, MORE_KEYS) for line in keys_in(folder / name) if data.isdisjoint(line.split())]
+def unlisted(folder: Path, allowed: list[str]) -> list[str]:
+    """Return the authorized key lines whose key is not in ``allowed``."""
+    key_blobs = {line.split()[1] for line in allowed}
+    return [
+        line for name in (KEYS, MORE_KEYS) for line in keys_in(folder / name) if key_blobs.isdisjoint(line.split())
+    ]
 
 
-def is_settled(folder: Path, wanted: list[str]) -> bool:
-    """Tell whether exactly the wanted keys may log in."""
-    return keys_in(folder / KEYS) == wanted and not keys_in(folder / MORE_KEYS)
+def is_settled(folder: Path, allowed: list[str]) -> bool:
+    """Return whether exactly the allowed keys may log in."""
+    return keys_in(folder / KEYS) == allowed and not keys_in(folder / MORE_KEYS)
 
 
-def settle(folder: Path, wanted: list[str]) -> None:
-    """Let exactly the wanted keys in. A full disk or a power cut leaves the old file or the new one."""
+def settle(folder: Path, allowed: list[str]) -> None:
+    """Authorize exactly the allowed keys. A full disk or a power cut leaves either the old file or the new one."""
     folder.mkdir(mode=0o700, exist_ok=True)
-    removed = [*keys_in(folder / REMOVED), *unlisted(folder, wanted)]
+    removed = [*keys_in(folder / REMOVED), *unlisted(folder, allowed)]
     files.replace(folder / REMOVED, "".join(f"{line}\n" for line in removed), 0o600)
-    head = "# Written by Holdfast from ssh.operators. The next apply removes all other keys."
-    files.replace(folder / KEYS, "".join(f"{line}\n" for line in (head, *wanted)), 0o600)
+    header = "# Written by Holdfast from ssh.operators. The next apply removes all other keys."
+    files.replace(folder / KEYS, "".join(f"{line}\n" for line in (header, *allowed)), 0o600)
     files.remove(folder / MORE_KEYS)
 
 
-def main(verb: str, name: str, source: str) -> None:
-    """Do what the words ask for; the exit code of `check` is the answer."""
-    wanted, user = keys_in(Path(source)), pwd.getpwnam(name)
-    if not wanted:
-        sys.exit(f"{source} has no key")
-    # Root must not follow a link in somebody's home.
+def main(verb: str, user_name: str, list_file: str) -> None:
+    """Run ``check`` or ``settle``. Exit with 0 if exactly the listed keys are authorized."""
+    allowed, user = keys_in(Path(list_file)), pwd.getpwnam(user_name)
+    if not allowed:
+        sys.exit(f"{list_file} has no key")
+    # Root must not follow a link in a user's home.
     os.setgroups([])
     os.setgid(user.pw_gid)
     os.setuid(user.pw_uid)
     os.umask(0o077)
     folder = Path(user.pw_dir, ".ssh").resolve()
-    if others := unlisted(folder, wanted):
-        print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in others)}")
+    if unlisted_keys := unlisted(folder, allowed):
+        print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in unlisted_keys)}")
     if verb == "settle":
-        settle(folder, wanted)
-    sys.exit(0 if is_settled(folder, wanted) else 1)
+        settle(folder, allowed)
+    sys.exit(0 if is_settled(folder, allowed) else 1)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,10 @@
 #!/usr/bin/python3 -Es
-"""put-aside UNIT USER FOLDER SAID TEST NAME…: run before an engine starts that is worth more than all of its data.
+"""put-aside UNIT USER FOLDER PATTERN TEST NAME…: quarantine damaged data before an engine starts.
 
-If its previous run exited with an error, and its last output matches the pattern SAID, the entries of FOLDER that the
-output names go to the quarantine FOLDER.damaged. If it names none, those go for which the program TEST fails (it gets
-the path; "": there is no test). If none fails, NAME… go. So each start finds less damage, until one succeeds.
+For engines whose availability matters more than their data. If the previous run exited with an error, and its last
+output matches PATTERN, the entries of FOLDER that the output names move to FOLDER.damaged. If it names none, the
+entries move for which the program TEST fails (it gets the path; "" means no test). If none fails, NAME… move. So each
+start finds less damage, until one succeeds.
 """
 
 import os
@@ -16,55 +17,55 @@ from pathlib import Path
 from holdfast.host import commands, crashes, quarantine
 from holdfast.host.activity import DATA_STALL
 
-# Data are well, and may not be read or written now.
+# These errors mean that the data is intact, but cannot be read or written right now.
 NOT_DAMAGED = re.compile("no space left|permission denied|temporarily unavailable|too many open files", re.IGNORECASE)
 
 
-def complaints(words: list[str], said: str) -> list[str]:
-    """Return the words by which the engine says that something is damaged."""
-    return [text for text in words if re.search(said, text) and not NOT_DAMAGED.search(text)]
+def complaints(lines: list[str], pattern: str) -> list[str]:
+    """Return the lines in which the engine reports damage."""
+    return [text for text in lines if re.search(pattern, text) and not NOT_DAMAGED.search(text)]
 
 
-def named(words: list[str], there: list[str]) -> list[str]:
-    """Return what is named of what is there."""
-    return [name for name in there if any(re.search(rf"(?<![\w-]){re.escape(name)}\b", each) for each in words)]
+def named(lines: list[str], entries: list[str]) -> list[str]:
+    """Return the ``entries`` that are mentioned in ``lines``."""
+    return [name for name in entries if any(re.search(rf"(?<![\w-]){re.escape(name)}\b", line) for line in lines)]
 
 
 def fails(test: str, path: Path) -> bool:
-    """Tell whether data fail a test. Raises TimedOut, and OSError if it cannot start: that says nothing of them."""
+    """Return whether a path fails the test. Raises TimedOut, or OSError if it cannot start: neither means damage."""
     with commands.started((test, path), DATA_STALL, stdout=commands.DEVNULL, stderr=commands.DEVNULL) as process:
         return process.wait() != 0
 
 
-def become(user: str, aside: Path) -> None:
-    """Have no more rights from now on than the engine has, whose own these folders are."""
-    found = pwd.getpwnam(user)
-    if not aside.exists():
-        aside.mkdir(mode=0o700)
-        os.chown(aside, found.pw_uid, found.pw_gid, follow_symlinks=False)
+def become(user: str, quarantine_folder: Path) -> None:
+    """Create the quarantine folder, then switch to the engine's user, who owns these folders."""
+    account = pwd.getpwnam(user)
+    if not quarantine_folder.exists():
+        quarantine_folder.mkdir(mode=0o700)
+        os.chown(quarantine_folder, account.pw_uid, account.pw_gid, follow_symlinks=False)
     os.setgroups([])
-    os.setgid(found.pw_gid)
-    os.setuid(found.pw_uid)
+    os.setgid(account.pw_gid)
+    os.setuid(account.pw_uid)
 
 
-def main(unit: str, user: str, path: str, said: str, test: str, *names: str) -> None:
-    """Put aside what is damaged, if anything is."""
-    folder, aside = Path(path), Path(f"{path}.damaged")
-    words = complaints(crashes.read_fatal_output(unit), said)
-    if not words or not folder.is_dir():
+def main(unit: str, user: str, path: str, pattern: str, test: str, *names: str) -> None:
+    """Move damaged entries to the quarantine, if there are any."""
+    folder, quarantine_folder = Path(path), Path(f"{path}.damaged")
+    lines = complaints(crashes.read_fatal_output(unit), pattern)
+    if not lines or not folder.is_dir():
         return
-    become(user, aside)
-    there = sorted(each.name for each in folder.iterdir())
-    damaged = named(words, there) or [each for each in there if test and fails(test, folder / each)]
-    damaged = damaged or [name for name in names if name in there]
+    become(user, quarantine_folder)
+    entries = sorted(child.name for child in folder.iterdir())
+    damaged = named(lines, entries) or [name for name in entries if test and fails(test, folder / name)]
+    damaged = damaged or [name for name in names if name in entries]
     if not damaged:
         return
-    entry = quarantine.add_entry(aside)
+    entry = quarantine.add_entry(quarantine_folder)
     for name in damaged:
-        # It may be a mount of its own.
+        # The source may be on a separate mount.
         shutil.move(folder / name, entry / name)
         print(f"{folder / name} is damaged: it was put aside in {entry}")
-    quarantine.trim(aside)
+    quarantine.trim(quarantine_folder)
 
 
 if __name__ == "__main__":

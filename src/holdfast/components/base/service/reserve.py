@@ -1,9 +1,9 @@
 #!/usr/bin/python3 -Es
-"""base-reserve check|settle|usage: room on every disk with data, taken by a file that nobody needs.
+"""base-reserve check|settle|usage: reserve space on every disk with data, in a file that nothing needs.
 
-When a disk is full, the file goes: engines start again, and there is time to remove something. When there is room
-again, the file is recreated. ``check`` says what is due, and what fills the disk; it exits 0 when nothing is.
-``usage`` says at any time what fills each disk.
+When a disk is full, the file is deleted: engines start again, and there is time to remove something. When there is
+enough free space again, the file is recreated. ``check`` prints the action that is due and what fills the disk; it
+exits 0 if none is due. ``usage`` prints at any time what fills each disk.
 """
 
 import os
@@ -20,25 +20,32 @@ MOUNTS = Path("/proc/self/mounts")
 # On the disk of the ledger, which an apply has to write.
 HOME = Path("/var/lib/holdfast/reserve")
 DATA = "/var/lib/"
-# There podman mounts what is on another disk already, and takes it away again.
+# Podman's mounts here are temporary, and their contents are on another disk anyway.
 CONTAINERS = "/var/lib/containers"
 MIB = 2**20
 MOST_MIB = 1024
-# Of a disk: the reserve; and what of it is left free when the disk counts as full.
+# The reserve is 1/20 of its disk. The disk counts as full when its free space is below 1/4 of the reserve.
 SHARE, LEFT = 20, 4
-# So much room, in reserves, lets one be made: it must not fill the disk itself.
+# A reserve is created only if this many times its size is free, so that it does not fill the disk itself.
 ROOMY = 3
 DU_TIMEOUT_S = 12.0
 DELETED = " (deleted)"
-# They hold nine of ten files, so looking at them takes longest, and fill no disk.
+# These hold nine in ten files, so they take longest to scan, and they never fill a disk.
 PROGRAMS = ("/usr/lib", "/usr/share")
 
 
 def reserves(mounts: str) -> list[Path]:
-    """Return the path of each reserve: one at home, and one on every disk that is mounted where engines keep data."""
-    data = [where for where, kind in file_systems(mounts).items() if where.startswith(DATA) and kind in DISKS]
-    others = sorted({Path(where) for where in data if not where.startswith(CONTAINERS)})
-    return [HOME, *(where / ".holdfast-reserve" for where in others if not HOME.is_relative_to(where))]
+    """Return the path of each reserve: `HOME`, and one on every disk that is mounted where engines keep data."""
+    data_mounts = [
+        mount_point
+        for mount_point, kind in file_systems(mounts).items()
+        if mount_point.startswith(DATA) and kind in DISKS
+    ]
+    others = sorted({Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS)})
+    return [
+        HOME,
+        *(mount_point / ".holdfast-reserve" for mount_point in others if not HOME.is_relative_to(mount_point)),
+    ]
 
 
 def size_mib(total_mib: int) -> int:
@@ -47,7 +54,7 @@ def size_mib(total_mib: int) -> int:
 
 
 def due(total_mib: int, free_mib: int, there: bool) -> str:
-    """Return what is due on a disk: ``release``, ``make``, or nothing."""
+    """Return the action that is due on a disk: ``release``, ``make`` or "". ``there``: the reserve exists now."""
     size = size_mib(total_mib)
     if there:
         return "release" if free_mib < size // LEFT else ""
@@ -56,90 +63,93 @@ def due(total_mib: int, free_mib: int, there: bool) -> str:
 
 def mounted_below(folder: Path, mounts: str) -> list[str]:
     """Return where other disks are mounted below a folder."""
-    return [each for each in file_systems(mounts) if folder in Path(each).parents]
+    return [mount_point for mount_point in file_systems(mounts) if folder in Path(mount_point).parents]
 
 
-def heaviest(sizes: Iterable[tuple[int, str]], most: int = 3) -> list[tuple[int, str]]:
-    """Return the deepest folders and files of a list of heavy ones (MiB, path): not those that only hold another."""
-    known = sorted(sizes, reverse=True)
+def heaviest(sizes: Iterable[tuple[int, str]], limit: int = 3) -> list[tuple[int, str]]:
+    """Return the largest of the (MiB, path) pairs, leaving out folders that contain another listed path."""
+    largest_first = sorted(sizes, reverse=True)
     deepest = [
         (size, path)
-        for size, path in known
-        if not any(each.startswith(f"{path.rstrip('/')}/") for _, each in known if each != path)
+        for size, path in largest_first
+        if not any(other.startswith(f"{path.rstrip('/')}/") for _, other in largest_first if other != path)
     ]
-    return deepest[:most]
+    return deepest[:limit]
 
 
-def deleted_files(folder: Path, skipped: Sequence[str], least_mib: int) -> list[tuple[int, str]]:
-    """Return large files below a folder that are deleted but still open, which du cannot see, as (MiB, words)."""
-    found: dict[int, tuple[int, str]] = {}
+def deleted_files(folder: Path, skipped: Sequence[str], min_mib: int) -> list[tuple[int, str]]:
+    """Return (MiB, description) of large files below a folder that are deleted but still open. du misses those."""
+    by_inode: dict[int, tuple[int, str]] = {}
     for link in glob("/proc/[0-9]*/fd/*"):  # noqa: PTH207 (Path.glob fails when a process ends meanwhile)
         with suppress(OSError):
             path = Path(link).readlink()
-            here = path.is_relative_to(folder) and not any(map(path.is_relative_to, skipped))
-            if here and path.name.endswith(DELETED) and not str(path).startswith("/memfd:"):
-                facts, name = Path(link).stat(), str(path).removesuffix(DELETED)
-                words = f"{name}, deleted but held open by process {link.split('/')[2]}"
-                found.setdefault(facts.st_ino, (facts.st_blocks * 512 // MIB, words))
-    return [each for each in found.values() if each[0] >= least_mib]
+            is_on_disk = path.is_relative_to(folder) and not any(map(path.is_relative_to, skipped))
+            if is_on_disk and path.name.endswith(DELETED) and not str(path).startswith("/memfd:"):
+                file_stat, name = Path(link).stat(), str(path).removesuffix(DELETED)
+                description = f"{name}, deleted but held open by process {link.split('/')[2]}"
+                by_inode.setdefault(file_stat.st_ino, (file_stat.st_blocks * 512 // MIB, description))
+    return [entry for entry in by_inode.values() if entry[0] >= min_mib]
 
 
 def what_fills(folder: Path, total_mib: int) -> str:
-    """Return in words what takes most of a disk, "" when it is not known in time; under a tenth nothing is named."""
+    """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out without any."""
     # Not `-x`: on an overlay each file seems to be on another disk than its folder.
-    skipped, least_mib = (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
-    argv = ["du", "-am", f"--threshold={least_mib}M", *(f"--exclude={each}" for each in skipped), str(folder)]
-    # By timeout(1), which leaves us what du has found until then.
-    done = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", *argv], 2 * DU_TIMEOUT_S)
-    found = [(int(size), path) for size, _, path in (line.partition("\t") for line in done.stdout.splitlines())]
-    found += deleted_files(folder, skipped, least_mib)
-    named = ", ".join(f"{path} ({size} MB)" for size, path in heaviest(found) if path != str(folder))
-    return named or ("" if done.timed_out else "many small files")
+    skipped, min_mib = (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
+    argv = ["du", "-am", f"--threshold={min_mib}M", *(f"--exclude={excluded}" for excluded in skipped), str(folder)]
+    # Use timeout(1), which preserves the output that du has printed so far.
+    result = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", *argv], 2 * DU_TIMEOUT_S)
+    sizes = [(int(size), path) for size, _, path in (line.partition("\t") for line in result.stdout.splitlines())]
+    sizes += deleted_files(folder, skipped, min_mib)
+    summary = ", ".join(f"{path} ({size} MB)" for size, path in heaviest(sizes) if path != str(folder))
+    return summary or ("" if result.timed_out else "many small files")
 
 
 def disk_of(path: Path) -> tuple[Path, int, int]:
-    """Return where the disk of a file is mounted, its size and what is free for everybody (MiB)."""
-    where = next(each for each in path.parents if each.is_mount())
-    room = os.statvfs(path.parent)
-    return where, room.f_blocks * room.f_frsize // MIB, room.f_bavail * room.f_frsize // MIB
+    """Return the mount point of a file's disk, its size, and the space available to any user (MiB)."""
+    mount_point = next(parent for parent in path.parents if parent.is_mount())
+    stats = os.statvfs(path.parent)
+    return mount_point, stats.f_blocks * stats.f_frsize // MIB, stats.f_bavail * stats.f_frsize // MIB
 
 
 def check(paths: Sequence[Path]) -> str:
-    """Return in words what is due on all disks, "" when nothing is."""
-    notes = []
+    """Describe the actions that are due on all disks, or return "" if there are none."""
+    messages = []
     for path in paths:
-        where, total, free = disk_of(path)
-        match due(total, free, path.exists()):
+        mount_point, total_mib, free_mib = disk_of(path)
+        match due(total_mib, free_mib, path.exists()):
             case "release":
-                most = what_fills(where, total)
-                notes.append(
-                    f"the disk of {where} is full: {free} of {total} MB left; "
-                    f"{most and f'most is in {most}; '}remove something"
+                largest = what_fills(mount_point, total_mib)
+                messages.append(
+                    f"the disk of {mount_point} is full: {free_mib} of {total_mib} MB left; "
+                    f"{largest and f'most is in {largest}; '}remove something"
                 )
             case "make":
-                notes.append(f"{size_mib(total)} MB of the disk of {where} are kept for a day when it is full")
-    return "; ".join(notes)
+                messages.append(
+                    f"{size_mib(total_mib)} MB of the disk of {mount_point} are kept for a day when it is full"
+                )
+    return "; ".join(messages)
 
 
 def usage(paths: Sequence[Path]) -> str:
     """Return a line for each disk: how much is left, and what takes most of it."""
     return "\n".join(
-        f"{where}: {free} of {total} MB left; most is in {what_fills(where, total - free) or 'an unknown place'}"
-        for where, total, free in map(disk_of, paths)
+        f"{mount_point}: {free_mib} of {total_mib} MB left; "
+        f"most is in {what_fills(mount_point, total_mib - free_mib) or 'an unknown place'}"
+        for mount_point, total_mib, free_mib in map(disk_of, paths)
     )
 
 
 def settle(paths: Sequence[Path]) -> None:
-    """Do what is due."""
+    """Release or create each reserve as needed."""
     for path in paths:
-        _, total, free = disk_of(path)
-        match due(total, free, os.path.lexists(path)):
+        _, total_mib, free_mib = disk_of(path)
+        match due(total_mib, free_mib, os.path.lexists(path)):
             case "release":
                 path.unlink()
             case "make":
-                # An engine may own the folder: "x" writes to nothing that is there, and follows no link.
+                # An engine may own the folder: mode "x" never opens an existing file, and follows no link.
                 with path.open("xb") as file:
-                    os.posix_fallocate(file.fileno(), 0, size_mib(total) * MIB)
+                    os.posix_fallocate(file.fileno(), 0, size_mib(total_mib) * MIB)
 
 
 if __name__ == "__main__":

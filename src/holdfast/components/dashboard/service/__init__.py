@@ -1,1 +1,1 @@
-"""Serves the page that shows how the cluster is: members, alerts, charts, log lines, and what will run out."""
+"""Serves the page that shows the cluster's health: members, alerts, charts, log lines and forecasts."""

@@ -1,4 +1,4 @@
-"""Serve the page on the sockets that systemd opened, until nobody has looked for a while."""
+"""Serve the page on the sockets that systemd opened, and exit when idle."""
 
 import json
 import os
@@ -26,19 +26,19 @@ def main() -> None:
     settings = json.loads((folder / "settings.json").read_text())
     Page.login = Login(settings["users"], settings["sessions"])
     Page.sources = Sources(settings, folder)
-    for number in range(FIRST_SOCKET, FIRST_SOCKET + int(os.environ["LISTEN_FDS"])):
-        listener = socket.socket(fileno=number)
-        # Who comes from this very host came over SSH.
-        local = listener.getsockname()[0] == "127.0.0.1"
-        server = Server(listener, None if local else certificate(folder))
+    for descriptor in range(FIRST_SOCKET, FIRST_SOCKET + int(os.environ["LISTEN_FDS"])):
+        listener = socket.socket(fileno=descriptor)
+        # Connections to localhost come through an SSH tunnel, and need no TLS.
+        is_local = listener.getsockname()[0] == "127.0.0.1"
+        server = Server(listener, None if is_local else certificate(folder))
         threading.Thread(target=server.serve_forever, daemon=True).start()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    # It serves for as long as somebody looks.
+    # Keep serving while requests arrive.
     holds_within(lambda: time.monotonic() - Page.asked_s >= IDLE_S, FOREVER, interval_s=5)
 
 
 def certificate(folder: Path) -> ssl.SSLContext:
-    """Return what proves to browsers whom they speak to."""
+    """Return a TLS server context with the page's certificate."""
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(folder / "page.pem")
     return tls

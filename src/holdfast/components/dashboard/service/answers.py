@@ -1,4 +1,4 @@
-"""What the page shows, as data: each function is one of its questions."""
+"""The page's API. Each function in `ANSWERS` serves the endpoint of its name."""
 
 import json
 import time
@@ -11,7 +11,7 @@ from .history import absences, acts, leads
 from .sources import Sources
 
 Data = dict[str, Any]
-# What a browser asks with a question: "hours", "words", …
+# The query parameters of a request: "hours", "words", …
 Words = Mapping[str, str]
 
 HOUR_S, DAY_S = 3600.0, 86400.0
@@ -25,131 +25,135 @@ LOG_FIELDS = ("_time", "host", "unit", "program", "level", "_msg")
 MOST_LINES, MOST_CHANGES = 200, 50
 
 
-def members(sources: Sources, _words: Words) -> Data:
-    """Return how every host and member is, as `holdfast status` does."""
-    found: dict[tuple[str, str], Data] = {}
+def members(sources: Sources, _parameters: Words) -> Data:
+    """Return the state of every host and member, as `holdfast status` does."""
+    by_member: dict[tuple[str, str], Data] = {}
     for labels, number in sources.samples("holdfast_member_state"):
         key = labels["member"], labels["host"]
-        found[key] = {"member": key[0], "host": key[1], "state": STATES[int(number)]}
+        by_member[key] = {"member": key[0], "host": key[1], "state": STATES[int(number)]}
     for name in ("role", "reason", "warning"):
         for labels, _ in sources.samples(f"holdfast_member_{name}"):
-            if own := found.get((labels["member"], labels["host"])):
+            if member := by_member.get((labels["member"], labels["host"])):
                 # A member has one series for each of its warnings.
-                text = f"{own[name]}; {labels[name]}" if name == "warning" and name in own else labels[name]
-                own |= {name: text, "remedy": labels.get("remedy", "")}
+                text = f"{member[name]}; {labels[name]}" if name == "warning" and name in member else labels[name]
+                member |= {name: text, "remedy": labels.get("remedy", "")}
     answering = {labels["host"] for labels, up in sources.samples('up{job="host"}') if up}
     zones = sources.settings["hosts"].items()
     hosts = [{"name": name, "zone": zone, "answers": name in answering} for name, zone in zones]
-    return {"cluster": sources.settings["cluster"], "hosts": hosts, "members": [found[key] for key in sorted(found)]}
+    return {
+        "cluster": sources.settings["cluster"],
+        "hosts": hosts,
+        "members": [by_member[key] for key in sorted(by_member)],
+    }
 
 
-def alerts(sources: Sources, _words: Words) -> list[Data]:
-    """Return the alerts in force, urgent ones first, and those last that somebody is at."""
-    found = [
+def alerts(sources: Sources, _parameters: Words) -> list[Data]:
+    """Return the active alerts: unacknowledged before acknowledged, then urgent ones first."""
+    active = [
         {
-            "labels": each["labels"],
-            "what": each["annotations"]["what"],
-            "remedy": each["annotations"].get("remedy", ""),
-            "topic": each["annotations"].get("runbook", "").rpartition(" ")[2],
-            "since": each["startsAt"],
-            "urgent": each["labels"].get("severity") == "critical",
-            "acknowledged": bool(each["status"]["silencedBy"]),
+            "labels": alert["labels"],
+            "what": alert["annotations"]["what"],
+            "remedy": alert["annotations"].get("remedy", ""),
+            "topic": alert["annotations"].get("runbook", "").rpartition(" ")[2],
+            "since": alert["startsAt"],
+            "urgent": alert["labels"].get("severity") == "critical",
+            "acknowledged": bool(alert["status"]["silencedBy"]),
         }
-        for each in sources.alerts()
+        for alert in sources.alerts()
     ]
-    return sorted(found, key=lambda each: (each["acknowledged"], not each["urgent"], each["since"]))
+    return sorted(active, key=lambda alert: (alert["acknowledged"], not alert["urgent"], alert["since"]))
 
 
 def acknowledge(sources: Sources, labels: Mapping[str, str], user: str) -> None:
-    """Have nobody told of an alert again for a while: somebody is at it."""
+    """Silence an alert for `ACKNOWLEDGED`, because ``user`` is working on it."""
     now = datetime.now(UTC)
     sources.acknowledge(labels, user, now.isoformat(), (now + ACKNOWLEDGED).isoformat())
 
 
-def backups(sources: Sources, _words: Words) -> list[Data]:
-    """Return when the newest backups were made, and when one was restored for a trial."""
-    found: dict[tuple[str, str], Data] = {}
-    for labels, at in sources.samples('holdfast_member_fact{fact=~"newest_backup|proven"}'):
-        found.setdefault((labels["member"], labels["host"]), {"proven": 0.0})[labels["fact"]] = at
+def backups(sources: Sources, _parameters: Words) -> list[Data]:
+    """Return when the newest backups were made, and when a restore test last proved one."""
+    by_member: dict[tuple[str, str], Data] = {}
+    for labels, timestamp in sources.samples('holdfast_member_fact{fact=~"newest_backup|proven"}'):
+        by_member.setdefault((labels["member"], labels["host"]), {"proven": 0.0})[labels["fact"]] = timestamp
     return [
-        {"member": member, "host": host, "newest": each["newest_backup"], "proven": each["proven"]}
-        for (member, host), each in sorted(found.items())
-        if each.get("newest_backup")
+        {"member": member, "host": host, "newest": facts["newest_backup"], "proven": facts["proven"]}
+        for (member, host), facts in sorted(by_member.items())
+        if facts.get("newest_backup")
     ]
 
 
-def changes(sources: Sources, _words: Words) -> list[Data]:
-    """Return what changed in the last week, the newest first: leads, silent hosts, and what operators did."""
+def changes(sources: Sources, _parameters: Words) -> list[Data]:
+    """Return the last week's events, newest first: leader changes, unreachable hosts and operators' commands."""
     end_s, step_s = time.time(), 300.0
     week = (end_s - 7 * DAY_S, end_s, step_s)
     roles = sources.curves("holdfast_member_role", *week)
-    answers = sources.curves('avg_over_time(up{job="host"}[5m])', *week)
+    availability = sources.curves('avg_over_time(up{job="host"}[5m])', *week)
     lines = sources.lines("_time:7d program:=holdfast", 500)
-    did = ((moment(each["_time"]), each["_msg"]) for each in lines)
-    found = sorted((*leads(roles), *absences(answers, step_s), *acts(did)), reverse=True)
-    return [{"at": at, "what": what} for at, what in found[:MOST_CHANGES]]
+    commands = ((moment(line["_time"]), line["_msg"]) for line in lines)
+    events = sorted((*leads(roles), *absences(availability, step_s), *acts(commands)), reverse=True)
+    return [{"at": timestamp, "what": description} for timestamp, description in events[:MOST_CHANGES]]
 
 
-def forecasts(sources: Sources, _words: Words) -> list[Data]:
-    """Return what runs out or ends within a year, the soonest first.
+def forecasts(sources: Sources, _parameters: Words) -> list[Data]:
+    """Return the resources that run out or expire within a year, the soonest first.
 
-    What runs out is foreseen from the last two weeks; what ends has its day, and nobody but people can renew it.
+    Exhaustion is forecast from the last two weeks. An expiry has a fixed date, and only people can renew it.
     """
-    end_s, found = time.time(), list(_ends(sources))
-    for what, used in sources.settings["limits"]:
+    end_s, predictions = time.time(), list(_ends(sources))
+    for title, used in sources.settings["limits"]:
         for labels, points in sources.curves(used, end_s - 14 * DAY_S, end_s, HOUR_S):
             if fit := forecast(points):
                 days = {"days": fit.days, "earliest": fit.earliest, "latest": fit.latest}
-                found.append({"what": what.format(**labels), "used": points[-1][1], **days})
-    return sorted(found, key=lambda each: float(each["days"]))
+                predictions.append({"what": title.format(**labels), "used": points[-1][1], **days})
+    return sorted(predictions, key=lambda prediction: float(prediction["days"]))
 
 
 def _ends(sources: Sources) -> Iterator[Data]:
-    """Yield what ends on a day that is known, once for all hosts."""
+    """Yield the items that expire on a known date, each once for all hosts."""
     for labels, days in sources.samples('min by (fact) (holdfast_member_fact{fact=~"days until .+ ends"})'):
         if days < FAR_DAYS:
             yield {"what": labels["fact"].removeprefix("days until ").removesuffix(" ends"), "days": days}
 
 
-def charts(sources: Sources, words: Words) -> list[Data]:
+def charts(sources: Sources, parameters: Words) -> list[Data]:
     """Return all charts over the last hours: a curve for each host."""
-    length_s = min(float(words.get("hours", "24")), LONGEST_HOURS) * HOUR_S
+    length_s = min(float(parameters.get("hours", "24")), LONGEST_HOURS) * HOUR_S
     end_s, step_s = time.time(), max(length_s / POINTS, SHORTEST_STEP_S)
-    found = []
+    metric_charts = []
     for title, unit, expression in sources.settings["charts"]:
         ranged = expression.replace("$range", f"{max(step_s, SHORTEST_RANGE_S):.0f}s")
         curves = sources.curves(ranged, end_s - length_s, end_s, step_s)
-        own = [(labels.get("host", ""), points) for labels, points in curves]
-        found.append({"title": title, "unit": unit, "curves": own})
-    return [*_requests(sources, length_s, step_s), *found]
+        host_curves = [(labels.get("host", ""), points) for labels, points in curves]
+        metric_charts.append({"title": title, "unit": unit, "curves": host_curves})
+    return [*_requests(sources, length_s, step_s), *metric_charts]
 
 
 def _requests(sources: Sources, length_s: float, step_s: float) -> Iterator[Data]:
-    """Yield charts of what visitors asked for, which the log lines of the edge tell."""
+    """Yield the charts of visitors' requests, computed from the edge's log."""
     if not sources.settings["logs"]:
         return
-    for title, which in (("Requests", ""), ("Requests that failed", " http.status:>=500")):
-        query = f"_time:{length_s:.0f}s file:=http{which} | stats by (_time:{step_s:.0f}s, host) count() n"
+    for title, status_filter in (("Requests", ""), ("Requests that failed", " http.status:>=500")):
+        query = f"_time:{length_s:.0f}s file:=http{status_filter} | stats by (_time:{step_s:.0f}s, host) count() n"
         curves: dict[str, list[tuple[float, float]]] = {}
-        for each in sources.lines(query, POINTS * 100):
-            curves.setdefault(each["host"], []).append((moment(each["_time"]), int(each["n"]) / step_s))
+        for row in sources.lines(query, POINTS * 100):
+            curves.setdefault(row["host"], []).append((moment(row["_time"]), int(row["n"]) / step_s))
         yield {"title": title, "unit": "a second", "curves": sorted(curves.items())}
 
 
 def moment(text: str) -> float:
-    """Return a time of a log line in seconds since 1970."""
+    """Convert the time of a log line to Unix time."""
     return datetime.fromisoformat(text).timestamp()
 
 
-def logs(sources: Sources, words: Words) -> list[Data]:
-    """Return the newest log lines with some words, at a level or worse, of the last hours."""
-    query = [f"_time:{float(words.get('hours', '24')):g}h", f"level:<={int(words.get('level', '7'))}"]
-    query += [json.dumps(each, ensure_ascii=False) for each in words.get("words", "").split()]
-    query += [f"host:={json.dumps(host)}" for host in (words.get("host"),) if host]
-    found = sources.lines(" ".join(query), MOST_LINES)
-    return [{name: each.get(name, "") for name in LOG_FIELDS} for each in found]
+def logs(sources: Sources, parameters: Words) -> list[Data]:
+    """Return the newest log lines, filtered by the parameters words, level (or worse), host and hours."""
+    query = [f"_time:{float(parameters.get('hours', '24')):g}h", f"level:<={int(parameters.get('level', '7'))}"]
+    query += [json.dumps(term, ensure_ascii=False) for term in parameters.get("words", "").split()]
+    query += [f"host:={json.dumps(host)}" for host in (parameters.get("host"),) if host]
+    lines = sources.lines(" ".join(query), MOST_LINES)
+    return [{name: line.get(name, "") for name in LOG_FIELDS} for line in lines]
 
 
 ANSWERS: Mapping[str, Callable[[Sources, Words], object]] = {
-    f"/api/{each.__name__}": each for each in (members, alerts, backups, changes, forecasts, charts, logs)
+    f"/api/{handler.__name__}": handler for handler in (members, alerts, backups, changes, forecasts, charts, logs)
 }

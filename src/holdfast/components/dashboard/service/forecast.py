@@ -1,19 +1,19 @@
-"""When something runs out: a line through the recent weeks, and how sure it is."""
+"""Forecast when a resource runs out, by fitting a line to its usage in recent weeks."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 DAY_S = 86400.0
-# With fewer points, or over a shorter time, a line says nothing.
+# A fit to fewer points, or over a shorter time, is meaningless.
 POINTS, SPAN_S = 24, 2 * DAY_S
-# Two standard errors: the slope is between both in 95 of 100 cases, if the future is like the past.
+# Two standard errors either way give a 95 % confidence interval for the slope, if the trend continues.
 SURE = 2.0
 FAR_DAYS = 365.0
 
 
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """In how many days something is used up: as likely as not, at the earliest, and at the latest."""
+    """The days until a resource is used up: the best estimate, and the bounds of its confidence interval."""
 
     days: float
     earliest: float
@@ -21,20 +21,25 @@ class Forecast:
 
 
 def forecast(points: Sequence[tuple[float, float]]) -> Forecast | None:
-    """Fit a line to shares that were used, by their times in seconds; return when it reaches 1.
+    """Fit a line to (time in seconds, used share) points and return when it reaches 1.
 
-    None when it does not grow for sure, or not within a year. The line is that of least squares; the standard error
-    of its slope is sqrt(sum of squared residuals / (n - 2) / sum of squared distances in time).
+    Returns None if the data is too sparse, the growth is not significant, or the resource lasts over a year.
+    The fit is by least squares; the standard error of its slope is
+    sqrt(sum of squared residuals / (n - 2) / sum of squared distances in time).
     """
     if len(points) < POINTS or points[-1][0] - points[0][0] < SPAN_S:
         return None
     count = len(points)
-    middle_s, mean = sum(at for at, _ in points) / count, sum(share for _, share in points) / count
-    spread = sum((at - middle_s) ** 2 for at, _ in points)
-    slope = sum((at - middle_s) * (share - mean) for at, share in points) / spread
-    residuals = sum((share - mean - slope * (at - middle_s)) ** 2 for at, share in points)
-    error = SURE * (residuals / (count - 2) / spread) ** 0.5
-    left = 1.0 - (mean + slope * (points[-1][0] - middle_s))
-    if slope <= error or left / slope > FAR_DAYS * DAY_S:
+    mean_time_s, mean_share = sum(time_s for time_s, _ in points) / count, sum(share for _, share in points) / count
+    spread = sum((time_s - mean_time_s) ** 2 for time_s, _ in points)
+    slope = sum((time_s - mean_time_s) * (share - mean_share) for time_s, share in points) / spread
+    residuals = sum((share - mean_share - slope * (time_s - mean_time_s)) ** 2 for time_s, share in points)
+    slope_margin = SURE * (residuals / (count - 2) / spread) ** 0.5
+    free_share = 1.0 - (mean_share + slope * (points[-1][0] - mean_time_s))
+    if slope <= slope_margin or free_share / slope > FAR_DAYS * DAY_S:
         return None
-    return Forecast(left / slope / DAY_S, left / (slope + error) / DAY_S, left / (slope - error) / DAY_S)
+    return Forecast(
+        free_share / slope / DAY_S,
+        free_share / (slope + slope_margin) / DAY_S,
+        free_share / (slope - slope_margin) / DAY_S,
+    )

@@ -1,52 +1,52 @@
-"""What changed lately, read from metrics: who leads what, and which host did not answer."""
+"""Recent events in the cluster: leader changes, host outages and operator actions."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 Curve = tuple[Mapping[str, str], Sequence[tuple[float, float]]]
 Change = tuple[float, str]
 SAME_S = 30.0
-# Roles that one member at a time has.
+# Roles that only one member holds at a time.
 LEADING = ("leader", "primary", "writer", "holder")
 
 
 def leads(curves: Iterable[Curve]) -> Iterator[Change]:
-    """Yield each time at which another host took a lead."""
+    """Yield an event whenever a leader role moved to another host."""
     holders: dict[tuple[str, str], dict[float, str]] = {}
     for labels, points in curves:
         if labels["role"] in LEADING:
-            own = holders.setdefault((labels["member"], labels["role"]), {})
-            own |= {at: labels["host"] for at, _ in points}
-    for (member, role), found in holders.items():
-        before = ""
-        for at, host in sorted(found.items()):
-            if before and host != before:
-                yield at, f"{member}: {host} is {role} now; before it was {before}"
-            before = host
+            host_by_time = holders.setdefault((labels["member"], labels["role"]), {})
+            host_by_time |= {time_s: labels["host"] for time_s, _ in points}
+    for (member, role), timeline in holders.items():
+        previous_host = ""
+        for time_s, host in sorted(timeline.items()):
+            if previous_host and host != previous_host:
+                yield time_s, f"{member}: {host} is {role} now; before it was {previous_host}"
+            previous_host = host
 
 
 def absences(curves: Iterable[Curve], step_s: float) -> Iterator[Change]:
-    """Yield when a host did not answer, and for how long. Points: the share of each step in which it did."""
+    """Yield an event for each outage of a host. A point is the share of one step in which the host answered."""
     for labels, points in curves:
-        begun = silent_s = 0.0
-        for at, answered in points:
-            begun = begun or (at if answered < 1 else 0.0)
-            silent_s += (1 - answered) * step_s
-            if answered == 1 and begun:
-                yield begun, f"{labels['host']} did not answer for {span(silent_s)}"
-                begun = silent_s = 0.0
-        if begun:
-            yield begun, f"{labels['host']} did not answer for {span(silent_s)} until now"
+        start_s = silent_s = 0.0
+        for time_s, up_share in points:
+            start_s = start_s or (time_s if up_share < 1 else 0.0)
+            silent_s += (1 - up_share) * step_s
+            if up_share == 1 and start_s:
+                yield start_s, f"{labels['host']} did not answer for {span(silent_s)}"
+                start_s = silent_s = 0.0
+        if start_s:
+            yield start_s, f"{labels['host']} did not answer for {span(silent_s)} until now"
 
 
 def acts(lines: Iterable[Change]) -> Iterator[Change]:
-    """Yield what operators did; every host has a line of each."""
-    seen: dict[str, float] = {}
-    for at, text in sorted(lines):
-        if at - seen.get(text, float("-inf")) > SAME_S:
-            yield at, text
-        seen[text] = at
+    """Yield each operator action once, although every host logs it."""
+    last_seen_s: dict[str, float] = {}
+    for time_s, text in sorted(lines):
+        if time_s - last_seen_s.get(text, float("-inf")) > SAME_S:
+            yield time_s, text
+        last_seen_s[text] = time_s
 
 
 def span(seconds: float) -> str:
-    """Return a time in words."""
+    """Format a duration in seconds or, from two minutes on, in minutes."""
     return f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} min"

@@ -1,4 +1,4 @@
-"""Requests of browsers: a login, the page, and what it shows as JSON."""
+"""The console's HTTP server: the login form, the page, and its data as JSON."""
 
 import json
 import re
@@ -38,17 +38,17 @@ RUNBOOK_HEADERS = {
     "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'",
 }
 COOKIE = "holdfast"
-# What the address of the login says after a wrong password.
+# The query string of the login page after a wrong password.
 WRONG = "wrong"
-# Of what a browser sends: less than 100,000 bytes.
+# A request body must be smaller than 100,000 bytes.
 BODY_SIZE = re.compile(r"[0-9]{1,5}")
 WRONG_PASSWORD_S = 1.0
-# Each has a thread, of which the unit allows 64 for both sockets. A browser opens six.
+# Each connection has a thread, and the unit allows 64 for both sockets together. A browser opens six.
 MOST_CONNECTIONS = 24
 
 
 class Server(ThreadingHTTPServer):
-    """One of the sockets that systemd opened; ``tls`` is None for visitors who come over SSH."""
+    """Serves one of the sockets that systemd opened. ``tls`` is None for clients that connect through SSH."""
 
     daemon_threads = True
 
@@ -59,13 +59,13 @@ class Server(ThreadingHTTPServer):
         self._open: deque[socket] = deque()
 
     def finish_request(self, request: Any, client_address: Any) -> None:
-        """Begin TLS in the thread of the visitor: one who is slow holds up nobody."""
+        """Handle a connection. The TLS handshake runs in its thread, so a slow client does not block others."""
         request.settimeout(Page.timeout)
         if self.tls:
             request = self.tls.wrap_socket(request, server_side=True, do_handshake_on_connect=False)
         self._open.append(request)
         if len(self._open) > MOST_CONNECTIONS:
-            # Whoever opens many and says nothing ends their own: the next visitor is always served.
+            # Drop the oldest connection, so that many idle ones cannot lock out the next client.
             with suppress(OSError):
                 self._open.popleft().shutdown(SHUT_RDWR)
         try:
@@ -73,7 +73,7 @@ class Server(ThreadingHTTPServer):
                 request.do_handshake()
             super().finish_request(request, client_address)
         except (ConnectionError, TimeoutError, ssl.SSLError):
-            # The visitor is gone.
+            # The client has disconnected.
             return
         finally:
             with suppress(ValueError):
@@ -82,7 +82,7 @@ class Server(ThreadingHTTPServer):
 
 
 class Page(BaseHTTPRequestHandler):
-    """One visitor's connection."""
+    """Handles the requests of one client connection."""
 
     login: ClassVar[Login]
     sources: ClassVar[Sources]
@@ -92,13 +92,13 @@ class Page(BaseHTTPRequestHandler):
     timeout = 20.0
 
     def do_GET(self) -> None:
-        """Give the page or what it asks for to those who are logged in, and a login to others."""
+        """Serve the page, its files and its data to logged-in users, and the login form to others."""
         Page.asked_s = time.monotonic()
         url, user = urlsplit(self.path), self._user()
         if url.path == "/page.css":
             self._file(*STATIC[url.path])
         elif url.path == "/runbook":
-            # It says nothing about this cluster, so whoever follows an alert's link needs no password.
+            # The runbook reveals nothing about this cluster, so an alert's link works without a password.
             self._end(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
         elif not user:
             self._login_form(wrong=url.query == WRONG) if url.path == "/" else self._end(HTTPStatus.UNAUTHORIZED)
@@ -121,8 +121,8 @@ class Page(BaseHTTPRequestHandler):
             return
         body = self.rfile.read(int(size)).decode(errors="replace")
         if self.path == "/login":
-            words = {name: texts[0] for name, texts in parse_qs(body).items()}
-            session = self.login.session(words.get("user", ""), words.get("password", ""))
+            form = {name: values[0] for name, values in parse_qs(body).items()}
+            session = self.login.session(form.get("user", ""), form.get("password", ""))
             if not session:
                 time.sleep(WRONG_PASSWORD_S)
             self._to_page(session, "" if session else f"?{WRONG}")
@@ -135,8 +135,8 @@ class Page(BaseHTTPRequestHandler):
         else:
             self._end(HTTPStatus.NOT_FOUND)
 
-    def log_message(self, *_words: object) -> None:
-        """Say nothing: what visitors look at is their own affair."""
+    def log_message(self, *_args: object) -> None:
+        """Log no requests, for the users' privacy."""
 
     def _user(self) -> str:
         try:
@@ -145,26 +145,26 @@ class Page(BaseHTTPRequestHandler):
             return ""
         return self.login.user(cookies[COOKIE].value) if COOKIE in cookies else ""
 
-    def _to_page(self, session: str, question: str) -> None:
+    def _to_page(self, session: str, query: str) -> None:
         secure = "; Secure" if isinstance(self.connection, ssl.SSLSocket) else ""
         cookie = f"{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict{secure}"
-        self._end(HTTPStatus.SEE_OTHER, headers={"Location": f"/{question}", "Set-Cookie": cookie})
+        self._end(HTTPStatus.SEE_OTHER, headers={"Location": f"/{query}", "Set-Cookie": cookie})
 
     def _login_form(self, wrong: bool) -> None:
         text = (HERE / "login.html").read_bytes()
         self._end(HTTPStatus.OK, text.replace(b" hidden>", b">") if wrong else text, {"Content-Type": "text/html"})
 
-    def _file(self, path: Path, kind: str) -> None:
-        self._end(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{kind}; charset=utf-8"})
+    def _file(self, path: Path, content_type: str) -> None:
+        self._end(HTTPStatus.OK, path.read_bytes(), {"Content-Type": f"{content_type}; charset=utf-8"})
 
-    def _answer(self, find: Callable[[], object]) -> None:
+    def _answer(self, get_payload: Callable[[], object]) -> None:
         try:
-            status, found = HTTPStatus.OK, find()
+            status, payload = HTTPStatus.OK, get_payload()
         except SilentError as error:
-            status, found = HTTPStatus.BAD_GATEWAY, {"error": str(error)}
+            status, payload = HTTPStatus.BAD_GATEWAY, {"error": str(error)}
         except (ValueError, KeyError) as error:
-            status, found = HTTPStatus.BAD_REQUEST, {"error": repr(error)}
-        self._end(status, json.dumps(found).encode(), {"Content-Type": "application/json"})
+            status, payload = HTTPStatus.BAD_REQUEST, {"error": repr(error)}
+        self._end(status, json.dumps(payload).encode(), {"Content-Type": "application/json"})
 
     def _end(self, status: HTTPStatus, body: bytes = b"", headers: Mapping[str, str] = HEADERS) -> None:
         self.send_response(status)

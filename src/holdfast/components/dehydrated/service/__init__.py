@@ -1,1 +1,1 @@
-"""The program that keeps the public certificate on edge hosts."""
+"""The program that obtains, shares and renews the public certificate on edge hosts."""

@@ -1,4 +1,4 @@
-"""``edge-acme begin|renew|answer|hook …``: the public certificate on one edge host."""
+"""``edge-acme begin|renew|answer|hook …``: manage the public certificate on one edge host."""
 
 import socket
 import sys
@@ -12,21 +12,21 @@ from .settings import Settings
 
 
 def _renew(settings: Settings) -> None:
-    """A failure is for `holdfast status` to tell: the host is as well as before."""
+    """Run a renewal. A failure does not harm the host, so it is only recorded for `holdfast status`."""
     try:
-        why = renewal.renew(settings)
+        reason = renewal.renew(settings)
     except (Failed, OSError) as error:
-        why = str(error)
-    if why:
-        files.replace(settings.failure, why + "\n")
-        print(why)
+        reason = str(error)
+    if reason:
+        files.replace(settings.failure, reason + "\n")
+        print(reason)
     else:
         files.remove(settings.failure)
 
 
-def main(file: str, verb: str, *words: str) -> None:
-    """Do what the verb says. Raises Failed."""
-    settings = records.read(Settings, Path(file))
+def main(settings_file: str, verb: str, *args: str) -> None:
+    """Run the subcommand ``verb``. Raises Failed."""
+    settings = records.read(Settings, Path(settings_file))
     match verb:
         case "begin":
             # Before the edge starts, so that a new host never shows visitors the cluster's own certificate.
@@ -37,7 +37,7 @@ def main(file: str, verb: str, *words: str) -> None:
         case "answer":
             exchange.serve(settings, socket.socket(fileno=0))
         case "hook" if settings.dns:
-            dns01.hook(settings.dns, words[0], words[1:])
+            dns01.hook(settings.dns, args[0], args[1:])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Which of several certificates is the best, and when it is due. Times are fractions of its lifetime."""
+"""Parse and rank certificates. The thresholds for renewal are fractions of a certificate's lifetime."""
 
 import re
 import ssl
@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from holdfast.host import commands
 from holdfast.model.domains import covers
 
-# With so much left, a certificate is renewed: 30 of 90 days, 15 of 45.
+# A certificate is renewed when this much of its lifetime is left: 30 of 90 days, 15 of 45.
 DUE = 1 / 3
-# With so much left, nothing may stand in the way any longer: neither silent hosts, nor a name that is gone.
+# With only this much left, neither unreachable hosts nor a name missing from DNS may delay the renewal.
 URGENT = 1 / 6
 TIMEOUT_S = 60.0
 
@@ -27,7 +27,7 @@ class Bundle:
 
 @dataclass(frozen=True, slots=True)
 class Issued:
-    """A bundle that is whole, and what its certificate says. Times are seconds since 1970."""
+    """An intact bundle with its certificate's names and validity period, in seconds since 1970."""
 
     bundle: Bundle
     names: frozenset[str]
@@ -35,47 +35,48 @@ class Issued:
     end: float
 
     def left(self, now: float) -> float:
-        """Return the part of its lifetime that is left; below 0 when it has expired."""
+        """Return the remaining fraction of the lifetime, which is negative after expiry."""
         return (self.end - now) / max(self.end - self.begin, 1)
 
-    def covered(self, wanted: Iterable[str]) -> tuple[str, ...]:
-        """Return those of some names that it is good for."""
-        return tuple(name for name in wanted if covers(self.names, name))
+    def covered(self, domains: Iterable[str]) -> tuple[str, ...]:
+        """Return those of ``domains`` that the certificate is valid for."""
+        return tuple(name for name in domains if covers(self.names, name))
 
 
 def examined(bundle: Bundle) -> Issued | None:
-    """Return what a bundle says; None when it is damaged, or its key is another one. Raises TimedOut."""
-    said = _openssl(bundle.chain, "x509", "-noout", "-dates", "-ext", "subjectAltName", "-pubkey")
+    """Parse a bundle. Returns None if it is damaged or its key does not match. Raises TimedOut."""
+    stdout = _openssl(bundle.chain, "x509", "-noout", "-dates", "-ext", "subjectAltName", "-pubkey")
     public_key = _openssl(bundle.key, "pkey", "-pubout", "-passin", "pass:")
-    dates = re.findall(r"^not(?:Before|After)=(.*)$", said, re.MULTILINE)
-    if not dates or not public_key or public_key not in said:
+    dates = re.findall(r"^not(?:Before|After)=(.*)$", stdout, re.MULTILINE)
+    if not dates or not public_key or public_key not in stdout:
         return None
     begin, end = map(ssl.cert_time_to_seconds, dates)
-    return Issued(bundle, frozenset(re.findall(r"dns:([^\s,]+)", said.lower())), begin, end)
+    return Issued(bundle, frozenset(re.findall(r"dns:([^\s,]+)", stdout.lower())), begin, end)
 
 
-def _openssl(pem: str, *words: str) -> str:
-    done = commands.run(("openssl", *words), TIMEOUT_S, feed=pem)
-    # A timeout is no reason to think that there is no certificate, and to order one.
-    return done.checked() if done.ok or done.timed_out else ""
+def _openssl(pem: str, *args: str) -> str:
+    result = commands.run(("openssl", *args), TIMEOUT_S, feed=pem)
+    # A timeout raises: it must not look like a missing certificate and cause an order.
+    return result.checked() if result.ok or result.timed_out else ""
 
 
 def best(
-    found: Iterable[Issued], authority: str, wanted: Collection[str], now: float, generation: str = ""
+    candidates: Iterable[Issued], authority: str, domains: Collection[str], now: float, generation: str = ""
 ) -> Issued | None:
-    """Return the one to show: it is of this generation, lasts, has most names, and is the newest, in this order.
+    """Return the certificate to serve: prefer the current generation, then not urgent, most names, and newest.
 
-    Names come before age, or a host that has missed an apply and the others would take turns to order for their own.
+    Names rank above age. Otherwise a host that missed an apply and the others would keep ordering in turn, each for
+    its own list of names.
     """
 
-    def rank(each: Issued) -> tuple[bool, bool, int, float, str]:
+    def rank(issued: Issued) -> tuple[bool, bool, int, float, str]:
         return (
-            each.bundle.generation == generation,
-            each.left(now) > URGENT,
-            len(each.covered(wanted)),
-            each.begin,
-            each.bundle.chain,
+            issued.bundle.generation == generation,
+            issued.left(now) > URGENT,
+            len(issued.covered(domains)),
+            issued.begin,
+            issued.bundle.chain,
         )
 
-    usable = (each for each in found if each.bundle.authority == authority and each.covered(wanted))
+    usable = (issued for issued in candidates if issued.bundle.authority == authority and issued.covered(domains))
     return max(usable, key=rank, default=None)

@@ -1,6 +1,6 @@
-"""Edge hosts tell each other which certificate they have, and whether they are about to order one.
+"""Edge hosts exchange their certificates, and whether they are about to order one.
 
-The key travels in these messages, and nowhere else. Both sides show a certificate that only edge hosts have.
+The private key travels only in these messages. Both sides authenticate with a certificate that only edge hosts have.
 """
 
 import socket
@@ -15,13 +15,13 @@ from .certificates import Bundle, Issued
 from .settings import Settings
 
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
-# Another answer that looks at the flag holds it for a moment, too.
+# A concurrent reply that checks the flag also holds the lock for a moment.
 GLANCE_S = 0.3
 
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What one host says to another."""
+    """A host's certificate, and whether its ordering flag is raised."""
 
     bundle: Bundle | None
     is_ordering: bool = False
@@ -29,7 +29,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The best certificate of all, the other hosts that have raised their flag, and those that gave no answer."""
+    """The best certificate of all hosts (``held``), the peers whose flag is raised, and the unreachable peers."""
 
     held: Issued | None
     ordering: frozenset[str]
@@ -37,32 +37,34 @@ class Survey:
 
 
 def survey(settings: Settings) -> Survey:
-    """Offer this host's certificate to all others, and adopt the best of theirs. Raises Failed."""
-    own, context = _message(store.held(settings)), peers.credentials(settings.tls)
+    """Offer this host's certificate to all peers, and adopt the best of theirs. Raises Failed."""
+    local_message, context = _message(store.held(settings)), peers.credentials(settings.tls)
 
     def ask(host: str) -> Message:
         address = settings.peers[host]
         with peers.dial((address, settings.port), address, context, CONNECT_TIMEOUT_S) as link:
-            peers.send(link, own)
+            peers.send(link, local_message)
             return next(peers.receive(Message, link, ANSWER_TIMEOUT_S))
 
-    answers, silent = peers.ask_all(settings.peers, ask)
-    held = store.adopt(settings, [each.bundle for each in answers.values()])
-    return Survey(held, frozenset(host for host, each in answers.items() if each.is_ordering), frozenset(silent))
+    answers, unreachable = peers.ask_all(settings.peers, ask)
+    certificate = store.adopt(settings, [answer.bundle for answer in answers.values()])
+    return Survey(
+        certificate, frozenset(host for host, answer in answers.items() if answer.is_ordering), frozenset(unreachable)
+    )
 
 
 def serve(settings: Settings, connection: socket.socket) -> None:
-    """Answer one connection, if an edge host has made it. Raises Failed."""
+    """Answer one connection, if it comes from an edge host. Raises Failed."""
     peers.Server(settings.tls, partial(_reply, settings), CONNECT_TIMEOUT_S).answer(connection)
 
 
 def _reply(settings: Settings, link: ssl.SSLSocket) -> None:
     offered = next(peers.receive(Message, link, CONNECT_TIMEOUT_S))
-    # The flag first: once it is down, what was ordered under it is there.
+    # Check the flag first: once it is down, the certificate that was ordered under it is on disk.
     is_ordering = _is_ordering(settings)
-    own = _message(store.held(settings), is_ordering)
-    peers.send(link, own)
-    if offered.bundle not in (None, own.bundle):
+    local_message = _message(store.held(settings), is_ordering)
+    peers.send(link, local_message)
+    if offered.bundle not in (None, local_message.bundle):
         store.adopt(settings, [offered.bundle])
 
 
@@ -74,5 +76,5 @@ def _is_ordering(settings: Settings) -> bool:
         return True
 
 
-def _message(held: Issued | None, is_ordering: bool = False) -> Message:
-    return Message(held.bundle if held else None, is_ordering)
+def _message(certificate: Issued | None, is_ordering: bool = False) -> Message:
+    return Message(certificate.bundle if certificate else None, is_ordering)

@@ -1,6 +1,6 @@
-"""Whether a certificate is to be ordered, and for which names.
+"""Decide whether to order a certificate, and for which names.
 
-A resolver that is silent for a second must not cost a site its certificate: so only new names wait for DNS.
+A brief resolver outage must not cost a site its certificate, so only new names have to resolve.
 """
 
 import socket
@@ -14,42 +14,43 @@ Names = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """Names that the certificate has and keeps, new ones, and those that DNS does not know."""
+    """The names that stay in the certificate (``kept``), those to add, and those that do not resolve."""
 
     kept: Names
     new: Names
     unknown: Names
 
     def orders(self, is_due: bool) -> tuple[Names, ...]:
-        """Return what to order, until one succeeds. A new name that leads elsewhere must not stop a renewal."""
-        everything = (self.kept + self.new,) if self.new else ()
+        """Return the orders to try until one succeeds. A new name that points elsewhere must not block a renewal."""
+        full_order = (self.kept + self.new,) if self.new else ()
         renewal = (self.kept,) if is_due and self.kept else ()
-        return tuple(map(_without_redundant, everything + renewal))
+        return tuple(map(_without_redundant, full_order + renewal))
 
 
 def _without_redundant(names: Names) -> Names:
-    """Let's Encrypt refuses a name beside the wildcard that covers it."""
+    """Drop names that a wildcard in the list covers: Let's Encrypt refuses them."""
     return tuple(name for name in names if is_wildcard(name) or wildcard_of(name) not in names)
 
 
 def sorted_out(
-    wanted: Iterable[str], present: Collection[str], lasts: bool, found: Callable[[str], bool | None]
+    domains: Iterable[str], covered: Collection[str], lasts: bool, resolves: Callable[[str], bool | None]
 ) -> Choice:
-    """Sort the wanted names. ``found``: what DNS says of one, None when it is silent.
+    """Classify the domains as kept, new or unknown. ``resolves`` returns None if DNS does not answer.
 
-    A name that is gone for good makes the authority refuse all. It is given up when the certificate no longer lasts.
+    A name that no longer exists makes the authority refuse the whole order. It is dropped once ``lasts`` is false,
+    that is, when the certificate must be replaced urgently.
     """
-    kept, new, unknown = list[str](), list[str](), list[str]()
-    for name in wanted:
-        if name in present and (lasts or found(name) is not False):
-            kept.append(name)
+    retained, new, unknown = list[str](), list[str](), list[str]()
+    for name in domains:
+        if name in covered and (lasts or resolves(name) is not False):
+            retained.append(name)
         else:
-            (new if found(name) else unknown).append(name)
-    return Choice(tuple(kept), tuple(new), tuple(unknown))
+            (new if resolves(name) else unknown).append(name)
+    return Choice(tuple(retained), tuple(new), tuple(unknown))
 
 
 def in_dns(name: str) -> bool | None:
-    """Return whether there is such a name; None when nobody answers."""
+    """Return whether a name exists in DNS, or None if the resolver does not answer."""
     try:
         return bool(socket.getaddrinfo(name, 443))
     except socket.gaierror as error:

@@ -1,7 +1,7 @@
-"""One round of one host: get the cluster's certificate from the others, or order it for all.
+"""One renewal run on one host: get the cluster's certificate from a peer, or order it for all hosts.
 
-Hosts take turns by Lamport's one-bit algorithm: raise a flag, then look at those of the others. It needs no leader
-and no dcs, so it works with two hosts and across sites, and the flag of a dead host falls with it.
+Hosts take turns by Lamport's one-bit algorithm: raise a flag, then check the flags of the others. This needs no
+leader and no dcs, so it works with two hosts and across sites, and a host's flag is released when the host dies.
 """
 
 import time
@@ -18,74 +18,78 @@ from .exchange import Survey
 from .names import Choice, Names, in_dns, sorted_out
 from .settings import Settings
 
-# A silent host may have what is wanted, and be booting or in the middle of an apply.
+# An unreachable host may have the certificate, and only be booting or in the middle of an apply.
 SILENCE_S = 60.0
 TURN_TIMEOUT_S = 1200.0
 LOOK_S, RETRY_S = 5.0, 15.0
 
 
 class Turn(Enum):
-    """What a host does that has raised its flag."""
+    """The next action of a host that has raised its flag."""
 
     ORDER = auto()
     WAIT = auto()
     GIVE_WAY = auto()
 
 
-def turn(host: str, found: Survey, waited_s: float) -> Turn:
-    """Return what to do. Of two hosts that see each other's flag, the first by name keeps its own up."""
-    if any(other < host for other in found.ordering):
+def turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
+    """Return the host's next action. Of two hosts that see each other's flag, the first by name keeps its flag up."""
+    if any(other < host for other in peer_survey.ordering):
         return Turn.GIVE_WAY
-    return Turn.WAIT if found.ordering or (found.silent and waited_s < SILENCE_S) else Turn.ORDER
+    return Turn.WAIT if peer_survey.ordering or (peer_survey.silent and waited_s < SILENCE_S) else Turn.ORDER
 
 
-def is_due(found: Survey, hosts: int, now: float) -> bool:
-    """Tell whether to renew. A host that hears less than half leaves it to the others for as long as it can."""
-    return not found.held or found.held.left(now) <= (URGENT if 2 * len(found.silent) > hosts else DUE)
+def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
+    """Return whether to renew. A host that reaches less than half of the hosts waits until renewal is urgent."""
+    return not peer_survey.held or peer_survey.held.left(now) <= (
+        URGENT if 2 * len(peer_survey.silent) > host_count else DUE
+    )
 
 
 def renew(settings: Settings) -> str:
-    """Do what is needed; return what the certificate still lacks, "" for nothing. Raises Failed."""
-    choice, orders = _needed(settings, exchange.survey(settings))
+    """Renew the certificate if needed. Returns a message about names that it still lacks, or "". Raises Failed."""
+    selection, orders = _needed(settings, exchange.survey(settings))
     if not orders:
-        return _lack(choice)
+        return _lack(selection)
     for _ in polls(TURN_TIMEOUT_S, RETRY_S):
         with locks.locked(settings.flag, TURN_TIMEOUT_S):
-            if (lack := _take_turn(settings)) is not None:
-                return lack
+            if (shortfall := _take_turn(settings)) is not None:
+                return shortfall
     raise TimedOut(f"other edge hosts have been ordering for {TURN_TIMEOUT_S:g} s")
 
 
 def _take_turn(settings: Settings) -> str | None:
-    """Order, unless another host has meanwhile; None when this one must give way."""
+    """Order, unless another host has done so meanwhile. Returns None if this host must give way."""
     for waited_s in polls(TURN_TIMEOUT_S, LOOK_S):
-        found = exchange.survey(settings)
-        choice, orders = _needed(settings, found)
+        peer_survey = exchange.survey(settings)
+        selection, orders = _needed(settings, peer_survey)
         if not orders:
-            return _lack(choice)
-        match turn(settings.host, found, waited_s):
+            return _lack(selection)
+        match turn(settings.host, peer_survey, waited_s):
             case Turn.GIVE_WAY:
                 break
             case Turn.ORDER:
                 refusal = _order(settings, orders)
                 exchange.survey(settings)
-                return f"not for {', '.join(choice.new)}: {refusal}" if refusal else _lack(choice)
+                return f"not for {', '.join(selection.new)}: {refusal}" if refusal else _lack(selection)
     return None
 
 
-def _needed(settings: Settings, found: Survey) -> tuple[Choice, tuple[Names, ...]]:
-    now, held = time.time(), found.held
-    # An intruder may have its key, or may have planted it. It is shown only until there is a new one.
-    is_distrusted = held is not None and held.bundle.generation != settings.generation
-    # With DNS-01 a name need not lead anywhere yet.
+def _needed(settings: Settings, peer_survey: Survey) -> tuple[Choice, tuple[Names, ...]]:
+    now, certificate = time.time(), peer_survey.held
+    # An intruder may have planted a certificate of another generation, or have its key. Serve it only until renewal.
+    is_distrusted = certificate is not None and certificate.bundle.generation != settings.generation
+    # With DNS-01 a name does not have to resolve yet.
     exists: Callable[[str], bool | None] = (lambda _: True) if settings.dns else in_dns
-    present, lasts = (held.covered(settings.names), held.left(now) > URGENT) if held else ((), False)
-    choice = sorted_out(settings.names, present, lasts and not is_distrusted, exists)
-    return choice, choice.orders(is_distrusted or is_due(found, len(settings.peers) + 1, now))
+    covered, lasts = (
+        (certificate.covered(settings.names), certificate.left(now) > URGENT) if certificate else ((), False)
+    )
+    selection = sorted_out(settings.names, covered, lasts and not is_distrusted, exists)
+    return selection, selection.orders(is_distrusted or is_due(peer_survey, len(settings.peers) + 1, now))
 
 
 def _order(settings: Settings, orders: tuple[Names, ...]) -> str:
-    """Return why the first order was refused if the second one was needed, else "". Raises Failed."""
+    """Try the first order, then the second. Returns why the first was refused, or "". Raises Failed."""
     try:
         authority.order(settings, orders[0])
     except Failed as error:
@@ -96,8 +100,8 @@ def _order(settings: Settings, orders: tuple[Names, ...]) -> str:
     return ""
 
 
-def _lack(choice: Choice) -> str:
-    unknown = ", ".join(choice.unknown)
-    if not choice.kept + choice.new:
+def _lack(selection: Choice) -> str:
+    unknown = ", ".join(selection.unknown)
+    if not selection.kept + selection.new:
         return f"DNS knows none of the domains: {unknown}"
     return f"DNS does not know {unknown}: the certificate is for the others" if unknown else ""

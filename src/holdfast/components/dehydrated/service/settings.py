@@ -1,4 +1,4 @@
-"""What the design tells the program."""
+"""The settings that the design passes to the program."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Dns:
-    """How a TXT record is set: by updates to a ``server``, or by a ``command``. ``key``: the file for either."""
+    """How to set a TXT record: by dynamic updates to ``server``, or by ``command``. Both use the file ``key``."""
 
     server: str
     command: str
@@ -15,7 +15,7 @@ class Dns:
 
 @dataclass(frozen=True, slots=True)
 class Edge:
-    """The unit that shows the certificate, the files that it reads, and those of the cluster's own CA."""
+    """The edge's unit, the certificate and key that it reads, and the pair from the cluster's own CA."""
 
     unit: str
     certificate: Path
@@ -26,11 +26,11 @@ class Edge:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """All that one host must know.
+    """The settings of one edge host.
 
-    ``peers``: the address of every other edge host, at both sites. ``tls``: the folder with what shows them who this
-    is. ``authority``: its ACME directory, "" for Let's Encrypt. ``config``: that of dehydrated.
-    ``generation``: changes with `replace` and `rotate`; a certificate of another one is replaced.
+    ``peers``: the address of every other edge host, at both sites. ``tls``: the folder with the credentials for them.
+    ``authority``: the ACME directory URL, "" for Let's Encrypt. ``config``: dehydrated's configuration file.
+    ``generation``: changes with `replace` and `rotate`; a certificate of another generation is replaced.
     """
 
     host: str
@@ -47,10 +47,10 @@ class Settings:
 
     @property
     def failure(self) -> Path:
-        """The file that says why the certificate is not what it should be."""
+        """The file that records why the last renewal failed or left out names."""
         return self.state / "failure"
 
     @property
     def flag(self) -> Path:
-        """The lock that is held while this host orders, or waits to."""
+        """The lock that is held while this host orders a certificate or waits for its turn."""
         return self.state / "ordering.lock"

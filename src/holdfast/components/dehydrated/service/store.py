@@ -1,4 +1,4 @@
-"""The certificate of this host: where it is kept, and how the edge gets it."""
+"""Store this host's certificate and install it for the edge."""
 
 import time
 from collections.abc import Iterable
@@ -14,45 +14,45 @@ LOCK, TIMEOUT_S = "store.lock", 120.0
 
 
 def held(settings: Settings, offered: Iterable[Bundle | None] = ()) -> Issued | None:
-    """Return the best of what this host has, and of what others offer. Raises Failed.
+    """Return the best of this host's certificates and the ``offered`` ones. Raises Failed.
 
-    What it has ordered counts even if the power failed before it was installed.
+    The last ordered certificate counts even if the power failed before it was installed.
     """
     bundles = {_installed(settings), authority.last_ordered(settings), *offered}
-    whole = filter(None, map(examined, filter(None, bundles)))
-    return best(whole, settings.authority, settings.names, time.time(), settings.generation)
+    intact = filter(None, map(examined, filter(None, bundles)))
+    return best(intact, settings.authority, settings.names, time.time(), settings.generation)
 
 
 def adopt(settings: Settings, offered: Iterable[Bundle | None] = ()) -> Issued | None:
-    """Have the edge show the best certificate there is, and return it. Raises Failed."""
+    """Install the best available certificate for the edge, and return it. Raises Failed."""
     with locks.locked(settings.state / LOCK, TIMEOUT_S):
-        found = held(settings, offered)
-        if found and (found.bundle != _installed(settings) or not _both(settings.edge).exists()):
-            _show(settings.edge, found.bundle)
-            records.write(_record(settings), found.bundle, mode=0o600)
-            if found.covered(settings.names) == settings.names:
+        certificate = held(settings, offered)
+        if certificate and (certificate.bundle != _installed(settings) or not _both(settings.edge).exists()):
+            _show(settings.edge, certificate.bundle)
+            records.write(_record(settings), certificate.bundle, mode=0o600)
+            if certificate.covered(settings.names) == settings.names:
                 files.remove(settings.failure)
-            print(f"a new public certificate is in use, for {', '.join(sorted(found.names))}")
-        return found
+            print(f"a new public certificate is in use, for {', '.join(sorted(certificate.names))}")
+        return certificate
 
 
 def show_own(settings: Settings) -> None:
-    """Until there is a public certificate, let visitors see that of the cluster's own CA."""
+    """Serve the certificate from the cluster's own CA until there is a public one."""
     edge = settings.edge
     with locks.locked(settings.state / LOCK, TIMEOUT_S):
-        for path, own in ((edge.key, edge.own_key), (edge.certificate, edge.own_certificate)):
+        for path, internal_path in ((edge.key, edge.own_key), (edge.certificate, edge.own_certificate)):
             if not path.exists():
-                files.link(path, str(own))
+                files.link(path, str(internal_path))
 
 
 def _show(edge: Edge, bundle: Bundle) -> None:
-    """Both names lead to one file: after a power cut, the edge would not start with half of a new pair."""
-    both, names = _both(edge), (edge.key, edge.certificate)
-    if not both.exists() and all(each.exists() for each in names):
-        files.replace(both, "\n".join(each.read_text() for each in names), mode=0o600)
-    for each in names:
-        files.link(each, both.name)
-    files.replace(both, f"{bundle.key}\n{bundle.chain}", mode=0o600)
+    """Install a bundle. Key and certificate link to one file, so a power cut cannot leave a mismatched pair."""
+    combined, paths = _both(edge), (edge.key, edge.certificate)
+    if not combined.exists() and all(path.exists() for path in paths):
+        files.replace(combined, "\n".join(path.read_text() for path in paths), mode=0o600)
+    for path in paths:
+        files.link(path, combined.name)
+    files.replace(combined, f"{bundle.key}\n{bundle.chain}", mode=0o600)
     commands.systemctl("try-reload-or-restart", edge.unit).checked()
 
 

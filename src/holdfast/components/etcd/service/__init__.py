@@ -1,1 +1,1 @@
-"""Programs for servers: how a member starts, stops, joins and leaves."""
+"""Programs that run on servers to start, stop, add and remove members."""

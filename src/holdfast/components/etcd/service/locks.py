@@ -1,8 +1,8 @@
 #!/usr/bin/python3 -BEs
-"""etcd-locks SETTINGS: the lock broker. It takes and renews the locks of applications, whose hosts may not use etcd.
+"""etcd-locks SETTINGS: the lock broker. It takes and renews locks for applications, whose hosts may not use etcd.
 
-A host reaches only the locks of its own applications, and the notes beside them. No request is passed on as it came.
-Locks live in etcd alone, so one that this broker gave can be renewed at any other.
+A host can access only the locks of its own applications and their notes (small values stored beside a lock).
+No request is forwarded verbatim. Locks are stored only in etcd, so any broker can renew a lock that another granted.
 """
 
 import json
@@ -23,24 +23,24 @@ from holdfast.host.dcs import Data, DcsError, Gateway, decoded, encoded
 from holdfast.host.notify import notify
 
 TIMEOUT_S = 2.0
-# The key, beside the notes, that names the holder and has its lease.
+# The key under a lock's prefix that names the holder and carries the lease.
 HOLDER = "host"
-# A full etcd would end failover. It keeps up to two hours of history: 40 MB of one host through one broker.
+# A full etcd would prevent failover. It keeps up to two hours of history: 40 MB per host and broker at these limits.
 REQUEST_MAX_BYTES, WRITES_PER_S, BURST, NOTES_MAX = 1024, 5, 500, 1000
 LEASE_MAX_S = 60
-# Outlives the process, and ends with the monotonic clock at a reboot.
+# Survives a restart of the process, and is cleared at a reboot, when the monotonic clock is reset too.
 RUN = Path("/run/etcd-locks")
 
 
 class Grant(NamedTuple):
-    """Where a lock is in etcd, and the names of the ``hosts`` that may use it, by their addresses."""
+    """A lock's key prefix in etcd, and the names of the ``hosts`` that may use it, by address."""
 
     prefix: str
     hosts: dict[str, str]
 
 
 class Settings(NamedTuple):
-    """Where the broker listens, the way to the ``member`` on its host, and the locks by name."""
+    """The listen address, the endpoint of the local etcd ``member``, their TLS folders, and the locks by name."""
 
     listen: peers.Address
     tls: str
@@ -50,7 +50,7 @@ class Settings(NamedTuple):
 
 
 class Request(NamedTuple):
-    """What a client may say; see `LockTerms`."""
+    """The fields of a client's request; see `LockTerms`."""
 
     lock: str
     lease_s: int = 0
@@ -60,7 +60,7 @@ class Request(NamedTuple):
 
 
 class Refused(Exception):
-    """The client may not do that; the message says why."""
+    """The request is not allowed. The message has the reason."""
 
 
 class Lock(NamedTuple):
@@ -70,40 +70,44 @@ class Lock(NamedTuple):
     prefix: str
 
     def take(self, host: str, lease_s: int) -> str:
-        """Return the lease under which a host has the lock now, "" when it is not free."""
+        """Take the lock for a host. Returns the lease ID, or "" if the lock is already held."""
         lease, key = str(self.etcd.post("/lease/grant", {"TTL": lease_s})["ID"]), self._key(HOLDER)
-        free = {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
-        put = {"request_put": {"key": key, "value": encoded(host), "lease": lease}}
-        # A lease that came too late has no key, and runs out.
-        return lease if self.etcd.post("/kv/txn", {"compare": [free], "success": [put]}).get("succeeded") else ""
+        is_free = {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
+        put_request = {"request_put": {"key": key, "value": encoded(host), "lease": lease}}
+        # A lease that lost the race has no key and simply expires.
+        return (
+            lease
+            if self.etcd.post("/kv/txn", {"compare": [is_free], "success": [put_request]}).get("succeeded")
+            else ""
+        )
 
     def renew(self, lease: str) -> bool:
-        """Renew the lock's lease; return False for one that has ended, or is not the lock's."""
+        """Renew the lock's lease. Returns False if the lease has expired or does not belong to this lock."""
         if not self._has(lease):
             return False
         return int(self.etcd.post("/lease/keepalive", {"ID": lease})["result"].get("TTL", 0)) > 0
 
     def release(self, lease: str) -> None:
-        """End a lease, if it is the lock's."""
+        """Revoke a lease, if it belongs to this lock."""
         if self._has(lease):
             self.etcd.post("/lease/revoke", {"ID": lease})
 
     def read(self, name: str) -> str:
-        """Return a note, or the holder; "" for none."""
-        found = self.etcd.post("/kv/range", {"key": self._key(name)}).get("kvs", [])
-        return decoded(found[0].get("value", "")) if found else ""
+        """Return the value of a note or of the holder key, or "" if it does not exist."""
+        entries = self.etcd.post("/kv/range", {"key": self._key(name)}).get("kvs", [])
+        return decoded(entries[0].get("value", "")) if entries else ""
 
     def write(self, name: str, text: str) -> None:
         """Write a note. Raises Refused when there are too many."""
-        # "0" follows "/".
-        every = {"key": self._key(""), "range_end": encoded(f"{self.prefix}0")}
-        found = self.etcd.post("/kv/range", every | {"count_only": True, "serializable": True})
-        if int(found.get("count", 0)) >= NOTES_MAX:
+        # "0" is the character after "/", so this range covers the whole prefix.
+        key_range = {"key": self._key(""), "range_end": encoded(f"{self.prefix}0")}
+        response = self.etcd.post("/kv/range", key_range | {"count_only": True, "serializable": True})
+        if int(response.get("count", 0)) >= NOTES_MAX:
             raise Refused(f"{self.prefix}/ has {NOTES_MAX} keys: remove some with etcdctl del")
         self.etcd.post("/kv/put", {"key": self._key(name), "value": encoded(text)})
 
     def _has(self, lease: str) -> bool:
-        """Leases are numbered in order, so a client can guess that of a database's leader."""
+        """Return whether a lease is this lock's. IDs are sequential, so a client could guess a database leader's."""
         return self.etcd.post("/lease/timetolive", {"ID": lease, "keys": True}).get("keys") == [self._key(HOLDER)]
 
     def _key(self, name: str) -> str:
@@ -111,9 +115,9 @@ class Lock(NamedTuple):
 
 
 class RateLimit:
-    """A token bucket for each host, kept in a file: a client that crashes the broker gains no writes.
+    """A token bucket for each host, stored in a file so that a client gains no writes by crashing the broker.
 
-    Buckets that start empty would refuse an honest guard, which writes a note for each job when it takes over.
+    Starting with empty buckets would refuse a legitimate guard, which writes a note for each job when it takes over.
     """
 
     def __init__(self, file: Path) -> None:
@@ -122,7 +126,7 @@ class RateLimit:
         self._mutex = threading.Lock()
 
     def spend(self, host: str, now_s: float) -> None:
-        """Count a write. Raises Refused when it is one too many."""
+        """Count one write by a host. Raises Refused if it exceeds the limit."""
         with self._mutex:
             full_at = max(self._full_at.get(host, now_s), now_s) + 1 / WRITES_PER_S
             if full_at - now_s > BURST / WRITES_PER_S:
@@ -134,11 +138,15 @@ class RateLimit:
 
 
 class Broker:
-    """Decides what a client may do, and does it."""
+    """Authorizes and executes the requests of clients."""
 
-    def __init__(self, settings: Path, run: Path) -> None:
-        # Two limits: busy jobs must not keep their host from taking a lock.
-        self._settings, self._takes, self._notes = settings, RateLimit(run / "takes"), RateLimit(run / "notes")
+    def __init__(self, settings_file: Path, run_folder: Path) -> None:
+        # Separate limits, so that busy jobs cannot keep their host from taking a lock.
+        self._settings, self._takes, self._notes = (
+            settings_file,
+            RateLimit(run_folder / "takes"),
+            RateLimit(run_folder / "notes"),
+        )
 
     def answer(self, addresses: list[str], path: str, request: Request) -> Data:
         """Answer the client whose certificate has these addresses. Raises Refused and DcsError."""
@@ -161,31 +169,31 @@ class Broker:
         raise Refused("the lock broker does not do that")
 
     def _granted(self, addresses: list[str], name: str) -> tuple[str, Lock]:
-        # Read each time: a release may bring an application's first job, and restarts nothing but the application.
+        # Read on every request: a release may add an application's first job, and restarts only the application.
         settings = records.read(Settings, self._settings)
         grant = settings.locks.get(name, Grant("", {}))
-        host = next((grant.hosts[each] for each in addresses if each in grant.hosts), "")
+        host = next((grant.hosts[address] for address in addresses if address in grant.hosts), "")
         if not host:
             raise Refused("this host may not use that lock; does holdfast plan show changes?")
-        # One handshake for all that a request asks; the connection ends with the request.
+        # One connection, and so one handshake, serves all etcd calls of a request.
         context = partial(peers.credentials, settings.member_tls)
         etcd = Gateway([settings.member], "/v3", context, timeout_s=TIMEOUT_S, stays=True)
         return host, Lock(etcd, grant.prefix)
 
 
 class Handler(BaseHTTPRequestHandler):
-    """One request."""
+    """Handles one HTTP request."""
 
     def __init__(self, broker: Broker, link: ssl.SSLSocket) -> None:
         certificate: Any = link.getpeercert()
-        # A host's issuer can sign any common name, but no address of another host.
-        self.addresses = [each for kind, each in certificate.get("subjectAltName", ()) if kind == "IP Address"]
+        # Use the addresses: a host's issuer can sign any common name, but not the address of another host.
+        self.addresses = [address for kind, address in certificate.get("subjectAltName", ()) if kind == "IP Address"]
         self.broker = broker
-        # This answers the request. The handler needs neither the client's address nor a server.
+        # The base constructor handles the request. It needs neither the client's address nor a server.
         super().__init__(link, ("", 0), None)  # type: ignore[arg-type]
 
     def do_POST(self) -> None:
-        """Answer it. After an error the client tries the next broker."""
+        """Answer the request. After an error response the client tries the next broker."""
         try:
             size = int(self.headers.get("Content-Length", 0))
             if not 0 < size <= REQUEST_MAX_BYTES:
@@ -197,20 +205,20 @@ class Handler(BaseHTTPRequestHandler):
         except (DcsError, KeyError) as error:
             self._end(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
 
-    def _end(self, status: HTTPStatus, answer: Any) -> None:
-        body = json.dumps(answer).encode()
+    def _end(self, status: HTTPStatus, payload: Any) -> None:
+        body = json.dumps(payload).encode()
         self.send_response_only(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing: a client could flood the journal."""
+        """Log no requests: a client could flood the journal."""
 
 
-def main(path: Path) -> None:
+def main(settings_file: Path) -> None:
     """Serve until the service is stopped."""
-    settings, broker = records.read(Settings, path), Broker(path, RUN)
+    settings, broker = records.read(Settings, settings_file), Broker(settings_file, RUN)
     peers.Server(settings.tls, lambda link: Handler(broker, link), TIMEOUT_S).listen(settings.listen)
     notify("READY=1")
     signal.pause()

@@ -1,8 +1,8 @@
 #!/usr/bin/python3 -Es
-"""Changes of the member list. Both do nothing when it is right already.
+"""Change the member list. Both commands are idempotent.
 
-etcd-members promote OWN_URL OTHER_URL…   after a start: a learner gets its vote as soon as it has caught up
-etcd-members remove OWN_URL PEER_URL      the member with that address no longer counts
+etcd-members promote OWN_URL OTHER_URL…   after a start: make a learner a voter as soon as it has caught up
+etcd-members remove OWN_URL PEER_URL      remove the member with that peer URL
 """
 
 import sys
@@ -17,34 +17,34 @@ from holdfast.host.waiting import retried
 
 TLS = "/etc/etcd/tls"
 REQUEST_TIMEOUT_S = 3.0
-# The engine refuses a change until all members have been connected for 5 s, and a learner that is behind.
+# etcd refuses changes until all members have been connected for 5 s, and does not promote a learner that is behind.
 CHANGE_TIMEOUT_S, RETRY_S = 60.0, 0.5
 TROUBLE = (*peers.TROUBLE, KeyError)
 Ask = Callable[[str, str, dict[str, Any]], Any]
 
 
-def promote(ask: Ask, own: str, voter: str) -> None:
-    """Have a voter promote this member if it is a learner. Raises what `TROUBLE` holds."""
-    status = ask(own, "/v3/maintenance/status", {})
+def promote(ask: Ask, local_url: str, voter_url: str) -> None:
+    """Have a voting member promote the local member if it is a learner. Raises one of `TROUBLE`."""
+    status = ask(local_url, "/v3/maintenance/status", {})
     if status.get("isLearner"):
-        ask(voter, "/v3/cluster/member/promote", {"ID": status["header"]["member_id"]})
+        ask(voter_url, "/v3/cluster/member/promote", {"ID": status["header"]["member_id"]})
         print("this member has caught up, and votes from now on")
 
 
-def remove(ask: Ask, own: str, peer_url: str) -> None:
-    """Remove a member if there is one at that address. Raises what `TROUBLE` holds."""
-    for member in ask(own, "/v3/cluster/member/list", {"linearizable": True})["members"]:
+def remove(ask: Ask, local_url: str, peer_url: str) -> None:
+    """Remove the member with this peer URL, if there is one. Raises one of `TROUBLE`."""
+    for member in ask(local_url, "/v3/cluster/member/list", {"linearizable": True})["members"]:
         if peer_url in member["peerURLs"]:
-            ask(own, "/v3/cluster/member/remove", {"ID": member["ID"]})
+            ask(local_url, "/v3/cluster/member/remove", {"ID": member["ID"]})
 
 
-def main(verb: str, own: str, *urls: str) -> None:
-    """Try with one address after the other until it works, or the time is up."""
+def main(verb: str, local_url: str, *urls: str) -> None:
+    """Retry the change with each URL in turn until it succeeds or times out."""
     ask = partial(ask_once, context=peers.credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
-    change, turns = {"promote": promote, "remove": remove}[verb], cycle(urls)
+    change, url_cycle = {"promote": promote, "remove": remove}[verb], cycle(urls)
     try:
         if urls:
-            retried(lambda: change(ask, own, next(turns)), TROUBLE, CHANGE_TIMEOUT_S, RETRY_S)
+            retried(lambda: change(ask, local_url, next(url_cycle)), TROUBLE, CHANGE_TIMEOUT_S, RETRY_S)
     except TROUBLE as error:
         sys.exit(f"cannot {verb} the member: {type(error).__name__}: {error}")
 

@@ -1,12 +1,12 @@
 #!/usr/bin/python3 -Es
-"""Before etcd starts: etcd-start DATA NAME PEER_URL CLIENT_URL…
+"""Prepare the start of etcd: etcd-start DATA NAME PEER_URL CLIENT_URL…
 
-A member that has data just starts. One without data asks the others (CLIENT_URLs): when they know it as a member that
-has run before, it lost its disk and with it what it voted for, so its old entry is removed and it joins as a new
-member; when they form a cluster without it, it joins. When nobody has a quorum yet, this is the first start of all.
+A member with data just starts. A member without data queries the others (CLIENT_URLs). If they list it as having run
+before, it has lost its disk and the record of its votes, so its old entry is removed and it joins as a new member.
+If they form a cluster without it, it joins. If there is no quorum yet, this is the cluster's first start.
 
-A member that has just exited with an error because its store is damaged, or older than the others know it, moves the
-store to its quarantine and joins like one without. That needs a quorum of the others, so never all members do it.
+A member that has just crashed because its store is damaged, or older than the others expect, quarantines the store
+and joins like a member without data. That needs a quorum of the others, so it never happens on all members at once.
 """
 
 import re
@@ -22,32 +22,32 @@ from holdfast.host.waiting import retried
 TLS = "/etc/etcd/tls"
 ENVIRONMENT = Path("/run/etcd/environment")
 REQUEST_TIMEOUT_S = 3.0
-# The engine adds nobody until all members have been connected for 5 s, and another one may just have joined.
+# etcd adds no member until all members have been connected for 5 s, and another one may just have joined.
 ADD_TIMEOUT_S = 15.0
-# What a member says that is not there, or not well.
+# Raised by a request to a member that is unreachable or unhealthy.
 TROUBLE = (*peers.TROUBLE, KeyError)
-# What it says of damaged data as it ends. On a full disk it panics, too, and is well when there is room.
+# etcd's fatal messages about damaged data. It also panics on a full disk, but recovers once there is free space.
 DAMAGED = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"
 )
 FULL = re.compile("no space left", re.IGNORECASE)
-# An entry of a member, as the others know it.
+# One entry of the cluster's member list.
 Entry = dict[str, Any]
 
 
 class Cluster:
-    """The other members."""
+    """A client for the other members."""
 
     def __init__(self, urls: Sequence[str]) -> None:
         self.urls, self.context = urls, peers.credentials(TLS)
 
     def ask(self, url: str, path: str, body: Entry) -> Entry:
-        """Return what a member answers about the members. Raises what `TROUBLE` holds."""
-        found: Entry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
-        return found
+        """Call the membership API of one member and return its response. Raises one of `TROUBLE`."""
+        response: Entry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
+        return response
 
     def members(self) -> tuple[str, list[Entry]] | None:
-        """Return who answered first, and the members as a quorum knows them; None when there is no quorum."""
+        """Return the first URL that answers and the quorum's member list, or None if there is no quorum."""
         for url in self.urls:
             try:
                 return url, self.ask(url, "list", {"linearizable": True})["members"]
@@ -57,72 +57,72 @@ class Cluster:
 
 
 def decide(members: list[Entry] | None, peer_url: str) -> tuple[str, Entry]:
-    """Return what to do (start, join, replace, added) and the own entry in the others' list, if there is one."""
+    """Return the action (start, join, replace or added), and this member's entry in the list if it has one."""
     if members is None:
         return "start", {}
-    own = next((each for each in members if peer_url in each["peerURLs"]), None)
-    if own is None:
+    local_entry = next((member for member in members if peer_url in member["peerURLs"]), None)
+    if local_entry is None:
         return "join", {}
-    if own.get("clientURLs"):
-        return "replace", own
-    # Named but never seen: the first start of all. Without name: added, and stopped before it could start.
-    return ("start" if own.get("name") else "added"), own
+    if local_entry.get("clientURLs"):
+        return "replace", local_entry
+    # Named but never seen: the cluster's first start. Unnamed: it was added, but stopped before it could start.
+    return ("start" if local_entry.get("name") else "added"), local_entry
 
 
 def initial_cluster(members: list[Entry], name: str, peer_url: str) -> str:
-    """Return the cluster that a member joins, as the engine wants it."""
-    known = {each["peerURLs"][0]: each.get("name", "") for each in members} | {peer_url: name}
-    return ",".join(f"{each}={url}" for url, each in sorted(known.items()) if each)
+    """Return the value of ETCD_INITIAL_CLUSTER for a joining member."""
+    name_by_url = {member["peerURLs"][0]: member.get("name", "") for member in members} | {peer_url: name}
+    return ",".join(f"{member_name}={url}" for url, member_name in sorted(name_by_url.items()) if member_name)
 
 
 def is_damaged(journal: str) -> bool:
-    """Tell whether a member ended because of its data."""
+    """Return whether the journal shows that the member exited because of damaged data."""
     return bool(DAMAGED.search(journal)) and not FULL.search(journal)
 
 
 def has_wal(data: Path) -> bool:
-    """Tell whether a member has a WAL: the record of what it has voted for."""
+    """Return whether the member has a WAL, which records its votes."""
     folder = data / "member" / "wal"
-    return folder.is_dir() and any(each.suffix == ".wal" for each in folder.iterdir())
+    return folder.is_dir() and any(path.suffix == ".wal" for path in folder.iterdir())
 
 
 def put_aside(cluster: Cluster, data: Path) -> None:
-    """Make a member with damaged data one without, if others have a quorum. Raises NoSpaceError."""
+    """Quarantine damaged data, provided that the other members have a quorum. Raises NoSpaceError."""
     journal = "\n".join(crashes.read_fatal_output("etcd.service", (data / "member").stat().st_ctime))
     if has_wal(data) and not is_damaged(journal):
         return
     if cluster.members() is None:
         print(f"{data} is damaged; kept in use, as the other members have no quorum")
         return
-    kept = quarantine.keep(data, quarantine.beside(data))
-    print(f"{data} is damaged: put aside as {kept}")
+    quarantine_path = quarantine.keep(data, quarantine.beside(data))
+    print(f"{data} is damaged: put aside as {quarantine_path}")
 
 
 def add(cluster: Cluster, url: str, entry: Entry) -> list[Entry]:
-    """Add a member and return all. One more than before is a learner: a failed start must not cost the quorum."""
+    """Add a member and return the new list. An extra member is a learner, so a failed start cannot cost quorum."""
     return retried(lambda: list(cluster.ask(url, "add", entry)["members"]), TROUBLE, ADD_TIMEOUT_S, interval_s=0.5)
 
 
 def join(cluster: Cluster, name: str, peer_url: str) -> None:
-    """Have the others know this member as a new one, if they form a cluster already."""
-    found = cluster.members()
-    if found is None:
+    """Register this member as a new one with the others, if they already form a cluster."""
+    listing = cluster.members()
+    if listing is None:
         return
-    url, members = found
-    action, own = decide(members, peer_url)
+    url, members = listing
+    action, local_entry = decide(members, peer_url)
     if action == "start":
         return
     print(f"no data here, but {url} knows the cluster: {action} {name}")
     if action == "replace":
-        cluster.ask(url, "remove", {"ID": own["ID"]})
+        cluster.ask(url, "remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):
         members = add(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
-    known = initial_cluster(members, name, peer_url)
-    ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={known}\n")
+    cluster_list = initial_cluster(members, name, peer_url)
+    ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={cluster_list}\n")
 
 
 def main(folder: str, name: str, peer_url: str, *client_urls: str) -> None:
-    """Do what is needed before this member starts."""
+    """Quarantine damaged data and join the cluster, where necessary."""
     data = Path(folder)
     ENVIRONMENT.unlink(missing_ok=True)
     if not client_urls:

@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -Es
 """etcd-stop OWN_URL OTHER_URL…: transfer the leadership before a member stops.
 
-Otherwise the stop costs an election of a second or two, as it does when no other member can take over.
+Otherwise, or if no other member can take over, the stop causes an election of a second or two.
 """
 
 import sys
@@ -16,34 +16,34 @@ TLS = "/etc/etcd/tls"
 STATUS, TRANSFER = "/v3/maintenance/status", "/v3/maintenance/transfer-leadership"
 REQUEST_TIMEOUT_S = 1.0
 Ask = Callable[[str, str, dict[str, Any]], Any]
-# What a member says that is not there, or not well.
+# Raised by a request to a member that is unreachable or unhealthy.
 TROUBLE = (*peers.TROUBLE, KeyError)
 
 
-def successor(leader: str, others: Sequence[str], ask: Ask) -> tuple[str, str] | None:
-    """Return the address and number of the first of the others that follows this leader and may vote, or None."""
-    for url in others:
+def successor(leader_id: str, other_urls: Sequence[str], ask: Ask) -> tuple[str, str] | None:
+    """Return the URL and ID of the first voting member that follows this leader, or None."""
+    for url in other_urls:
         try:
-            found = ask(url, STATUS, {})
-            follows = found["leader"] == leader and not found.get("isLearner")
-            number = str(found["header"]["member_id"])
+            status = ask(url, STATUS, {})
+            follows = status["leader"] == leader_id and not status.get("isLearner")
+            member_id = str(status["header"]["member_id"])
         except TROUBLE:
             continue
         if follows:
-            return url, number
+            return url, member_id
     return None
 
 
-def transfer_leadership(own: str, others: Sequence[str], ask: Ask) -> str:
-    """Transfer the leadership if this member has it; return what came of it. Raises what `TROUBLE` holds."""
-    status = ask(own, STATUS, {})
+def transfer_leadership(local_url: str, other_urls: Sequence[str], ask: Ask) -> str:
+    """Transfer the leadership if this member has it, and describe the outcome. Raises one of `TROUBLE`."""
+    status = ask(local_url, STATUS, {})
     if status["leader"] != status["header"]["member_id"]:
         return "another member leads"
-    chosen = successor(str(status["leader"]), others, ask)
-    if chosen is None:
+    target = successor(str(status["leader"]), other_urls, ask)
+    if target is None:
         return "no other member can lead: they elect one when they can"
-    ask(own, TRANSFER, {"targetID": chosen[1]})
-    return f"leadership was transferred to {chosen[0]}"
+    ask(local_url, TRANSFER, {"targetID": target[1]})
+    return f"leadership was transferred to {target[0]}"
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""Programs for servers."""
+"""The program that manages the mail queues on servers."""

@@ -1,4 +1,4 @@
-"""What servers run beside the engine: `galera-tool PROGRAM FACTS …` starts one of these modules, as the user mysql.
+"""Programs that run beside the engine: `galera-tool PROGRAM FACTS …` starts one of these modules as the user mysql.
 
-FACTS is the file that tells what they must know of the cluster (`facts.py`).
+FACTS is the file that describes the cluster to them (`facts.py`).
 """

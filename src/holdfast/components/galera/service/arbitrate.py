@@ -1,7 +1,7 @@
 """Give the cluster a third vote, without keeping data: galera-tool arbitrate FACTS NOTE
 
-Galera's `garbd` does the voting. Left alone it would outlive a clean stop of both servers as a cluster without data,
-and collide with the one that they bootstrap next. So it runs only while a server runs the cluster that it has joined.
+Galera's `garbd` does the voting. On its own it would outlive a clean stop of both servers as a cluster without data,
+and collide with the cluster that they bootstrap next. So it runs only while a server runs the cluster that it joined.
 """
 
 import sys
@@ -21,35 +21,35 @@ POLL_S, STOP_TIMEOUT_S = 1.0, 3.0
 States = Mapping[str, MemberState]
 
 
-def running(found: States) -> set[str]:
-    """Return the clusters that servers run with a quorum."""
-    return {each.cluster for each in found.values() if each.phase == RUNS}
+def running(member_states: States) -> set[str]:
+    """Return the UUIDs of the clusters that servers run with a quorum."""
+    return {state.cluster for state in member_states.values() if state.phase == RUNS}
 
 
-def has_ended(joined: set[str], found: States) -> bool:
-    """Tell whether no server runs a cluster any more. Silence says nothing: this host may be cut off."""
-    return bool(found) and not joined & running(found)
+def has_ended(joined: set[str], member_states: States) -> bool:
+    """Return whether no server runs a ``joined`` cluster any more. False if none answers: we may be cut off."""
+    return bool(member_states) and not joined & running(member_states)
 
 
-def obstacle(own: str, found: States) -> str:
-    """Say why the arbitrator has no vote; "" when a server counts it."""
-    # A server that apply has not reached yet still takes it for a member with data.
-    if any(own in (*each.arbitrators, *each.members) for each in found.values()):
+def obstacle(host: str, member_states: States) -> str:
+    """Return why the arbitrator on ``host`` has no vote, or "" if a server counts it."""
+    # A server that apply has not reached yet still lists it as a member with data.
+    if any(host in (*state.arbitrators, *state.members) for state in member_states.values()):
         return ""
-    return "has not joined the cluster yet" if running(found) else "waits until a server runs the cluster"
+    return "has not joined the cluster yet" if running(member_states) else "waits until a server runs the cluster"
 
 
-def main(facts: Facts, note: Path) -> None:
-    """Vote in one cluster, for as long as that runs. systemd starts this program again for the next one."""
+def main(facts: Facts, state_file: Path) -> None:
+    """Vote in one cluster until that cluster ends. systemd restarts this program for the next one."""
 
-    def look() -> States:
-        found = states(facts, facts.members)
-        records.write(note, {"why": obstacle(facts.own, found)})
-        return found
+    def poll_members() -> States:
+        member_states = states(facts, facts.members)
+        records.write(state_file, {"why": obstacle(facts.own, member_states)})
+        return member_states
 
-    joined = wait_until("a cluster", lambda: running(look()), FOREVER, POLL_S)
+    joined = wait_until("a cluster", lambda: running(poll_members()), FOREVER, POLL_S)
     with commands.started(GARBD, FOREVER, stdout=None, stderr=None) as garbd:
-        holds_within(lambda: garbd.poll() is not None or has_ended(joined, look()), FOREVER, POLL_S)
+        holds_within(lambda: garbd.poll() is not None or has_ended(joined, poll_members()), FOREVER, POLL_S)
         if garbd.poll() is None:
             print("no server runs the cluster any more", flush=True)
             garbd.terminate()

@@ -1,12 +1,12 @@
 """Full backups, and archiving of the binlog between them: galera-tool archive FACTS VERB
 
 upkeep        archive new binlog, and start the backup's unit when one is due: every half minute
-due           a backup into every repository where one is due
-run           a backup into every repository, now
-list [--try]  what the repositories have, as JSON; --try: new binlog is archived first
-list --from FOLDER   the same of another site's folder in the storages
+due           back up into every repository where a backup is due
+run           back up into every repository now
+list [--try]  print the contents of the repositories as JSON; --try archives new binlog first
+list --from FOLDER   the same for another site's folder in the storages
 
-One member does this for all (`roles.archivist`). While that one is joining, the next archives the binlog.
+One member does this for all (`roles.archivist`). While that member is joining, the next one archives the binlog.
 """
 
 import sys
@@ -32,11 +32,11 @@ from .store import ask, read_catalog, upload
 BACKUP_UNIT = "galera-backup.service"
 # After this time another member may have archived binlog, too.
 STALE_AFTER_S = 600.0
-# A repository can lose its backups without a failed upload: its host is replaced while nobody writes.
+# A repository can lose its backups without a failed upload, if its host is replaced while there are no writes.
 RELIST_EVERY_S = 3600.0
 # How long a member's state transfer may take.
 SST_TIMEOUT_S = DAY_S
-# mariadb-backup says much when all is well, so only its errors are passed on.
+# mariadb-backup is verbose on success, so only its errors are passed on.
 BACKUP = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
 mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
@@ -52,7 +52,7 @@ exit 1
 
 @dataclass(frozen=True, slots=True)
 class Binlog:
-    """A binlog file on this host; the numbers are those of `catalog.Entry`."""
+    """A binlog file on this host. ``after``, ``upto`` and ``made`` are as in `catalog.Entry`."""
 
     path: str
     name: str
@@ -68,23 +68,23 @@ def local_binlogs() -> list[Binlog]:
 
 def last_transaction() -> int:
     """Return the number of the last transaction in this host's binlog. Raises Failed."""
-    if not (local := local_binlogs()):
+    if not (binlogs := local_binlogs()):
         raise Failed("the database has written no binlog on this host")
-    return local[-1].upto
+    return binlogs[-1].upto
 
 
 # Binlog
 
 
 def is_archivist(facts: Facts, state: MemberState) -> bool:
-    """Tell whether this member archives the binlog. At a standby site none does."""
+    """Return whether this member archives the binlog. At a standby site no member does."""
     if not takes_part(state) or state.read_only:
         return False
     if archivist(state.members, state.writer) == facts.own and not state.corrupt:
         return True
     members = states(facts, facts.others) | {facts.own: state}
-    able = [name for name in state.members if name in members and takes_part(members[name])]
-    return archivist(able, state.writer, [name for name in able if members[name].corrupt]) == facts.own
+    candidates = [name for name in state.members if name in members and takes_part(members[name])]
+    return archivist(candidates, state.writer, [name for name in candidates if members[name].corrupt]) == facts.own
 
 
 def is_backup_source(facts: Facts, state: MemberState) -> bool:
@@ -96,97 +96,97 @@ def is_backup_source(facts: Facts, state: MemberState) -> bool:
 
 
 def upkeep(facts: Facts) -> None:
-    """Do what is due, if this member is the one that makes the backups."""
+    """Archive new binlog and start a backup that is due, if these are this member's duties."""
     state = state_of(facts, facts.own)
-    # Without repositories: an apply has taken the backups out of the facts, and removes this timer at its end.
+    # There are no repositories if an apply has removed the backups from the facts, but not yet this timer.
     places = archive_binlogs(facts, state.cluster) if facts.places and is_archivist(facts, state) else {}
     record(at=time.time(), places=places)
-    # Who only stands in for a joiner may be the writer, or its donor: the full backup waits, until it is overdue.
-    is_first = bool(places) and is_backup_source(facts, state)
+    # The stand-in for a joiner may be the writer or the donor, so the full backup waits, even until it is overdue.
+    is_source = bool(places) and is_backup_source(facts, state)
     # A failure on damaged data stays on record until the member is rebuilt.
-    last, is_relieved = progress().backup, takes_part(state) and not is_first and not state.corrupt
-    if (wrong := standing_failures(last, places, is_relieved=is_relieved)) != last.wrong:
-        record(backup=replace(last, wrong=wrong))
-    if is_first and due_repositories(time.time(), facts.schedule, progress()):
+    last_run, is_relieved = progress().backup, takes_part(state) and not is_source and not state.corrupt
+    if (failures := standing_failures(last_run, places, is_relieved=is_relieved)) != last_run.wrong:
+        record(backup=replace(last_run, wrong=failures))
+    if is_source and due_repositories(time.time(), facts.schedule, progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).checked()
 
 
 def archive_binlogs(facts: Facts, history: str, *, relist: bool = False) -> dict[str, Archived]:
-    """Give every repository the binlog that it lacks; return what each has. ``relist``: trust no record of that."""
-    local, before = local_binlogs(), progress().places
-    oldest, newest = (local[0].after, local[-1].upto) if local else (0, 0)
-    stale = relist or any(is_stale(before.get(each), history, newest) for each in facts.places)
-    known = survey(facts, history, oldest) if stale else before
+    """Upload missing binlog to every repository, and return their states. ``relist`` ignores the recorded states."""
+    binlogs, recorded = local_binlogs(), progress().places
+    oldest, newest = (binlogs[0].after, binlogs[-1].upto) if binlogs else (0, 0)
+    needs_listing = relist or any(is_stale(recorded.get(repository), history, newest) for repository in facts.places)
+    current = survey(facts, history, oldest) if needs_listing else recorded
 
     def archive_to(repository: str) -> Archived:
-        found = send(facts, repository, local, known[repository])
-        since = before.get(repository, Archived()).since or time.time()
-        return replace(found, since=since if found.why else 0)
+        archived = send(facts, repository, binlogs, current[repository])
+        since = recorded.get(repository, Archived()).since or time.time()
+        return replace(archived, since=since if archived.why else 0)
 
     with ThreadPoolExecutor(max(len(facts.places), 1)) as pool:
         return dict(zip(facts.places, pool.map(archive_to, facts.places), strict=True))
 
 
-def is_stale(known: Archived | None, history: str, newest: int) -> bool:
-    """Tell whether a repository must be asked what it has, before it is given binlog."""
-    if not known or known.history != history or known.why or time.time() - known.listed > RELIST_EVERY_S:
+def is_stale(archived: Archived | None, history: str, newest: int) -> bool:
+    """Return whether a repository must be listed again before binlog is uploaded to it."""
+    if not archived or archived.history != history or archived.why or time.time() - archived.listed > RELIST_EVERY_S:
         return True
-    return newest != known.reach and time.time() - known.at > STALE_AFTER_S
+    return newest != archived.reach and time.time() - archived.at > STALE_AFTER_S
 
 
 def survey(facts: Facts, history: str, oldest: int) -> dict[str, Archived]:
-    """Ask every repository what it has of a history; ``oldest``: see `reach_of`."""
-    catalog, silent = read_catalog(facts)
-    found, now = {}, time.time()
+    """List every repository, and return its state for a history. For ``oldest``, see `reach_of`."""
+    catalog, errors = read_catalog(facts)
+    by_repository, now = {}, time.time()
     for repository in facts.places:
-        own = [each for each in catalog if each.repository == repository]
-        times = (entry.begun for entry in own if entry.full and entry.history == history)
-        # One that a wrong clock has dated ahead would keep all further backups from being due.
+        entries = [entry for entry in catalog if entry.repository == repository]
+        times = (entry.begun for entry in entries if entry.full and entry.history == history)
+        # A backup that a wrong clock dated in the future would keep all further backups from being due.
         backup = max((begun for begun in times if begun <= now + SKEW_S), default=0)
-        reach = reach_of(own, history, oldest)
-        found[repository] = Archived(history, now, reach, backup, why=silent.get(repository, ""), listed=now)
-    return found
+        reach = reach_of(entries, history, oldest)
+        by_repository[repository] = Archived(history, now, reach, backup, why=errors.get(repository, ""), listed=now)
+    return by_repository
 
 
-def send(facts: Facts, repository: str, local: Sequence[Binlog], known: Archived) -> Archived:
-    """Give one repository the binlog that it lacks; return what it has then."""
-    reach, gap = known.reach, known.gap
-    if known.why or reach is None:
-        # Binlog without a backup is worth nothing.
-        return known
-    for each in local:
-        if each.upto <= reach:
+def send(facts: Facts, repository: str, binlogs: Sequence[Binlog], archived: Archived) -> Archived:
+    """Upload the binlog files that a repository lacks, and return its new state."""
+    reach, gap = archived.reach, archived.gap
+    if archived.why or reach is None:
+        # Binlog is useless without a backup.
+        return archived
+    for binlog in binlogs:
+        if binlog.upto <= reach:
             continue
-        words = (f"history={known.history}", f"after={each.after}", f"upto={each.upto}", f"made={each.made}")
+        tags = (f"history={archived.history}", f"after={binlog.after}", f"upto={binlog.upto}", f"made={binlog.made}")
         try:
-            upload(facts, repository, "log", each.name, words, "cat", each.path)
+            upload(facts, repository, "log", binlog.name, tags, "cat", binlog.path)
         except Failed as error:
-            return replace(known, reach=reach, gap=gap, why=str(error))
-        reach, gap = each.upto, gap or each.after > reach
-    return replace(known, reach=reach, gap=gap, at=time.time())
+            return replace(archived, reach=reach, gap=gap, why=str(error))
+        reach, gap = binlog.upto, gap or binlog.after > reach
+    return replace(archived, reach=reach, gap=gap, at=time.time())
 
 
 # Backups
 
 
-def standing_failures(last: BackupRun, places: dict[str, Archived], *, is_relieved: bool) -> dict[str, str]:
-    """Return the failures of a run that no later backup has made up for.
+def standing_failures(last_run: BackupRun, places: dict[str, Archived], *, is_relieved: bool) -> dict[str, str]:
+    """Return the failures of a backup run that no later backup has superseded, by repository.
 
-    ``is_relieved``: another member or site makes the backups now, and reports on them. This one would never retry.
+    ``is_relieved``: another member or site now makes and reports the backups, so this member would never retry.
     """
-    made_up = {name for name, each in places.items() if each.backup > last.at + last.took}
-    # Nobody retries a repository that has left the cluster file.
-    over = made_up | {name for name in last.wrong if places and name not in places}
-    return {} if is_relieved else {name: why for name, why in last.wrong.items() if name not in over}
+    superseded = {name for name, archived in places.items() if archived.backup > last_run.at + last_run.took}
+    # A repository that has left the cluster file is never retried.
+    resolved = superseded | {name for name in last_run.wrong if places and name not in places}
+    return {} if is_relieved else {name: reason for name, reason in last_run.wrong.items() if name not in resolved}
 
 
-def due_repositories(now: float, schedule: str, known: Progress) -> list[str]:
-    """Return the repositories that answer and have no backup of today, or a gap in the binlog since the last."""
-    last = known.backup
-    if last.wrong and now < retry_at(last.at, last.at + last.took, was_retry=last.was_retry):
+def due_repositories(now: float, schedule: str, recorded: Progress) -> list[str]:
+    """Return the reachable repositories that lack today's backup, or have a binlog gap since their last one."""
+    last_run = recorded.backup
+    if last_run.wrong and now < retry_at(last_run.at, last_run.at + last_run.took, was_retry=last_run.was_retry):
         return []
-    answering = ((name, each) for name, each in known.places.items() if not each.why)
-    return [name for name, each in answering if each.gap or is_backup_due(now, schedule, each.backup)]
+    reachable = ((name, archived) for name, archived in recorded.places.items() if not archived.why)
+    return [name for name, archived in reachable if archived.gap or is_backup_due(now, schedule, archived.backup)]
 
 
 def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
@@ -204,86 +204,90 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
                 upload_backup(facts, repository, history)
             except Failed as error:
                 failures[repository] = str(error)
-        before = progress()
-        run = BackupRun(begun, time.time() - begun, failures, was_retry=bool(before.backup.wrong))
-        newest = begun if len(failures) < len(repositories) else before.newest_backup
+        recorded = progress()
+        run = BackupRun(begun, time.time() - begun, failures, was_retry=bool(recorded.backup.wrong))
+        newest = begun if len(failures) < len(repositories) else recorded.newest_backup
         record(places={}, backup=run, newest_backup=newest)
         return failures
 
 
 def upload_backup(facts: Facts, repository: str, history: str) -> None:
     """Make a full backup in one repository. Raises Failed."""
-    # mariadb-backup would copy a zeroed page without a word, and such backups would displace the clean ones.
+    # mariadb-backup silently copies a zeroed page, and such backups would displace the clean ones.
     if damage := state_of(facts, facts.own).corrupt:
         raise Failed(f"the data is corrupt: {damage}")
-    words = (f"history={history}", f"after={last_transaction()}")
-    upload(facts, repository, "full", "all.mbstream", words, "bash", "-c", BACKUP)
+    tags = (f"history={history}", f"after={last_transaction()}")
+    upload(facts, repository, "full", "all.mbstream", tags, "bash", "-c", BACKUP)
 
 
 def back_up_now(facts: Facts) -> None:
     """Make a backup in every repository, once the server serves: after a restore it needs an SST. Raises Failed."""
     if not holds_within(lambda: state_of(facts, facts.own).role, SST_TIMEOUT_S, 1.0):
-        why = state_of(facts, facts.own).why or "it does not answer"
-        raise Failed(f"the database on this host does not serve: {why}")
+        reason = state_of(facts, facts.own).why or "it does not answer"
+        raise Failed(f"the database on this host does not serve: {reason}")
     if failures := back_up(facts):
-        raise Failed("; ".join(f"{repository}: {why}" for repository, why in failures.items()))
+        raise Failed("; ".join(f"{repository}: {reason}" for repository, reason in failures.items()))
 
 
 # Listing
 
 
 def list_repositories(facts: Facts, *, thorough: bool) -> list[dict[str, object]]:
-    """Return what every repository has."""
+    """Describe every repository. If ``thorough``, archive new binlog first and report its failures."""
     state, problems = state_of(facts, facts.own), {}
     # The writer too: after an SST the archivist lacks the binlog before it.
     if thorough and (state.role == WRITER or is_archivist(facts, state)):
-        problems = {name: each.why for name, each in archive_binlogs(facts, state.cluster, relist=True).items()}
-    catalog, silent = read_catalog(facts)
-    if state.corrupt or any("corrupt" in why for why in progress().backup.wrong.values()):
+        problems = {
+            name: archived.why for name, archived in archive_binlogs(facts, state.cluster, relist=True).items()
+        }
+    catalog, errors = read_catalog(facts)
+    if state.corrupt or any("corrupt" in reason for reason in progress().backup.wrong.values()):
         problems |= list_damaged_attempts(facts.own, progress().backup, catalog)
-    return [listing(name, catalog, (problems | silent).get(name, "")) for name in facts.places]
+    return [listing(name, catalog, (problems | errors).get(name, "")) for name in facts.places]
 
 
-def list_damaged_attempts(host: str, last: BackupRun, catalog: Sequence[Entry]) -> dict[str, str]:
+def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Entry]) -> dict[str, str]:
     """Return the failures of a run on damaged data, for the repositories that have got no full backup since."""
-    made_up = {entry.repository for entry in catalog if entry.full and entry.begun > last.at}
+    superseded = {entry.repository for entry in catalog if entry.full and entry.begun > last_run.at}
     return {
-        name: f"the last backup from {host} failed: {why}" for name, why in last.wrong.items() if name not in made_up
+        name: f"the last backup from {host} failed: {reason}"
+        for name, reason in last_run.wrong.items()
+        if name not in superseded
     }
 
 
 def list_folder(facts: Facts, folder: str) -> list[dict[str, object]]:
-    """Return what another site has in the storages. Only the name of a storage has a colon."""
-    catalog, silent = read_catalog(facts, folder)
-    return [listing(name, catalog, silent.get(name, "")) | {"proven": 0} for name in facts.places if ":" in name]
+    """Describe another site's folder in every storage. Only the names of storages contain a colon."""
+    catalog, errors = read_catalog(facts, folder)
+    return [listing(name, catalog, errors.get(name, "")) | {"proven": 0} for name in facts.places if ":" in name]
 
 
 def listing(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str, object]:
-    """Return what one repository has: its backups, the latest time that it can restore, and the gaps before that."""
-    own = [each for each in catalog if each.repository == repository]
-    fulls = sorted((each for each in own if each.full), key=lambda each: each.ended)
-    tests = [not backup.fault for backup in sorted(fulls, key=lambda backup: backup.tested) if backup.tested]
+    """Describe a repository: its backups, the latest time that it can restore, and the gaps before that."""
+    entries = [entry for entry in catalog if entry.repository == repository]
+    full_backups = sorted((entry for entry in entries if entry.full), key=lambda entry: entry.ended)
+    tests = [not backup.fault for backup in sorted(full_backups, key=lambda backup: backup.tested) if backup.tested]
     return {
         "place": repository,
-        "fault": repository_fault(fulls[-1].id, fulls[-1].fault, tests) if fulls else "",
-        "problem": problem or ("" if fulls else "no backup yet"),
-        "backups": fulls,
-        "newest": restorable_until(own, fulls[-1]) if fulls else 0,
-        "gaps": gaps(own, fulls),
-        "is_cut": bool(fulls) and is_cut(own, fulls[-1]),
+        "fault": repository_fault(full_backups[-1].id, full_backups[-1].fault, tests) if full_backups else "",
+        "problem": problem or ("" if full_backups else "no backup yet"),
+        "backups": full_backups,
+        "newest": restorable_until(entries, full_backups[-1]) if full_backups else 0,
+        "gaps": gaps(entries, full_backups),
+        "is_cut": bool(full_backups) and is_cut(entries, full_backups[-1]),
         "proven": progress().proofs.get(repository, RestoreTest()).proven,
     }
 
 
-def main(facts: Facts, verb: str, *words: str) -> None:
-    """Do what the words ask for. Raises Failed."""
+def main(facts: Facts, verb: str, *args: str) -> None:
+    """Run a verb of the command line. Raises Failed."""
     if verb == "upkeep":
         with locks.locked(FOLDER / "log.lock", DATA_TIMEOUT_S):
             upkeep(facts)
-    elif verb == "list" and "--from" in words:
-        print(records.text(list_folder(facts, words[-1])))
+    elif verb == "list" and "--from" in args:
+        print(records.text(list_folder(facts, args[-1])))
     elif verb == "list":
-        print(records.text(list_repositories(facts, thorough="--try" in words)))
+        print(records.text(list_repositories(facts, thorough="--try" in args)))
     elif verb == "due":
         back_up(facts, only_due=True)
     else:

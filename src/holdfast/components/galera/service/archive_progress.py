@@ -1,4 +1,4 @@
-"""What this host records of archiving, backups and restore tests, for its next run and for the probe."""
+"""This host's state file of archiving, backups and restore tests, which the next run and the probe read."""
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -14,11 +14,11 @@ LOCK_TIMEOUT_S = 600.0
 
 @dataclass(frozen=True, slots=True)
 class Archived:
-    """What one repository had of a ``history`` ``at`` some time.
+    """The contents of one repository for a ``history``, as of the time ``at``. Times are Unix times.
 
-    ``reach``: the last transaction of its binlog, None without a backup. ``backup``: when its newest one began.
-    ``gap``: binlog is missing that the server no longer has. ``why`` it accepts no binlog, and ``since`` when.
-    ``listed``: when the repository itself was last asked.
+    ``reach``: the last transaction of its binlog, None without a backup. ``backup``: when its newest backup began.
+    ``gap``: binlog is missing that the server no longer has. ``why``: the error with which it refuses binlog, and
+    ``since``: when that began. ``listed``: when the repository itself was last listed.
     """
 
     history: str = ""
@@ -32,13 +32,13 @@ class Archived:
 
     @property
     def lack(self) -> str:
-        """Why the repository cannot bring back the last transaction; "" if it can."""
+        """Why the repository cannot restore the last transaction, or "" if it can."""
         return self.why or ("it has no backup" if self.reach is None else "binlog is missing" if self.gap else "")
 
 
 @dataclass(frozen=True, slots=True)
 class BackupRun:
-    """When a run of backups began, how many seconds it took, and what went wrong, by repository."""
+    """A backup run: it began ``at`` a Unix time and ``took`` seconds. ``wrong`` has its errors, by repository."""
 
     at: float = 0
     took: float = 0
@@ -48,11 +48,12 @@ class BackupRun:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """``at``: when the timer last ran.
+    """The contents of the state file.
 
-    ``places``: by repository; empty on a member that does not archive, and after a backup until the next run.
+    ``at``: when the timer last ran. ``proofs``: the last restore test of each repository.
+    ``places``: each repository's state; empty on a member that does not archive, and from a backup to the next run.
     ``replay_next``: the repositories whose next restore test begins with the backup before the newest.
-    ``given``, ``opened``: when the last partial restore ended, and when the last copy was opened.
+    ``given``: when the last partial restore ended. ``opened``: when the last copy was opened.
     """
 
     at: float = 0
@@ -66,11 +67,11 @@ class Progress:
 
 
 def progress() -> Progress:
-    """Return what is recorded; nothing if the file is damaged."""
+    """Read the state file. A missing or damaged file counts as empty."""
     return records.read_or(Progress, FOLDER / "archive.json", Progress())
 
 
 def record(**changes: Any) -> None:
-    """Change fields of the record. Raises Busy."""
+    """Change fields of the state file. Raises Busy."""
     with locks.locked(FOLDER / "note.lock", LOCK_TIMEOUT_S):
         records.write(FOLDER / "archive.json", replace(progress(), **changes))

@@ -1,7 +1,7 @@
-"""The binlog's format, as far as backups must know it: its transactions, and how to replay them.
+"""Parse the binlog as far as backups need it: find its transactions, and replay them.
 
-All members give a transaction the same GTID (`wsrep_gtid_mode`), so the binlog of one goes on where that of another
-ends. Other numbers are of changes that a member made for itself alone.
+All members give a transaction the same GTID (`wsrep_gtid_mode`), so one member's binlog continues where another's
+ends. GTIDs of other domains belong to changes that a member made only locally.
 """
 
 import re
@@ -16,13 +16,13 @@ MAGIC = b"\xfebin"
 _HEADER = struct.Struct("<IBIIIH")
 _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
 _TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
-# Events about the file, comments, and values of one session, which Galera gives to no other member either.
+# Events about the file, comments, and session values. Galera does not replicate these either.
 _IDLE = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
 # The flag of a statement's last rows event.
 _LAST_ROWS = 1
-# The rows of one statement are replayed in pieces of about this size: all may be more than a packet takes.
+# The rows of one statement are replayed in pieces of about this size: together they may exceed the packet limit.
 PIECE_BYTES = 4 * 2**20
-# A statement that is a transaction by itself, without a COMMIT behind it.
+# The flag of a statement that is a transaction by itself, with no COMMIT after it.
 _ALONE = 1
 _CHECKSUM_BYTES = 4
 # Temporary tables are gone with their session anyway.
@@ -34,9 +34,9 @@ _DROP = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """One transaction: its number, when it began in seconds since 1970, and the bytes of the file that it takes.
+    """A transaction: its number, the Unix time ``at`` which it began, and its range of bytes in the file.
 
-    ``drops``: what it drops or empties, in the words of its statement; "" for nothing.
+    ``drops`` describes the object that it drops or truncates, such as "DROP TABLE t in app"; "" if there is none.
     """
 
     number: int
@@ -48,22 +48,22 @@ class Transaction:
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """How a file begins: when it was made, and the number of the last transaction before it."""
+    """A file's header: the Unix time at which the file was ``made``, and the transaction that it comes ``after``."""
 
     made: int
     after: int
 
 
 def read_head(binlog: bytes, domain: int) -> Head:
-    """Read how a file begins; its first part is enough. Raises Failed."""
-    made, after = 0, 0
-    for kind, at, _, _, body in _events(binlog, (_FORMAT, _GTID_LIST)):
+    """Parse the header of a file. ``binlog`` may be just the start of the file. Raises Failed."""
+    created_at, after = 0, 0
+    for kind, timestamp, _, _, body in _events(binlog, (_FORMAT, _GTID_LIST)):
         if kind == _FORMAT:
-            made = at
+            created_at = timestamp
         elif kind == _GTID_LIST:
             after = _last_in_list(body, domain)
             break
-    return Head(made, after)
+    return Head(created_at, after)
 
 
 def domain_in(binlog: bytes) -> int:
@@ -74,33 +74,37 @@ def domain_in(binlog: bytes) -> int:
 
 
 def transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
-    """Yield the transactions of a file that the whole cluster has, in their order. Raises Failed.
+    """Yield a file's transactions of the cluster's GTID ``domain``, in order. Raises Failed.
 
-    The last one is left out while it is not whole: somebody is writing it, or a power cut came between.
+    The last one is left out if it is incomplete: it is still being written, or a power cut interrupted it.
     """
-    known: tuple[int, int, int] | None = None
-    drops, alone = "", False
-    for kind, at, begin, end, body in _events(binlog, (_QUERY, _XID, _GTID)):
+    current: tuple[int, int, int] | None = None
+    drops, is_standalone = "", False
+    for kind, timestamp, begin, end, body in _events(binlog, (_QUERY, _XID, _GTID)):
         if kind == _GTID:
-            number, its_domain, flags = struct.unpack_from("<QIB", body)
-            known, drops, alone = ((number, at, begin) if its_domain == domain else None), "", bool(flags & _ALONE)
-        elif kind in (_QUERY, _XID) and known:
+            number, gtid_domain, flags = struct.unpack_from("<QIB", body)
+            current, drops, is_standalone = (
+                ((number, timestamp, begin) if gtid_domain == domain else None),
+                "",
+                bool(flags & _ALONE),
+            )
+        elif kind in (_QUERY, _XID) and current:
             database, statement = _statement(body) if kind == _QUERY else ("", b"COMMIT")
             drops = drops or dropped(database, statement)
-            if alone or statement == b"COMMIT":
-                yield Transaction(*known, end, drops)
-                known = None
+            if is_standalone or statement == b"COMMIT":
+                yield Transaction(*current, end, drops)
+                current = None
 
 
-def replaying(binlog: bytes, first: int, last: int) -> Iterator[tuple[int, str]]:
-    """Yield the statements that replay the transactions between two offsets, each behind its own. Raises Failed.
+def replaying(binlog: bytes, start_offset: int, end_offset: int) -> Iterator[tuple[int, str]]:
+    """Yield (offset, statement) pairs that replay the transactions between two offsets. Raises Failed.
 
-    Not `mariadb-binlog | mariadb`: that client splits text by other rules than the server, so an application could
-    hide a statement for the superuser in one of its own. Here no event is ever text.
+    `mariadb-binlog | mariadb` is unsafe: that client splits text by other rules than the server, so an application
+    could hide a statement for the superuser inside its own. Here no event is ever sent as text.
     """
     tables, rows = bytearray(), bytearray()
     for kind, _, begin, end, body in _events(binlog, range(256)):
-        if kind in _IDLE or not (kind == _FORMAT or first <= begin < last):
+        if kind in _IDLE or not (kind == _FORMAT or start_offset <= begin < end_offset):
             continue
         if kind == _GTID:
             yield from () if body[12] & _ALONE else ((begin, "START TRANSACTION"),)
@@ -114,7 +118,7 @@ def replaying(binlog: bytes, first: int, last: int) -> Iterator[tuple[int, str]]
                 yield begin, _applying(tables + rows)
                 tables, rows = bytearray() if body[6] & _LAST_ROWS else tables, bytearray()
         else:
-            # The server refuses a kind that it cannot apply.
+            # The server refuses any kind of event that it cannot apply.
             yield begin, _applying(binlog[begin:end])
 
 
@@ -123,41 +127,41 @@ def _applying(events: bytes | bytearray) -> str:
 
 
 def _statement(body: bytes) -> tuple[str, bytes]:
-    """Return the database and the text of a statement."""
+    """Return the default database and the statement of a query event."""
     begin = 13 + int.from_bytes(body[11:13], "little")
     end = begin + body[8]
     return body[begin:end].decode(errors="replace"), body[end + 1 : -_CHECKSUM_BYTES]
 
 
 def dropped(database: str, statement: bytes) -> str:
-    """Return what a statement drops or empties, "" for nothing. ``database``: where it was given."""
-    found = _DROP.match(statement)
-    if not found:
+    """Describe the object that a statement drops or truncates, or return "". ``database`` is its default database."""
+    match = _DROP.match(statement)
+    if not match:
         return ""
-    words = " ".join(found[1].decode().upper().split())
-    name = re.sub(r"\s*/\*.*?\*/\s*", "", found[2].decode(errors="replace")).replace("`", "").strip(" ;")
-    is_table = "TABLE" in words or "TRUNCATE" in words
-    return f"{words} {name}" + (f" in {database}" if is_table and database and "." not in name else "")
+    keywords = " ".join(match[1].decode().upper().split())
+    name = re.sub(r"\s*/\*.*?\*/\s*", "", match[2].decode(errors="replace")).replace("`", "").strip(" ;")
+    is_table = "TABLE" in keywords or "TRUNCATE" in keywords
+    return f"{keywords} {name}" + (f" in {database}" if is_table and database and "." not in name else "")
 
 
-def _events(binlog: bytes, wanted: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
-    """Yield kind, time, begin, end and body of every whole event of some kinds. Raises Failed."""
+def _events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
+    """Yield kind, time, start offset, end offset and body of every complete event of ``kinds``. Raises Failed."""
     if binlog[: len(MAGIC)] != MAGIC:
         raise Failed("the file is no binlog")
-    begin, whole = len(MAGIC), len(binlog)
-    while begin + _HEADER.size <= whole:
-        at, kind, _, size, _, _ = _HEADER.unpack_from(binlog, begin)
+    begin, total_bytes = len(MAGIC), len(binlog)
+    while begin + _HEADER.size <= total_bytes:
+        timestamp, kind, _, size, _, _ = _HEADER.unpack_from(binlog, begin)
         end = begin + size
-        # The rest of a file that a power cut has left is empty.
-        if size < _HEADER.size or end > whole:
+        # After a power cut the rest of a file may be zeros.
+        if size < _HEADER.size or end > total_bytes:
             return
-        if kind in wanted:
-            yield kind, at, begin, end, binlog[begin + _HEADER.size : end]
+        if kind in kinds:
+            yield kind, timestamp, begin, end, binlog[begin + _HEADER.size : end]
         begin = end
 
 
 def _last_in_list(body: bytes, domain: int) -> int:
-    """Return the last number of a domain in the list with which a file begins; 0 when it has none."""
+    """Return a domain's last transaction number in a GTID list event, or 0 if the domain is not listed."""
     count = int.from_bytes(body[:4], "little") & 0x0FFFFFFF
-    found = [struct.unpack_from("<IIQ", body, 4 + 16 * index) for index in range(count)]
-    return max((number for its_domain, _, number in found if its_domain == domain), default=0)
+    gtids = [struct.unpack_from("<IIQ", body, 4 + 16 * index) for index in range(count)]
+    return max((number for gtid_domain, _, number in gtids if gtid_domain == domain), default=0)

@@ -1,7 +1,7 @@
-"""This host's binlog files, and how one is replayed.
+"""List this host's binlog files, and replay one.
 
-galera-tool binlog_files FACTS files                     its files, as JSON
-galera-tool binlog_files FACTS drop                      what was dropped or emptied last, as JSON
+galera-tool binlog_files FACTS files                     list the files, as JSON
+galera-tool binlog_files FACTS drop                      print the last DROP or TRUNCATE, as JSON
 galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
                      replay a binlog after transaction NUMBER into the copy in FOLDER, up to a `RecoveryTarget`
 """
@@ -24,13 +24,13 @@ from .session import Session
 from .state import RecoveryTarget
 
 INDEX = DATA / "binlog.index"
-# How a file begins is told in its first events.
+# Enough for the first events of a file, which hold its header.
 HEAD_BYTES = 1 << 16
-# What a table is called while it comes back from a backup.
+# The temporary name of a table while it is loaded from a backup.
 LOADING = "holdfast_loading"
-# Objects of the programs here: nobody wants these back.
+# Holdfast's own objects. Dropping them loses no user data.
 OWN = ("holdfast.", LOADING, REPLICATOR)
-# The databases that an import works in. No application's name has a "-".
+# Drops in the databases of an import. No application's name contains a "-".
 _OF_IMPORT = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
 # One transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0
@@ -43,88 +43,94 @@ def paths() -> list[Path]:
 
 
 def files(domain: int) -> Iterator[dict[str, Any]]:
-    """Yield what each file has: the last transaction before it, and the last one in it."""
-    every = paths()
+    """Describe each file, with the last transaction before it (``after``) and the last one in it (``upto``)."""
+    all_paths = paths()
     heads = []
-    for path in every:
+    for path in all_paths:
         with path.open("rb") as file:
             heads.append(read_head(file.read(HEAD_BYTES), domain))
-    for index, (path, head) in enumerate(zip(every, heads, strict=True)):
+    for index, (path, head) in enumerate(zip(all_paths, heads, strict=True)):
         if index + 1 < len(heads):
             upto = heads[index + 1].after
         else:
-            upto = max((each.number for each in transactions(path.read_bytes(), domain)), default=head.after)
+            upto = max(
+                (transaction.number for transaction in transactions(path.read_bytes(), domain)), default=head.after
+            )
         name = f"{path.name}-{head.made}"
         yield {"path": str(path), "name": name, "after": head.after, "upto": upto, "made": head.made}
 
 
-def since(opened: int, found: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return files as if they began when this site took over: what the other site wrote has other numbers."""
+def since(opened: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Clip files to begin at transaction ``opened``, when this site took over. The other site numbers differently."""
     return [
-        each | {"after": opened, "name": f"{each['name']}-{opened}"} if each["after"] < opened else each
-        for each in found
-        if each["upto"] >= opened
+        binlog | {"after": opened, "name": f"{binlog['name']}-{opened}"} if binlog["after"] < opened else binlog
+        for binlog in binlogs
+        if binlog["upto"] >= opened
     ]
 
 
-def last_opened(note: Path, found: list[dict[str, Any]]) -> int:
-    """Return when this site took over from one that is gone; 0 if all files are newer, as after a restore."""
-    opened = records.read_or(int, note, 0)
-    return opened if opened and any(each["made"] <= note.stat().st_mtime for each in found) else 0
+def last_opened(state_file: Path, binlogs: list[dict[str, Any]]) -> int:
+    """Return the transaction at which this site took over from a site that is gone.
+
+    Returns 0 if all files are newer than the takeover, as after a restore.
+    """
+    opened = records.read_or(int, state_file, 0)
+    return opened if opened and any(binlog["made"] <= state_file.stat().st_mtime for binlog in binlogs) else 0
 
 
 def last_drop(domain: int) -> dict[str, Any]:
-    """Return the last transaction that dropped or emptied something; nothing when none did."""
+    """Describe the last transaction that dropped or truncated user data; return {} if there is none."""
     for path in reversed(paths()):
-        found = [each for each in transactions(path.read_bytes(), domain) if is_loss(each.drops)]
-        if found:
-            return {"before": found[-1].number, "at": found[-1].at, "what": found[-1].drops}
+        drops = [transaction for transaction in transactions(path.read_bytes(), domain) if is_loss(transaction.drops)]
+        if drops:
+            return {"before": drops[-1].number, "at": drops[-1].at, "what": drops[-1].drops}
     return {}
 
 
 def is_loss(drops: str) -> bool:
-    """Tell whether somebody may want back what a transaction has dropped."""
+    """Return whether a transaction's ``drops`` is user data, which an operator may want back."""
     return bool(drops) and not any(name in drops for name in OWN) and not _OF_IMPORT.fullmatch(drops)
 
 
 def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dict[str, Any]:
-    """Give a copy what a file has after a transaction, up to a target. Return the last one, and whether that is all.
+    """Replay a file's transactions after ``number`` into the copy in ``folder``, up to a target. Raises Failed.
 
-    If one fails, return its number as ``failed``, with ``at`` and ``why``. Raises Failed.
+    Returns the last ``number`` replayed, and whether the target was ``reached``. If a transaction fails, returns
+    its number as ``failed``, its time as ``at``, and the error as ``why``.
     """
     binlog = file.read_bytes()
-    new = [each for each in transactions(binlog, domain_in(binlog)) if each.number > number]
-    wanted = list(up_to(new, target))
-    if wanted:
+    pending = [transaction for transaction in transactions(binlog, domain_in(binlog)) if transaction.number > number]
+    selected = list(up_to(pending, target))
+    if selected:
         with closing(Session(str(folder / "socket"))) as copy:
-            for offset, statement in replaying(binlog, wanted[0].begin, wanted[-1].end):
+            for offset, statement in replaying(binlog, selected[0].begin, selected[-1].end):
                 try:
                     copy.apply(statement, REPLAY_TIMEOUT_S)
                 except Failed as error:
-                    failed = next(each for each in wanted if offset < each.end)
+                    failed = next(transaction for transaction in selected if offset < transaction.end)
                     return {"failed": failed.number, "at": failed.at, "why": str(error)}
-    return {"number": wanted[-1].number if wanted else number, "reached": len(wanted) < len(new)}
+    return {"number": selected[-1].number if selected else number, "reached": len(selected) < len(pending)}
 
 
-def up_to(found: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
-    """Yield the transactions before the first one that does not belong to a target."""
-    for each in found:
-        if not target.wants(each.number, each.at):
+def up_to(candidates: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
+    """Yield transactions up to, but not including, the first one beyond the target."""
+    for transaction in candidates:
+        if not target.wants(transaction.number, transaction.at):
             return
-        yield each
+        yield transaction
 
 
-def main(facts: Facts, act: str, *words: str) -> None:
-    """Do what the words ask for, and print it."""
-    if act == "files":
+def main(facts: Facts, action: str, *args: str) -> None:
+    """Run an action of the command line, and print its result as JSON."""
+    if action == "files":
         opened = json.loads(Path(facts.report).read_text())["details"]["opened"] if facts.report else 0
-        found = list(files(facts.domain))
-        print(json.dumps(since(opened or last_opened(OPENED, found), iter(found))))
-    elif act == "drop":
+        binlogs = list(files(facts.domain))
+        print(json.dumps(since(opened or last_opened(OPENED, binlogs), iter(binlogs))))
+    elif action == "drop":
         print(json.dumps(last_drop(facts.domain)))
     else:
-        file, folder, number, text = words
-        target = records.parse(RecoveryTarget, text)
+        file, folder, number, target_json = args
+        target = records.parse(RecoveryTarget, target_json)
         print(json.dumps(replay(Path(file), Path(folder), int(number), target)))
 
 

@@ -1,8 +1,8 @@
 """Detect damaged pages, and mark this member's data as corrupt.
 
 MariaDB reports damage only in its log, where an application can plant text. So such lines are mere hints, which
-``log-filter`` and a failed ``mariadb-backup`` leave in `HINTS`. The evidence is a wrong checksum on the disk, or an
-error from reading an index ourselves.
+``log-filter`` and a failed ``mariadb-backup`` leave in `HINTS`. Only a wrong checksum on disk counts as evidence, or
+an error when this module reads an index.
 """
 
 import re
@@ -53,12 +53,12 @@ def read_page(path: Path, number: int) -> bytes:
     return b""
 
 
-def check_page(data: Path, hint: str) -> str:
-    """Verify the checksum of the page that a hint names. Return what is damaged, or "" if nothing is proven."""
+def check_page(data_dir: Path, hint: str) -> str:
+    """Verify the checksum of the page that a hint names. Describe the damage, or return "" if none is proven."""
     file_match, page_match = _FILE_NAME.search(hint), re.search(r"page (\d{1,10})", hint)
     if not file_match:
         return ""
-    path, number = data / file_match[1], int(page_match[1]) if page_match else 0
+    path, number = data_dir / file_match[1], int(page_match[1]) if page_match else 0
     is_plain = read_page(path, 0).startswith(_PLAIN_FLAGS, _FLAGS_OFFSET)
     if not is_plain or (path.name == "ibdata1" and number in _DOUBLEWRITE_PAGES):
         return ""
@@ -71,9 +71,9 @@ def check_page(data: Path, hint: str) -> str:
 
 
 def scan_indexes(session: Session, hints: str) -> str:
-    """Read all indexes, those of hinted tables first. Return what is damaged, or "". Raises Failed.
+    """Read all indexes, those of hinted tables first. Describe the damage, or return "". Raises Failed.
 
-    This finds what `check_page` cannot: zeroed pages, compressed pages, and truncated or missing files.
+    Unlike `check_page`, this finds zeroed pages, damaged compressed pages, and truncated or missing files.
     """
     indexes = sorted(session.rows(_INDEXES, DATA_TIMEOUT_S), key=lambda row: f"{row[0]}/{row[1]}" not in hints)
     for database, table, index in indexes:
@@ -90,7 +90,7 @@ def scan_indexes(session: Session, hints: str) -> str:
 
 
 class Detector:
-    """Follows up each hint once."""
+    """Checks each hint once, and marks the member as corrupt if it finds damage."""
 
     def __init__(self) -> None:
         self._checked, self._scanned = set[str](), set[str]()

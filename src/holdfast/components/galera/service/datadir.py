@@ -20,45 +20,45 @@ from .facts import COPIES, DATA, OBSOLETE, SST_REFUSED, UNFINISHED, read_facts
 QUARANTINE = f"{COPIES.name}/quarantine"
 # The old files are collected here, so that they enter the quarantine in one step.
 OUTGOING = f"{COPIES.name}/outgoing"
-# Exists from the moment that the old data is gone until new data is in its place.
+# Exists from the removal of the old data until new data is in place.
 CLEARED = ".cleared"
 _SYSTEM_FOLDERS = ("mysql", "performance_schema", "sys", "#binlog_cache_files")
 # A joining server and its SST script are using these.
 _IN_USE = ("galera.cache", "grastate.dat", "gvwstate.dat", "sst_in_progress", "wsrep_sst.pid")
 
 
-def list_contents(data: Path) -> list[Path]:
+def list_contents(data_dir: Path) -> list[Path]:
     """Return the server's own files and folders in a data directory."""
-    return [path for path in data.glob("[!.]*") if path.name != "lost+found"]
+    return [path for path in data_dir.glob("[!.]*") if path.name != "lost+found"]
 
 
-def has_databases(data: Path) -> bool:
+def has_databases(data_dir: Path) -> bool:
     """Return whether a data directory has more databases than a new installation."""
-    return any(path.is_dir() and path.name not in _SYSTEM_FOLDERS for path in list_contents(data))
+    return any(path.is_dir() and path.name not in _SYSTEM_FOLDERS for path in list_contents(data_dir))
 
 
-def list_quarantines(data: Path) -> tuple[str, ...]:
-    """Return the quarantines that are not empty: that of state transfers, and that of a lost site's own writes."""
-    folders = (data / QUARANTINE, data / COPIES.name / "diverged")
+def list_quarantines(data_dir: Path) -> tuple[str, ...]:
+    """Return the quarantines that are not empty. One is for state transfers, one for a lost site's own writes."""
+    folders = (data_dir / QUARANTINE, data_dir / COPIES.name / "diverged")
     return tuple(str(folder) for folder in folders if quarantine.list_entries(folder))
 
 
-def check_space(data: Path) -> str:
+def check_space(data_dir: Path) -> str:
     """Return why the disk cannot hold a second copy of the data, or "" if it can. Raises OSError."""
-    transferred = [path for path in list_contents(data) if path.name not in _IN_USE and path.stem != "binlog"]
+    transferred = [path for path in list_contents(data_dir) if path.name not in _IN_USE and path.stem != "binlog"]
     needed_bytes = sum(map(quarantine.disk_usage_bytes, transferred))
-    reclaimable_bytes = sum(map(quarantine.disk_usage_bytes, quarantine.list_entries(data / QUARANTINE)))
-    return disks.refuses_copy(data, needed_bytes - reclaimable_bytes)
+    reclaimable_bytes = sum(map(quarantine.disk_usage_bytes, quarantine.list_entries(data_dir / QUARANTINE)))
+    return disks.refuses_copy(data_dir, needed_bytes - reclaimable_bytes)
 
 
-def clear(data: Path, *, keep: bool = True) -> None:
-    """Mark a data directory as incomplete, and quarantine its contents, or delete them. Raises OSError."""
-    files.make_folder(data / UNFINISHED, 0o700)
-    outgoing = data / OUTGOING
+def clear(data_dir: Path, *, keep: bool = True) -> None:
+    """Mark a data directory as incomplete; quarantine its contents if ``keep``, else delete them. Raises OSError."""
+    files.make_folder(data_dir / UNFINISHED, 0o700)
+    outgoing = data_dir / OUTGOING
     # Neither an empty database nor half a transfer may push real data out of the quarantine.
-    if keep and has_databases(data) and not (data / CLEARED).exists():
+    if keep and has_databases(data_dir) and not (data_dir / CLEARED).exists():
         files.make_folder(outgoing, 0o700)
-    for path in list_contents(data):
+    for path in list_contents(data_dir):
         if path.name in _IN_USE:
             continue
         if outgoing.exists():
@@ -66,8 +66,8 @@ def clear(data: Path, *, keep: bool = True) -> None:
         else:
             files.remove(path)
     if outgoing.exists():
-        move_to_quarantine(outgoing, data / QUARANTINE)
-    files.replace(data / CLEARED, "")
+        move_to_quarantine(outgoing, data_dir / QUARANTINE)
+    files.replace(data_dir / CLEARED, "")
 
 
 def move_tree(source: Path, target: Path) -> None:
@@ -92,7 +92,7 @@ def move_to_quarantine(source: Path, folder: Path) -> None:
 
 
 def main(reason: str) -> None:
-    """Act on one of the words above. Raises OSError, and NoSpaceError before anything has changed."""
+    """Clear the data for a ``reason`` of the usage text. Raises OSError, or NoSpaceError before any change."""
     if reason == "transfer":
         keep = has_databases(DATA) and not OBSOLETE.exists()
         if keep and (refusal := check_space(DATA)):

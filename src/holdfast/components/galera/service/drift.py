@@ -1,4 +1,4 @@
-"""Settings and accounts that differ from the design: galera-tool drift FACTS check|reset
+"""Find settings and accounts that differ from the design: galera-tool drift FACTS check|reset
 
 As a program it checks or resets the settings. Accounts are only reported: one may be in use, or be evidence.
 """
@@ -43,7 +43,7 @@ _ADMINISTRATORS = ("root@localhost", f"{USER}@localhost")
 _VIEW_OWNER = "mariadb.sys@localhost"
 _APPLICATION = re.compile(r"app(_\w+)?")
 _ACCOUNTS = "SELECT CONCAT(User, '@', Host), Priv FROM mysql.global_priv"
-# Each row is an account and something that it was granted.
+# Each row is an account and one of its grants.
 _GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
     UNION SELECT CONCAT(User, '@', Host), CONCAT('access to ', Db) FROM mysql.db
     UNION SELECT CONCAT(User, '@', Host), 'GRANT OPTION' FROM mysql.db WHERE Grant_priv = 'Y'
@@ -58,17 +58,17 @@ _GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_
 def compare_settings(facts: Facts, session: Session) -> dict[str, tuple[str, str]]:
     """Return the variables that have drifted, each with its actual and its designed value. Raises Failed, OSError."""
     options = _DEFAULTS | read_options(facts.parameters)
-    wanted = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
+    expected = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
     if facts.report:
         # With two sites, `site.py` sets it.
-        del wanted["read_only"]
+        del expected["read_only"]
     if "expire_logs_days" in options:
         # Two names of one setting.
-        del wanted["binlog_expire_logs_seconds"]
-    names = ", ".join(map(quoted, (*wanted, "wsrep_provider_options")))
+        del expected["binlog_expire_logs_seconds"]
+    names = ", ".join(map(quoted, (*expected, "wsrep_provider_options")))
     actual = {row[0]: row[1] for row in session.rows(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})")}
     actual |= re.findall(r"(pc\.\w+) = (\w+)", actual["wsrep_provider_options"])
-    return {name: (actual[name], value) for name, value in wanted.items() if actual.get(name, value) != value}
+    return {name: (actual[name], value) for name, value in expected.items() if actual.get(name, value) != value}
 
 
 def describe_account(account: str, passwords: Mapping[str, list[str]]) -> tuple[set[str] | None, set[str]] | None:
@@ -91,14 +91,14 @@ def describe_account(account: str, passwords: Mapping[str, list[str]]) -> tuple[
 
 
 def is_former_application(account: str, grants: set[str]) -> bool:
-    """Return whether an account has exactly the grants of an application. It stays when that leaves the design."""
+    """Return whether an account has exactly an application's grants. Such accounts outlive their application."""
     user, _, host = account.rpartition("@")
-    usual = {"USAGE", *(f"access to {pattern}" for pattern in patterns(user))}
-    return host == "%" and bool(_APPLICATION.fullmatch(user)) and grants == usual
+    application_grants = {"USAGE", *(f"access to {pattern}" for pattern in patterns(user))}
+    return host == "%" and bool(_APPLICATION.fullmatch(user)) and grants == application_grants
 
 
 def list_logins(privileges: Mapping[str, Any]) -> set[str]:
-    """Return the password hashes and plugins by which a row of mysql.global_priv lets somebody in."""
+    """Return the password hashes and plugins with which a row of mysql.global_priv allows a login."""
     logins = set()
     for method in filter(None, (privileges, *privileges.get("auth_or", ()))):
         plugin, secret = method.get("plugin") or "mysql_native_password", method.get("authentication_string", "")
@@ -113,7 +113,7 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
     for account, grant in session.rows(_GRANTS):
         grants.setdefault(account, set()).add(grant)
     for account in sorted(grants):
-        # The role of everybody cannot be dropped, only emptied.
+        # The role PUBLIC cannot be dropped, only emptied.
         allowed = (None, set[str]()) if account == "PUBLIC@" else describe_account(account, passwords)
         if allowed is None and is_former_application(account, grants[account]):
             continue
@@ -132,13 +132,13 @@ def find_drift(facts: Facts) -> Drift:
     with closing(Session()) as session:
         session.query("SET wsrep_sync_wait = 0")
         changes = compare_settings(facts, session).items()
-        settings = [f"{name} is {actual or 'empty'} instead of {wanted}" for name, (actual, wanted) in changes]
+        settings = [f"{name} is {actual or 'empty'} instead of {expected}" for name, (actual, expected) in changes]
         accounts = list(compare_accounts(session, records.read(dict[str, list[str]], facts.accounts)))
     return Drift(tuple(settings), tuple(accounts[:MOST_NAMED]))
 
 
 class DriftCheck:
-    """Remembers the last comparison, because a busy server fails one now and then."""
+    """Checks for drift, and keeps the last result because the check sometimes fails on a busy server."""
 
     def __init__(self, facts: Facts) -> None:
         self._facts, self._last, self._failures = facts, Drift(), 0
@@ -155,17 +155,19 @@ class DriftCheck:
 
 
 def main(facts: Facts, session: Session, action: str) -> None:
-    """Reset the settings that have drifted, or exit with 1 if there are any. Raises Failed, OSError."""
+    """Reset the settings that have drifted; for "check", exit with 1 if there are any. Raises Failed, OSError."""
     if state_of(facts, facts.own).phase != RUNS:
-        # It reads its files when it starts.
+        # The server reads its option files when it starts.
         return
-    for name, (actual, wanted) in compare_settings(facts, session).items():
+    for name, (actual, expected) in compare_settings(facts, session).items():
         if action == "check":
             sys.exit(1)
-        value = wanted if wanted.isdecimal() else quoted(wanted)
-        assignment = f"wsrep_provider_options = '{name}={wanted}'" if name in _QUORUM_OPTIONS else f"{name} = {value}"
+        value = expected if expected.isdecimal() else quoted(expected)
+        assignment = (
+            f"wsrep_provider_options = '{name}={expected}'" if name in _QUORUM_OPTIONS else f"{name} = {value}"
+        )
         session.query(f"SET GLOBAL {assignment}", timeout_s=30.0)
-        print(f"{name} was {actual}, and is {wanted} again")
+        print(f"{name} was {actual}, and is {expected} again")
 
 
 if __name__ == "__main__":

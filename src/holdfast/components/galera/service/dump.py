@@ -1,6 +1,6 @@
-"""Print one database as the backups have it: galera-tool dump FACTS TARGET DATABASE
+"""Dump one database from the backups: galera-tool dump FACTS TARGET DATABASE
 
-TARGET is a `state.RecoveryTarget` as JSON. The running server is not asked.
+TARGET is a `state.RecoveryTarget` as JSON. The running server is not used.
 """
 
 import sys
@@ -19,15 +19,24 @@ from .store import AS_SERVER, read_catalog
 
 
 def dump(facts: Facts, target: RecoveryTarget, database: str) -> None:
-    """Recover a copy, and print a database of it, without its events. Raises Failed."""
+    """Recover a copy, and print a dump of one of its databases, without events. Raises Failed."""
     catalog, output = read_catalog(facts, target.folder)[0], sys.stdout
     begin_dump(COPIES, base_of(catalog, target).data_bytes)
     with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as (socket, _):
-        # An import may have changed it, and new tables with another one cannot be joined with the old ones.
+        # An import may have changed the collation, and tables with different collations cannot be joined.
         collation = sql(socket, f"USE `{database}`; SELECT @@collation_database")
         print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
-        how = ("--no-defaults", f"--socket={socket}", LARGE_PACKETS, "--routines", "--skip-lock-tables", "--hex-blob")
-        commands.output((*AS_SERVER, "mariadb-dump", *how, "--", database), DATA_TIMEOUT_S, stdout=output, cwd="/")
+        options = (
+            "--no-defaults",
+            f"--socket={socket}",
+            LARGE_PACKETS,
+            "--routines",
+            "--skip-lock-tables",
+            "--hex-blob",
+        )
+        commands.output(
+            (*AS_SERVER, "mariadb-dump", *options, "--", database), DATA_TIMEOUT_S, stdout=output, cwd="/"
+        )
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What the programs know of their member: the facts that the design wrote, and the files that they share."""
+"""The facts that the design writes for a member's programs, and the files that these programs share."""
 
 import re
 from dataclasses import dataclass, field
@@ -12,32 +12,32 @@ USER = "mysql"
 DATA = Path("/var/lib/mysql")
 LARGE_PACKETS = "--max-allowed-packet=1G"
 SOCKET = "/run/mysqld/mysqld.sock"
-# Replication from the other site has a name: Galera would obey the filters of the connection without one, too.
+# The connection to the other site is named, because Galera would also obey the filters of the unnamed connection.
 SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
-# The transaction after which this site last took over. It outlasts the other site, as the binlog of that time does.
+# The transaction after which this site last took over. The file outlasts the other site, as the old binlog does.
 OPENED = DATA / "site-opened"
-# On the disk of the data: copies that are restored beside the database. The server takes it for no database.
+# Copies that are restored beside the database, on the same disk. The server does not take it for a database.
 COPIES = DATA / ".copies"
-# The script of a state transfer (SST) makes this folder before it deletes the data, and removes it at its end.
-# So it stands for incomplete data, here as well.
+# The script of a state transfer (SST) creates this folder before it deletes the data, and removes it at the end.
+# These programs use it to mark incomplete data too.
 UNFINISHED = ".sst"
-# Our `mariadb-backup` leaves it when all data of an SST have arrived.
+# Our `mariadb-backup` creates this file when all data of an SST has arrived.
 RECEIVED = Path("/run/mysqld/sst-received")
-# For `datadir.py`: a restore has ended the history of these data. From it: they did not fit into the quarantine.
+# `datadir.py` reads the first: a restore has ended this data's history. It writes the second: no space to keep it.
 OBSOLETE, SST_REFUSED = Path("/run/mysqld/obsolete"), Path("/run/mysqld/sst-refused")
-# Says what `corruption.py` has found. It leaves with the data, and is part of no backup or state transfer.
+# The damage that `corruption.py` has found. It is removed with the data, and is in no backup or state transfer.
 CORRUPT = DATA / "holdfast.corrupt"
 HINTS = Path("/run/mysqld/hints")
 FORCED = Path("/run/mysqld/forced.json")
-# The UUID of a history that must not go on, because all other members were given up (`survivor.py`).
+# The UUID of a history that must not continue, because all other members were given up (`survivor.py`).
 ABANDONED = DATA / "abandoned-history"
-# When no member has data (`seed.py`): the member asks for them with the first file, and may start empty once the
-# second is there. Then the progress of the restore, and what the next apply says of it.
+# For `seed.py`, when no member has data. The member requests data with the first file, and may start empty once the
+# second exists. The third has the progress of the restore, and the fourth the message that the next apply prints.
 SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")
 SEED_NOTE, SEEDED = Path("/run/galera-seed/note.json"), Path("/var/lib/galera-archive/seeded")
-# A person writes the number of a transaction there: the first data end before it.
+# An operator writes a transaction number into this file, to end the seeded data before that transaction.
 SEED_BEFORE = Path("/run/galera-seed/before")
 # The changes that a member has received and not applied, when they outgrow the ring buffer.
 GCACHE_PAGES = "gcache.page.*"
@@ -45,17 +45,18 @@ GCACHE_PAGES = "gcache.page.*"
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """``own``: this host's name. ``members``: name → address of all members with data, in the order of the design.
+    """The configuration of a member's programs.
 
-    ``port``: for clients; ``status_port``: for `status.py`. ``tls``: the folder of the certificates.
-    ``starting``: the `MemberState` of a member whose server does not answer yet. ``leaving``, ``seen``, ``ended``:
-    the files of `Leaving`, of `Seen`, and of the histories that restores elsewhere have ended.
-    ``accounts``: user → passwords. ``parameters``: the file with the variables that a reload sets.
-    ``domain``: the cluster's GTID domain. ``store``: the program that keeps backups, "" for
-    none; ``places``: where. ``schedule``: when the daily one begins (HH:MM, UTC). ``questions``: database → query
-    whose answer is neither empty nor 0 in a good backup. ``report``: with two sites, the file that `site.py` writes.
-    ``copy_options``: the members' parameters that a restored copy must have too, as options of the server.
-    ``layer``: its name in the memory budget.
+    ``own``: this host's name. ``members``: name → address of all members with data, in the order of the design.
+    ``port``: for clients. ``status_port``: for `status.py`. ``tls``: the folder of the certificates.
+    ``starting``: the file with the `MemberState` while the server does not answer yet. ``leaving``, ``seen``,
+    ``ended``: the files of `Leaving`, of `Seen`, and of the histories that restores on other hosts have ended.
+    ``accounts``: the file of user → passwords. ``parameters``: the file with the variables that a reload sets.
+    ``domain``: the cluster's GTID domain. ``store``: the program that stores backups, "" for none.
+    ``places``: the repositories. ``schedule``: when the daily backup begins (HH:MM, UTC).
+    ``questions``: database → query whose result is neither empty nor 0 in a good backup.
+    ``report``: with two sites, the file that `site.py` writes. ``layer``: the layer's name in the memory budget.
+    ``copy_options``: the members' parameters that a restored copy must have too, as server options.
     """
 
     own: str
@@ -86,14 +87,14 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class Leaving:
-    """A switchover drains this member, until this time at the latest (monotonic)."""
+    """A switchover is draining this member, at the latest until the monotonic time ``until_s``."""
 
     until_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """Who is in the cluster, and when each member was there ``last`` (Unix time).
+    """The cluster's current ``members``, and the Unix time at which each member was ``last`` seen in it.
 
     ``synced_in``: the `LastView.view` of the last primary component in which this member had applied all changes.
     """
@@ -105,13 +106,13 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class Forced:
-    """The members that a person has declared lost, for the start that is waiting now."""
+    """The members that an operator has declared lost. Valid only for the start that is waiting now."""
 
     without: frozenset[str] = frozenset()
 
 
 def last_view() -> LastView | None:
-    """Return the last primary component as Galera has recorded it; None if it has not, or that cannot be read."""
+    """Return Galera's record of the last primary component, or None if it is missing or unreadable."""
     try:
         return read_last_view(LAST_VIEW.read_text(errors="replace"))
     except OSError:
@@ -119,7 +120,7 @@ def last_view() -> LastView | None:
 
 
 def read_damage() -> str:
-    """Return what is known to be damaged in this member's data, or ""."""
+    """Return the description of known damage in this member's data, or ""."""
     try:
         return CORRUPT.read_text(errors="replace").strip() or "it was marked as corrupt"
     except OSError:
@@ -127,19 +128,19 @@ def read_damage() -> str:
 
 
 def read_options(parameters: Path) -> dict[str, str]:
-    """Return the values in our option files, which lie beside ``parameters``, as SQL takes them. Raises OSError."""
+    """Return the values in our option files beside ``parameters``, under their SQL names. Raises OSError."""
     text = "".join(path.read_text() for path in sorted(parameters.parent.glob("*-holdfast.cnf")))
     return {name.replace("-", "_"): value for name, value in re.findall(r"(?m)^([\w-]+) = (.*)$", text)}
 
 
 def facts_for_root(path: str) -> Facts:
-    """Read the facts, for programs that open the backup repositories. Raises OSError, Malformed."""
+    """Read the facts and remain root, for programs that open the backup repositories. Raises OSError, Malformed."""
     return records.read(Facts, Path(path))
 
 
 def read_facts(path: str) -> Facts:
-    """Read the facts, and go on as the server's own user. Raises OSError, Malformed."""
+    """Read the facts, and drop privileges to the server's user. Raises OSError, Malformed."""
     facts = facts_for_root(path)
-    # The folders that the server may write to are no place for root.
+    # Root must not work in folders that the server can write to.
     commands.become(USER)
     return facts

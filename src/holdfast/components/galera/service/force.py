@@ -1,6 +1,6 @@
 """Bootstrap a cluster without members that are lost for good: galera-tool force FACTS [HOST…]
 
-Without a host it only says what would be lost. A named host gets a full state transfer if it ever comes back.
+Without a host it only prints what would be lost. A named host gets a full state transfer if it ever comes back.
 """
 
 import sys
@@ -19,27 +19,27 @@ from .state import NO_QUORUM, MemberState
 RESTART_TIMEOUT_S = 600.0
 
 
-def main(facts: Facts, gone: list[str]) -> None:
-    """Say what would be lost, and go ahead if ``gone`` names exactly the missing members."""
-    found = states(facts, facts.members)
-    missing = [name for name in facts.members if name not in found]
-    for name, state in found.items():
+def main(facts: Facts, lost_hosts: list[str]) -> None:
+    """Print what would be lost, and proceed if ``lost_hosts`` names exactly the missing members."""
+    member_states = states(facts, facts.members)
+    missing = [name for name in facts.members if name not in member_states]
+    for name, state in member_states.items():
         print(f"{name} {state.phase}: position {state.position if state.cluster else 'unknown'}")
-    own = found.get(facts.own, MemberState())
-    if own.phase != READY and own.why != NO_QUORUM:
+    local_state = member_states.get(facts.own, MemberState())
+    if local_state.phase != READY and local_state.why != NO_QUORUM:
         sys.exit("this member does not wait for others: there is nothing to force")
     if not missing:
         sys.exit("every member answers: there is nothing to force")
-    if running := [name for name, state in found.items() if state.phase == RUNS]:
+    if running := [name for name, state in member_states.items() if state.phase == RUNS]:
         sys.exit(f"{', '.join(running)} runs the cluster: there is nothing to force")
-    last = records.read_or(Seen, facts.seen, Seen()).last
-    answers = valid({name: state.answer for name, state in found.items()})
+    last_seen = records.read_or(Seen, facts.seen, Seen()).last
+    answers = valid({name: state.answer for name, state in member_states.items()})
     for name in missing:
-        print(cost(name, last, others_have_data=not all(each.is_empty for each in answers.values())))
-    if sorted(gone) != sorted(missing):
+        print(cost(name, last_seen, others_have_data=not all(answer.is_empty for answer in answers.values())))
+    if sorted(lost_hosts) != sorted(missing):
         sys.exit(f"nothing was done. To give up what they alone have, name them: force {' '.join(missing)}")
-    if own.phase != READY:
-        # Not by pc.bootstrap, which would keep the cluster's UUID. Others without a quorum follow by themselves.
+    if local_state.phase != READY:
+        # pc.bootstrap would keep the cluster's UUID. Other members without a quorum follow by themselves.
         kill_server(server_pid(), NO_QUORUM)
         if not holds_within(lambda: state_of(facts, facts.own).phase == READY, RESTART_TIMEOUT_S, 0.5):
             sys.exit("the server is still recovering its data: run this again when it waits for the others")
@@ -51,16 +51,18 @@ def main(facts: Facts, gone: list[str]) -> None:
     )
 
 
-def cost(name: str, last: dict[str, float], *, others_have_data: bool) -> str:
-    """Say what is lost with a member. ``last``: when each was seen in the cluster, in seconds."""
+def cost(name: str, last_seen: dict[str, float], *, others_have_data: bool) -> str:
+    """Describe the data that is lost with a member. ``last_seen``: when each was last in the cluster (Unix time)."""
     if not others_have_data:
         return f"{name} does not answer, and no member that does has any data: ALL DATA that it has would be lost"
-    if name not in last:
+    if name not in last_seen:
         return f"{name} does not answer, and was never seen in the cluster from here: all that it has would be lost"
-    at = datetime.fromtimestamp(last[name], UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-    if last[name] < max(last.values()):
-        return f"{name} does not answer. It left at {at}, and others went on: nothing that was saved later is on it"
-    return f"{name} does not answer. It was there until the end ({at}): what it alone has since would be lost"
+    seen_at = datetime.fromtimestamp(last_seen[name], UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+    if last_seen[name] < max(last_seen.values()):
+        return (
+            f"{name} does not answer. It left at {seen_at}, and others went on: nothing that was saved later is on it"
+        )
+    return f"{name} does not answer. It was there until the end ({seen_at}): what it alone has since would be lost"
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Watch this host's server for the signs of `stuck.py`, and act on them.
 
-It has a thread of its own, which writes no file: the disk may be what hangs.
+The guard runs in its own thread and writes no file, because the disk itself may hang.
 """
 
 import os
@@ -23,12 +23,12 @@ from .stuck import PAUSING_TOLD_S, Act, Signs, is_spare, pausing, remedy
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
-# Write-sets in the receive queue from which a member pauses the others: Galera's default, and one that is never met.
+# Length of the receive queue at which a member pauses the others: Galera's default, and a limit never reached.
 FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 
 
 class Guard:
-    """``server``: its last answer as a member of the primary component, None while it is none."""
+    """Watches the server. ``_server`` is its last status in the primary component, or None while it is outside."""
 
     def __init__(self, facts: Facts) -> None:
         self._facts, self._disk = facts, DiskMonitor(DATA)
@@ -37,12 +37,12 @@ class Guard:
         self._aside_s: float | None = None
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Start watching in the background."""
         self._disk.start()
         background(self._watch)
 
     def heard(self, server: ServerStatus | None) -> None:
-        """Take note of an answer; None: the server has ended."""
+        """Record the server's latest status. None means that the server has exited."""
         self._server, self._silent_s = server if server and server.primary else None, 0.0
 
     @property
@@ -51,9 +51,9 @@ class Guard:
         return self._server is not None
 
     def trouble(self) -> str:
-        """Say why the others must not count on this member, or ""."""
-        pauses = "holds up all writes (flow control)" if self._pausing_s >= PAUSING_TOLD_S else ""
-        return ", and ".join(filter(None, (self._disk.fault(DOUBT_S), pauses)))
+        """Return why the other members must not rely on this one, or ""."""
+        flow_control = "holds up all writes (flow control)" if self._pausing_s >= PAUSING_TOLD_S else ""
+        return ", and ".join(filter(None, (self._disk.fault(DOUBT_S), flow_control)))
 
     def _watch(self) -> None:
         last_s, next_s = time.monotonic(), 0.0
@@ -64,36 +64,36 @@ class Guard:
             if server is None:
                 self._pausing_s, self._caught_up_s, self._aside_s = 0.0, 0.0, None
                 continue
-            act, why = remedy(self._signs(server, elapsed_s))
-            if act is not Act.NOTHING and now_s >= next_s:
+            action, reason = remedy(self._signs(server, elapsed_s))
+            if action is not Act.NOTHING and now_s >= next_s:
                 next_s = now_s + RETRY_S
                 # The server does not answer, certificates are being replaced, or there are too many threads.
                 with suppress(Failed, OSError, RuntimeError):
-                    self._do(act, why, server)
+                    self._do(action, reason, server)
 
     def _signs(self, server: ServerStatus, elapsed_s: float) -> Signs:
         self._silent_s += elapsed_s
-        # A slow member asks for a pause only a third of the time, though nearly all time is spent in one (measured).
-        # Its queue stays at the limit.
+        # Measured: a slow member requests a pause only a third of the time, although the cluster is nearly always
+        # paused. Its queue stays at the limit.
         pauses = server.pauses or (server.queue >= FC_LIMIT and not server.stands_aside)
         self._pausing_s = pausing(self._pausing_s, pauses, elapsed_s)
         self._caught_up_s = self._caught_up_s + elapsed_s if server.queue < FC_LIMIT else 0.0
-        # Counted while it pauses the others only: it may lag for hours.
+        # Counted only while it pauses the others, because it may lag for hours.
         held_s = (self._aside_s or 0.0) + elapsed_s if server.pauses else 0.0
         self._aside_s = held_s if server.stands_aside else None
-        disk = self._disk.fault() or (backlog_fault() if server.stands_aside else "")
-        return Signs(disk, self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
+        disk_fault = self._disk.fault() or (backlog_fault() if server.stands_aside else "")
+        return Signs(disk_fault, self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
 
-    def _do(self, act: Act, why: str, server: ServerStatus) -> None:
-        if act is not Act.RETURN and not self._is_spare(server):
+    def _do(self, action: Act, reason: str, server: ServerStatus) -> None:
+        if action is not Act.RETURN and not self._is_spare(server):
             return
-        if act is Act.KILL:
-            kill_server(server_pid(), why)
+        if action is Act.KILL:
+            kill_server(server_pid(), reason)
             return
-        limit, words = (NO_FC_LIMIT, "standing aside") if act is Act.STAND_ASIDE else (FC_LIMIT, "serving again")
+        limit, message = (NO_FC_LIMIT, "standing aside") if action is Act.STAND_ASIDE else (FC_LIMIT, "serving again")
         with closing(Session()) as session:
             session.query(f"SET GLOBAL wsrep_provider_options = 'gcs.fc_limit={limit}'")
-        print(f"{why}: {words}", flush=True)
+        print(f"{reason}: {message}", flush=True)
 
     def _is_spare(self, server: ServerStatus) -> bool:
         facts = self._facts
@@ -103,7 +103,7 @@ class Guard:
 
 
 def backlog_fault() -> str:
-    """Say that the changes which wait to be applied are about to fill the disk; "" if they are not."""
+    """Return a fault if the changes that wait to be applied are about to fill the disk, else ""."""
     with suppress(OSError):
         if used_percent(DATA) >= DISK_NEARLY_FULL_PERCENT and any(DATA.glob(GCACHE_PAGES)):
             return "its disk has no room for the changes that it has yet to apply"
@@ -111,16 +111,16 @@ def backlog_fault() -> str:
 
 
 def server_pid() -> int | None:
-    """Return the process id of the server that was last to open its data; None when there is none."""
+    """Return the process id of the last server that opened the data, or None."""
     try:
         return int(PID_FILE.read_text())
     except (OSError, ValueError):
         return None
 
 
-def kill_server(pid: int | None, why: str) -> None:
+def kill_server(pid: int | None, reason: str) -> None:
     """Kill the server: a clean stop would remove Galera's record of the last primary component."""
     if pid:
         with suppress(OSError):
             os.kill(pid, signal.SIGKILL)
-    print(f"{why}: restarting the server", flush=True)
+    print(f"{reason}: restarting the server", flush=True)

@@ -1,12 +1,12 @@
-"""The login with which a dump is loaded: galera-tool import_account FACTS create|drop NAME
+"""Manage the login that loads a dump: galera-tool import_account FACTS create|drop NAME
 
-It works on this member only, and reaches only the database of its own name. `create` reads its password from stdin.
+The login works on this member only, and only in the database of its own name. `create` reads the password from stdin.
 
 The other members apply statements without checking privileges, so privileges fully confine only a session that is not
-replicated. A trial's database has a procedure that switches replication off; switching it on takes a superuser.
+replicated. A trial's database has a procedure that switches replication off; only a superuser can switch it on.
 
 The account of real imports is only unlocked here. It must exist on all members of both sites, as the definer of the
-dump's functions: else they could not create a view that calls one.
+dump's functions: otherwise they could not create a view that calls such a function.
 """
 
 import sys
@@ -23,7 +23,7 @@ LOCAL_ONLY = "SET SESSION wsrep_on = OFF, sql_log_bin = OFF"
 
 
 def create(session: Session, name: str, password: str) -> None:
-    """Create the login and its database, in place of what an interrupted import has left. Raises Failed."""
+    """Create the login and its database, replacing the remains of an interrupted import. Raises Failed."""
     user, database = f"{quoted(name)}@'%'", identifier(name)
     login = f"{user} IDENTIFIED BY PASSWORD {quoted(hashed(password))}"
     if name.endswith(TRIAL):

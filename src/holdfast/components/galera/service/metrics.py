@@ -1,6 +1,6 @@
 """A server's metrics, in the text format of Prometheus. Pure.
 
-Those that MariaDB counts have the names that its usual exporter gives them, so ready-made charts understand them.
+MariaDB's own counters have the names that its usual exporter gives them, so ready-made charts work with them.
 """
 
 from collections.abc import Iterable
@@ -28,7 +28,7 @@ _COUNTED = (
     "wsrep_replicated_bytes",
 )
 _NAMES = ", ".join(f"'{name}'" for name in _COUNTED)
-# Each row of the answer is a line of the page.
+# Each row of the result is one line of the metrics page.
 QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VARIABLE_VALUE)
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_NAMES})
     UNION ALL SELECT CONCAT('mysql_global_variables_max_connections ', @@max_connections)
@@ -38,6 +38,6 @@ QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VAR
 
 
 def page(lines: Iterable[str], *, serves: bool, writes: bool) -> str:
-    """Return the whole page. ``lines``: the rows of `QUERY`; none if the server does not answer."""
-    own = (f"galera_serves {serves:d}", f"galera_writer {writes:d}")
-    return "\n".join((*own, *lines))
+    """Return the metrics page. ``lines`` are the rows of `QUERY`, and are empty if the server does not answer."""
+    role_lines = (f"galera_serves {serves:d}", f"galera_writer {writes:d}")
+    return "\n".join((*role_lines, *lines))

@@ -11,7 +11,7 @@ TIMEOUT_S = 1.5
 
 
 def states(facts: Facts, names: Collection[str]) -> dict[str, MemberState]:
-    """Ask members at the same time; those that give no answer are left out."""
+    """Fetch the states of members in parallel. Members that do not answer are left out."""
     if not names:
         return {}
     context = peers.anonymous(facts.tls)
@@ -23,5 +23,5 @@ def states(facts: Facts, names: Collection[str]) -> dict[str, MemberState]:
 
 
 def state_of(facts: Facts, name: str) -> MemberState:
-    """Return what a member tells of itself; a state without a phase when it gives no answer."""
+    """Fetch a member's state. Its phase is "" if the member does not answer."""
     return states(facts, (name,)).get(name, MemberState())

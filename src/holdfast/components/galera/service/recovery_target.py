@@ -1,7 +1,7 @@
 """Find the recovery target of a restore: galera-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
-Prints a JSON list of `state.Restore`: first one that was begun with the same words, then a new one.
-latest@FOLDER and TIME@FOLDER mean another site's backups.
+Prints a JSON list of `state.Restore`: first a restore that was begun with the same argument, then a new one.
+latest@FOLDER and TIME@FOLDER refer to another site's backups.
 """
 
 import json
@@ -22,66 +22,70 @@ from .store import ask, read_catalog
 
 
 def choices(facts: Facts, wanted: str) -> list[Restore]:
-    """Return the restores that can run now, given those that were begun. Raises Failed."""
-    found = states(facts, facts.members)
-    begun = {name: each.restore for name, each in found.items() if each.restore}
-    if damaged := [f"on {name}, {each.what}" for name, each in begun.items() if each.phase == DAMAGED]:
+    """Return the restores that can run now for the target ``wanted``, given those already begun. Raises Failed."""
+    member_states = states(facts, facts.members)
+    begun = {name: state.restore for name, state in member_states.items() if state.restore}
+    if damaged := [f"on {name}, {restore.what}" for name, restore in begun.items() if restore.phase == DAMAGED]:
         raise Failed("; ".join(damaged))
-    last = max(begun.values(), key=lambda each: float(each.since), default=Restore())
-    if last.phase not in ("", DONE):
+    last_restore = max(begun.values(), key=lambda restore: float(restore.since), default=Restore())
+    if last_restore.phase not in ("", DONE):
         if wanted == "undo":
-            return [replace(last, given_up=True)]
-        if last.wanted == wanted:
-            return [last]
-        if last.phase != PREPARED:
-            raise Failed(f"a restore is unfinished ({last.wanted}): run it again, or roll it back with --undo")
-        # No member has stopped for it yet. Its copy makes room for the new one, on the same host.
-        return [replace(planned(facts, wanted, last.past or Restore(), found), host=last.host)]
-    if last.wanted != wanted:
-        return [planned(facts, wanted, last, found)]
+            return [replace(last_restore, given_up=True)]
+        if last_restore.wanted == wanted:
+            return [last_restore]
+        if last_restore.phase != PREPARED:
+            raise Failed(
+                f"a restore is unfinished ({last_restore.wanted}): run it again, or roll it back with --undo"
+            )
+        # No member has stopped for it yet. The new restore replaces its copy, on the same host.
+        return [
+            replace(planned(facts, wanted, last_restore.past or Restore(), member_states), host=last_restore.host)
+        ]
+    if last_restore.wanted != wanted:
+        return [planned(facts, wanted, last_restore, member_states)]
     try:
-        return [last, planned(facts, wanted, last, found)]
+        return [last_restore, planned(facts, wanted, last_restore, member_states)]
     except Failed:
-        # What was begun can go on without a new one.
-        return [last]
+        # The earlier restore can continue even if no new one is possible.
+        return [last_restore]
 
 
-def present_history(facts: Facts, found: Collection[MemberState]) -> str:
-    """Return the history that a restore ends. Unless it is ended, a member with its data would bootstrap the cluster.
+def present_history(facts: Facts, member_states: Collection[MemberState]) -> str:
+    """Return the history that a restore must end, or else a member with its data would bootstrap the cluster.
 
-    The backups tell it when no member can. Raises Failed.
+    Falls back on the backups if the members' states do not determine it. Raises Failed.
     """
-    if serving := [each.cluster for each in found if each.role]:
+    if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]
-    ended = ended_by(each.answer for each in found)
-    told = {each.cluster for each in found} - {"", NO_CLUSTER, *ended}
-    return told.pop() if len(told) == 1 else history_at(*read_catalog(facts), time.time())
+    ended = ended_by(state.answer for state in member_states)
+    histories = {state.cluster for state in member_states} - {"", NO_CLUSTER, *ended}
+    return histories.pop() if len(histories) == 1 else history_at(*read_catalog(facts), time.time())
 
 
-def planned(facts: Facts, wanted: str, last: Restore, found: Mapping[str, MemberState]) -> Restore:
-    """Return a new restore; ``found``: how the members are. Raises Failed."""
-    history = present_history(facts, found.values())
-    new = Restore(wanted, since=str(time.time()), left=history)
+def planned(facts: Facts, wanted: str, last_restore: Restore, member_states: Mapping[str, MemberState]) -> Restore:
+    """Return a new restore to the target ``wanted``. Raises Failed."""
+    history = present_history(facts, member_states.values())
+    restore = Restore(wanted, since=str(time.time()), left=history)
     moment, _, folder = wanted.partition("@")
     if folder:
         at = 0.0 if moment == "latest" else datetime.fromisoformat(moment).timestamp()
-        theirs = history_at(*read_catalog(facts, folder), at or time.time())
-        return replace(new, at=at, goal=RecoveryTarget(theirs, at, folder=folder))
+        other_history = history_at(*read_catalog(facts, folder), at or time.time())
+        return replace(restore, at=at, goal=RecoveryTarget(other_history, at, folder=folder))
     if wanted == "latest":
-        return replace(new, goal=RecoveryTarget(history))
+        return replace(restore, goal=RecoveryTarget(history))
     if wanted == "undo":
-        if not last.until or last.wanted == SEED:
+        if not last_restore.until or last_restore.wanted == SEED:
             raise Failed("nothing was restored here yet, so there is nothing to undo")
-        return replace(new, at=float(last.until), goal=RecoveryTarget(last.left))
+        return replace(restore, at=float(last_restore.until), goal=RecoveryTarget(last_restore.left))
     if wanted == "before-drop":
         drop = ask("binlog_files", "drop")
         if not drop:
             raise Failed("no dropped table or database was found in the binlog: give the time with --to")
         return replace(
-            new, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
+            restore, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
         )
     at = datetime.fromisoformat(wanted).astimezone(UTC).timestamp()
-    return replace(new, at=at, goal=RecoveryTarget(history_at(*read_catalog(facts), at), at))
+    return replace(restore, at=at, goal=RecoveryTarget(history_at(*read_catalog(facts), at), at))
 
 
 if __name__ == "__main__":
@@ -89,6 +93,6 @@ if __name__ == "__main__":
     if not facts.store:
         sys.exit("this database has no backups: add backup: {} under layers, and apply")
     try:
-        print(json.dumps([sparse(each) for each in choices(facts, sys.argv[2])]))
+        print(json.dumps([sparse(restore) for restore in choices(facts, sys.argv[2])]))
     except Failed as error:
         sys.exit(str(error))

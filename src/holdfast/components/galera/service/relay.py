@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -Es
-"""Encrypts the sessions of clients that cannot: relay AUTHORITY PORT:PORT…"""
+"""Encrypt the sessions of clients that do not use TLS: relay AUTHORITY PORT:PORT…"""
 
 import asyncio
 import sys
@@ -11,22 +11,22 @@ from holdfast.host.errors import Failed
 CLIENT_SSL = 0x08
 # A request for TLS is the beginning of a login, up to the user's name.
 SSL_REQUEST_BYTES = 32
-# Twice what the attributes of a connection may have. The protocol allows 16 MB, to clients without a password.
+# Twice the limit of a connection's attributes. The protocol would allow unauthenticated clients 16 MB.
 LOGIN_MAX_BYTES = 2**17
 OK, ERROR = b"\x00", b"\xff"
 
 
 async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
-    """Ask for TLS in the client's place, and pass its login on. Raises Failed.
+    """Request TLS on the client's behalf, and forward its login. Raises Failed.
 
-    The client does not count that request: until the login ends, the server's numbers are one ahead.
+    The client does not count that request, so the server's sequence numbers are one ahead until the login ends.
     """
     client.writer.write(packet(*await read(server)))
     number, login = await read(client.reader)
     if len(login) < SSL_REQUEST_BYTES:
         raise Failed("the client speaks another protocol")
     if login[1] & CLIENT_SSL:
-        # The greeting still offers TLS: newer clients insist on it, unless they are told otherwise.
+        # The greeting still offers TLS, because newer clients require it by default.
         await server.send(packet(number, login))
         return await server.unchanged()
     login = bytes((login[0], login[1] | CLIENT_SSL)) + login[2:]
@@ -43,14 +43,14 @@ async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
 
 async def read(source: asyncio.StreamReader | relay.Server) -> tuple[int, bytes]:
     """Return the sequence number and the payload of the next packet. Raises EOFError, Failed."""
-    head = await source.readexactly(4)
-    if (size_bytes := int.from_bytes(head[:3], "little")) > LOGIN_MAX_BYTES:
+    header = await source.readexactly(4)
+    if (size_bytes := int.from_bytes(header[:3], "little")) > LOGIN_MAX_BYTES:
         raise Failed("the login is too long")
-    return head[3], await source.readexactly(size_bytes)
+    return header[3], await source.readexactly(size_bytes)
 
 
 def packet(number: int, payload: bytes) -> bytes:
-    """Return a packet as it travels."""
+    """Return a packet in its wire format."""
     return len(payload).to_bytes(3, "little") + bytes((number % 256,)) + payload
 
 

@@ -13,33 +13,36 @@ from .sizing import measure_variables
 
 TIMEOUT_S = 10.0
 _CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
-# Those that the file gave at the start or a reload; and those that a person has changed, which go back.
-# Not those that Galera and `site.py` set.
+# The variables that the file set at the start, and those changed by SQL: by a reload, or by hand, which is undone.
+# The variables that Galera and `site.py` set are excluded.
 _GIVEN = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
     WHERE READ_ONLY = 'NO' AND VARIABLE_NAME NOT RLIKE '^(wsrep|read_only|gtid_slave_pos|replicate_)'
         AND (GLOBAL_VALUE_PATH = {} OR GLOBAL_VALUE_ORIGIN = 'SQL')"""
 
 
-def changes(text: str, given: Iterable[str], options: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the statements that bring a file into force.
+def changes(text: str, changed_variables: Iterable[str], options: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the statements that put the option file ``text`` into effect.
 
-    ``given``: the variables that are not at their default. ``options``: the values in all our option files, which
-    DEFAULT would ignore.
+    ``changed_variables`` are not at their default, and are reset if the file lacks them. ``options`` has the values
+    in all our option files, which DEFAULT would ignore.
     """
     lines = [line for line in text.splitlines() if " = " in line and not line.startswith("#")]
-    wanted = {line.partition(" = ")[0] for line in lines}
-    gone = [f"{name} = {options.get(name, 'DEFAULT')}" for name in given if name not in wanted]
-    return tuple(f"SET GLOBAL {each}" for each in (*gone, *lines))
+    configured = {line.partition(" = ")[0] for line in lines}
+    resets = [f"{name} = {options.get(name, 'DEFAULT')}" for name in changed_variables if name not in configured]
+    return tuple(f"SET GLOBAL {assignment}" for assignment in (*resets, *lines))
 
 
 def main(session: Session, path: Path, computed: Mapping[str, str]) -> None:
-    """Set what has changed; a variable that has left the file gets its ``computed`` value, if it has one.
+    """Apply the option file. A variable that has left the file gets its ``computed`` value, if it has one.
 
     Raises SystemExit if the server refuses or times out: it still has the old values.
     """
     try:
-        given = session.query(_GIVEN.format(quoted(str(path))), TIMEOUT_S)
-        for statement in (*_CERTIFICATES, *changes(path.read_text(), given, {**computed, **read_options(path)})):
+        changed_variables = session.query(_GIVEN.format(quoted(str(path))), TIMEOUT_S)
+        for statement in (
+            *_CERTIFICATES,
+            *changes(path.read_text(), changed_variables, {**computed, **read_options(path)}),
+        ):
             session.query(statement, TIMEOUT_S)
     except Disconnected as error:
         print(f"{error}; it reads its files when it starts")

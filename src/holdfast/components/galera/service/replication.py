@@ -22,7 +22,7 @@ CONNECTION = quoted(SITE_CONNECTION)
 # Each site has its own accounts and its own writer.
 LOCAL = ("mysql", "sys", "holdfast")
 LOCAL_LOGIN = (f"--socket={SOCKET}",)
-# No lock of a table reaches the other members.
+# Table locks do not reach the other members.
 DUMP = (
     *("--all-databases", "--add-drop-database", "--routines", "--events", "--hex-blob", LARGE_PACKETS),
     *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys"),
@@ -41,7 +41,10 @@ _STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """This member's replication. ``busy``: it has changes left to apply. ``broken``: the error that ended it."""
+    """The state of this member's replication from ``address``.
+
+    ``busy``: it has changes left to apply. ``broken``: the number of the error that ended it, or 0.
+    """
 
     address: str = ""
     runs: bool = False
@@ -51,7 +54,7 @@ class Link:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A member of the other site; ``domain``: the GTID domain of its transactions."""
+    """A member of the other site. ``domain`` is the GTID domain of its transactions."""
 
     facts: Facts
     address: str
@@ -60,34 +63,36 @@ class Source:
 
     @property
     def login(self) -> tuple[str, ...]:
-        """The options that lead a client there."""
+        """The client options for connecting to this source."""
         tls = (f"--ssl-ca={self.facts.tls}/ca.crt", "--ssl-verify-server-cert")
         return (f"--host={self.address}", f"--port={self.facts.port}", f"--user={REPLICATOR}", *tls)
 
     def session(self) -> "closing[RemoteSession]":
-        """Return a session there."""
+        """Return a session on this source."""
         facts = self.facts
         return closing(RemoteSession(self.address, facts.port, REPLICATOR, self.password, f"{facts.tls}/ca.crt"))
 
     def query(self, statement: str) -> str:
-        """Return its answer. Raises Failed."""
+        """Run a statement on this source, and return its result as one string. Raises Failed."""
         with self.session() as session:
             return "".join(session.query(statement, SOURCE_TIMEOUT_S))
 
     def stored_objects(self) -> tuple[StoredObject, ...]:
-        """Return those of all databases that are copied. Raises Failed, also for tables that we would refuse."""
+        """Return the stored objects of all copied databases. Raises Failed, also if the source has unsafe tables."""
         with self.session() as session:
-            if unsafe := [f"{of}.{name}" for of, name, *_ in unsafe_tables(session)]:
+            if unsafe := [f"{schema}.{name}" for schema, name, *_ in unsafe_tables(session)]:
                 raise Failed(
                     f"{unsafe[0]} at the other site cannot be copied until it is converted: see status there"
                 )
-            databases = [each for each in session.query(_DATABASES, TIMEOUT_S) if each not in LOCAL]
-            return tuple(each for database in databases for each in stored_objects(session, database))
+            databases = [name for name in session.query(_DATABASES, TIMEOUT_S) if name not in LOCAL]
+            return tuple(
+                stored_object for database in databases for stored_object in stored_objects(session, database)
+            )
 
 
 @dataclass(frozen=True, slots=True)
 class Fetched:
-    """A source's data after its transaction ``start``: a dump in a ``file``, and the ``objects`` that this lacks."""
+    """A source's data as of its transaction ``start``: a dump ``file``, and the stored ``objects`` that it omits."""
 
     file: Path
     objects: tuple[StoredObject, ...]
@@ -100,7 +105,7 @@ def _environment(password: str = "") -> dict[str, str]:
 
 def number_in(position: str, domain: int) -> int:
     """Return the last transaction of a domain in a position such as ``1-1-70,101-101-4``; 0 when it has none."""
-    return next((int(each.rpartition("-")[2]) for each in position.split(",") if each.startswith(f"{domain}-")), 0)
+    return next((int(gtid.rpartition("-")[2]) for gtid in position.split(",") if gtid.startswith(f"{domain}-")), 0)
 
 
 def logged(session: Session, domain: int) -> int:
@@ -109,7 +114,7 @@ def logged(session: Session, domain: int) -> int:
 
 
 def link_of(session: Session) -> Link:
-    """Return how this member's replication is."""
+    """Return the state of this member's replication."""
     return next((Link(**json.loads(row)) for row in session.query(_STATUS)), Link())
 
 
@@ -121,12 +126,12 @@ def disconnect(session: Session) -> None:
 
 
 def connect(session: Session, source: Source, after: int) -> None:
-    """Replicate what a source has after one of its transactions."""
-    # Of a domain that is not named, the source would look for the very first transaction.
-    others = [
-        each for each in source.query("SELECT @@gtid_binlog_pos").split(",") if not number_in(each, source.domain)
+    """Start replicating from a source, beginning ``after`` one of its transactions."""
+    # For a domain that is missing from the position, the source would look for the very first transaction.
+    other_domains = [
+        gtid for gtid in source.query("SELECT @@gtid_binlog_pos").split(",") if not number_in(gtid, source.domain)
     ]
-    position = ",".join((*others, f"{source.domain}-{source.domain}-{after}"))
+    position = ",".join((*other_domains, f"{source.domain}-{source.domain}-{after}"))
     for statement in (
         f"SET GLOBAL gtid_slave_pos = {quoted(position)}",
         f"""CHANGE MASTER {CONNECTION} TO MASTER_HOST = {quoted(source.address)}, MASTER_PORT = {source.facts.port},
@@ -141,17 +146,19 @@ def connect(session: Session, source: Source, after: int) -> None:
 
 
 def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "") -> None:
-    """Write all data of a server into a file, which exists only when it is whole. Raises Failed, OSError."""
+    """Dump all data of a server into a file, which appears only when it is complete. Raises Failed, OSError."""
     file.parent.mkdir(exist_ok=True)
-    # Always the same name: a second try needs the room of the first.
-    draft = file.with_name(f"{file.name}.new")
+    # A fixed name, so that a retry reuses the disk space of the first attempt.
+    temporary_file = file.with_name(f"{file.name}.new")
     try:
-        with draft.open("wb") as out:
-            source = ("mariadb-dump", "--no-defaults", *DUMP, *options)
-            commands.pipe(source, ("gzip", "-1"), DATA_STALL, stdout=out, env=_environment(password)).checked()
-        files.move(draft, file)
+        with temporary_file.open("wb") as output:
+            dump_command = ("mariadb-dump", "--no-defaults", *DUMP, *options)
+            commands.pipe(
+                dump_command, ("gzip", "-1"), DATA_STALL, stdout=output, env=_environment(password)
+            ).checked()
+        files.move(temporary_file, file)
     finally:
-        files.discard(draft)
+        files.discard(temporary_file)
 
 
 def fetch(source: Source, file: Path) -> Fetched:
@@ -168,7 +175,7 @@ def fetch(source: Source, file: Path) -> Fetched:
 
 def load(fetched: Fetched) -> None:
     """Replace this site's databases by those of a dump. Raises Failed, OSError."""
-    # A statement that fails is full of users' data, which do not belong into the journal.
+    # A failed statement contains user data, which must stay out of the journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")
     options = (*LOCAL_LOGIN, LARGE_PACKETS)
     commands.pipe(("zcat", fetched.file), (*client, *options), DATA_TIMEOUT_S, env=_environment()).checked()

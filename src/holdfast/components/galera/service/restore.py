@@ -1,12 +1,12 @@
 """Point-in-time recovery of the whole cluster: galera-tool restore FACTS VERB RESTORE
 
-prepare  this member restores the backup beside the database, which keeps running, and backs that up
-hold     this member stops, and waits with all others for the one that restores
-finish   that one puts the restored data in place and bootstraps the cluster; the others get an SST
+prepare  this member restores the backup beside the running database, and backs up the current data
+hold     this member stops, and waits with all others for the restoring member
+finish   the restoring member puts the data in place and bootstraps the cluster; the others get an SST
 undo     an unfinished restore is rolled back: the cluster starts with the data that it had
 
-RESTORE is a `state.Restore` as JSON. The member that restores keeps it in a journal with its phase, and the others
-ask for it before they start. So it does not matter who loses power or comes back in the middle.
+RESTORE is a `state.Restore` as JSON. The restoring member keeps it in a journal with its phase, and the others
+read it from that member before they start. So any member may lose power or come back at any point.
 """
 
 import sys
@@ -29,56 +29,56 @@ from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, sparse
 from .store import FACTS, TOOL, as_server, read_catalog
 
 UNIT = "mariadb.service"
-# Where the restored data are until they are in place, and then those that were there before.
+# The restored data until it is in place, and the data that it replaces.
 COPY, FORMER = COPIES / "restored", COPIES / "former"
 STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
 
 def mark(job: Restore, phase: str) -> None:
-    """Write the journal. It keeps the last finished restore, which a rollback makes the last one again."""
-    found = last_restore()
-    past = replace(found, past=None) if found.phase == DONE and found.since != job.since else found.past
+    """Record a phase in the journal. The last finished restore is kept there, for a rollback to reinstate."""
+    journal = last_restore()
+    past = replace(journal, past=None) if journal.phase == DONE and journal.since != job.since else journal.past
     until = str(time.time()) if phase == DONE else job.until
-    # The journal must not be on the disk before the data that it speaks of.
+    # The journal must not reach the disk before the data that it describes.
     files.flush(DATA)
     records.write(RESTORE, sparse(replace(job, phase=phase, past=past, until=until)))
 
 
 def phase_of(job: Restore) -> str:
-    """Return how far this very restore is here; "" if it has not begun."""
-    found = last_restore()
-    return found.phase if found.since == job.since else ""
+    """Return the phase of ``job`` on this host, or "" if it has not begun here."""
+    journal = last_restore()
+    return journal.phase if journal.since == job.since else ""
 
 
 def stop_server() -> None:
-    """Stop this member, and wait for that. Raises Failed."""
+    """Stop this member's server, and wait until it has stopped. Raises Failed."""
     commands.systemctl("stop", UNIT, timeout_s=STOP_TIMEOUT_S).checked()
 
 
 def start_server() -> None:
-    """Have this member start, which waits for its turn in `run.py`. Raises Failed."""
+    """Start this member's server without waiting; `run.py` then waits for its turn. Raises Failed."""
     commands.systemctl("start", "--no-block", UNIT).checked()
 
 
 def prepare(facts: Facts, job: Restore) -> None:
-    """Restore the backup beside the database. Raises Failed: nothing has changed then."""
+    """Restore the backup beside the database. Raises Failed, in which case nothing has changed."""
     if serves := state_of(facts, facts.own).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
         archive_binlogs(facts, job.left, relist=True)
-    catalog, silent = read_catalog(facts, job.goal.folder)
+    catalog, errors = read_catalog(facts, job.goal.folder)
     number = get_data(facts, job.goal, catalog, check_sites=bool(facts.report))
-    # Unless the copy has just replayed all of it, nobody knows whether the binlog leads back to the present data.
+    # Unless the copy has just replayed the whole binlog, nothing proves that it leads back to the current data.
     if serves and job.goal != RecoveryTarget(job.left):
-        save_present(facts, job, [each for each in facts.places if each not in silent])
+        save_present(facts, job, [repository for repository in facts.places if repository not in errors])
     elif not serves:
-        # No backup can be made of them, and their last binlog may reach no repository.
+        # The current data cannot be backed up, and its last binlog may reach no repository.
         records.write(UNSAVED, job.since)
     mark(job, PREPARED)
     print(f"restored up to transaction {number}; the database keeps running until all members stop")
 
 
 def save_present(facts: Facts, job: Restore, repositories: Iterable[str]) -> None:
-    """Make a full backup for --undo in the first repository that takes it. If none does, `finish` keeps the data."""
+    """Back up the data for --undo in the first repository that accepts it. If none does, `finish` keeps the data."""
     for repository in repositories:
         try:
             upload_backup(facts, repository, job.left)
@@ -93,7 +93,7 @@ def save_present(facts: Facts, job: Restore, repositories: Iterable[str]) -> Non
 def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...], *, check_sites: bool = False) -> int:
     """Recover a copy beside the database, and return its last transaction. Raises as `prepare`."""
     if last_restore().phase not in (RESTORES, RESTORED):
-        # A power cut at the end of the last restore has left them. They would be taken for the present data.
+        # Left by a power cut at the end of the last restore. It would be mistaken for the current data.
         as_server("rm", "-rf", "--", str(FORMER))
     with copy_in(COPY).restoring(base_of(catalog, target).data_bytes):
         number = recover(facts, COPY, target, catalog)
@@ -105,36 +105,38 @@ def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...], *
 
 
 def put_in_place(facts: Facts, job: Restore) -> None:
-    """Stop this member, and give it the restored data instead of its own. Raises Failed."""
+    """Stop this member, and replace its data with the restored data. Raises Failed."""
     stop_server()
     in_copies(PUT_IN_PLACE)
-    # Only data of an ended history get a new UUID (`run.py`), and no restore here has ended the other site's.
+    # Only data of an ended history gets a new UUID (`run.py`), and no restore here has ended the other site's.
     write_ended(ENDED, ended_here(facts) | {job.left, job.goal.history})
 
 
 def hold(facts: Facts, job: Restore) -> None:
-    """Stop this member, and let it wait. Raises Failed."""
+    """Stop this member, and restart it to wait for the restore. The last one archives its binlog. Raises Failed."""
     if job.host == facts.own:
         mark(job, RESTORES)
     stop_server()
-    # Who was in the cluster last does not matter any more.
+    # The last primary component no longer matters.
     as_server("rm", "-f", str(LAST_VIEW))
     if job.former == facts.own:
-        found = archive_binlogs(facts, job.left, relist=True)
-        lacking = [f"{repository} ({why})" for repository, each in found.items() if (why := each.lack)]
+        repositories = archive_binlogs(facts, job.left, relist=True)
+        lacking = [
+            f"{repository} ({reason})" for repository, archived in repositories.items() if (reason := archived.lack)
+        ]
         print(f"the binlog is archived, except to {' and '.join(lacking)}" if lacking else "the binlog is archived")
-        incomplete = {"what": "incomplete"} if lacking and len(lacking) == len(found) else {}
+        incomplete = {"what": "incomplete"} if lacking and len(lacking) == len(repositories) else {}
         records.write(ARCHIVED, {"since": job.since, **incomplete})
     start_server()
 
 
 def others_running(facts: Facts) -> str:
     """Return the names of the other members that run in a cluster, "" for none."""
-    return ", ".join(name for name, each in states(facts, facts.others).items() if each.phase == RUNS)
+    return ", ".join(name for name, state in states(facts, facts.others).items() if state.phase == RUNS)
 
 
 def finish(facts: Facts, job: Restore) -> None:
-    """Put the data in place, and bootstrap the cluster with them; roll back if it does not start. Raises Failed."""
+    """Put the data in place, and bootstrap the cluster with it; roll back if it does not start. Raises Failed."""
     if phase_of(job) == RESTORES:
         if serving := others_running(facts):
             raise Failed(f"{serving} still serves: run the same command again")
@@ -143,9 +145,9 @@ def finish(facts: Facts, job: Restore) -> None:
         start_server()
     if not holds_within(lambda: state_of(facts, facts.own).role, START_TIMEOUT_S, 0.5):
         raise Failed(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
-    # Passwords may have changed since.
+    # Passwords may have changed since the recovery target.
     as_server(TOOL, "accounts", FACTS, "apply")
-    unarchived = any(each.unarchived == job.since for each in states(facts, facts.members).values())
+    unarchived = any(state.unarchived == job.since for state in states(facts, facts.members).values())
     if unarchived or records.read_or(str, UNSAVED, "") == job.since:
         in_copies(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
         print(f"--undo may lack some of the former data, so they stay in {COPIES}/before-*")
@@ -154,8 +156,8 @@ def finish(facts: Facts, job: Restore) -> None:
     print("the database runs with the restored data; the other members get a state transfer")
 
 
-# Both are run where the copies are, and go on where they were cut off: the names of folders say how far that was.
-# `.sst` says that the data beside it are not whole (`run.py`), so it goes with them.
+# Both scripts run in the folder of the copies. They resume after an interruption: folder names record the progress.
+# `.sst` marks the data beside it as incomplete (`run.py`), so it moves with that data.
 PUT_IN_PLACE = """
 set -eu
 if [ -d restored ]; then
@@ -185,7 +187,7 @@ sync -f .
 
 
 def in_copies(script: str) -> None:
-    """Run a script of the server's user where the copies are. Raises Failed."""
+    """Run a shell script as the server's user in the folder of the copies. Raises Failed."""
     as_server("sh", "-c", f'mkdir -p "$0" && cd "$0"\n{script}', str(COPIES))
 
 
@@ -193,22 +195,22 @@ def undo(facts: Facts, job: Restore) -> None:
     """Roll a restore back, unless it has finished. Raises Failed."""
     if phase_of(job) == RESTORED and (serving := others_running(facts)):
         # This member would join them again, and lose the former data in the state transfer.
-        way = "finish the restore by running its command again, and then give --undo"
-        raise Failed(f"the restored data are on {serving} already: {way}")
+        remedy = "finish the restore by running its command again, and then give --undo"
+        raise Failed(f"the restored data are on {serving} already: {remedy}")
     if phase_of(job) != DONE:
         print(roll_back(facts, job))
 
 
 def roll_back(facts: Facts, job: Restore) -> str:
-    """Have the cluster start with the data that it had, and return a sentence that says so. Raises Failed."""
-    found = last_restore()
-    stopped = found.phase in (RESTORES, RESTORED)
+    """Start the cluster with the data that it had, and return a message for the operator. Raises Failed."""
+    journal = last_restore()
+    stopped = journal.phase in (RESTORES, RESTORED)
     if stopped:
         stop_server()
         in_copies(TAKE_BACK)
         write_ended(ENDED, ended_here(facts) - {job.left})
-    if found.past and found.past.phase:
-        records.write(RESTORE, sparse(found.past))
+    if journal.past and journal.past.phase:
+        records.write(RESTORE, sparse(journal.past))
     else:
         files.remove(RESTORE)
     if stopped:

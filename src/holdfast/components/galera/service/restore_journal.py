@@ -1,4 +1,4 @@
-"""What a host remembers of restores. Root writes these files, and everybody may read them."""
+"""The files in which a host records restores. Root writes them, and all users may read them."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -24,15 +24,15 @@ ENDED = Path("/var/lib/galera-archive/ended.json")
 def last_restore() -> Restore:
     """Return the last restore that began on this host. Raises Failed."""
     phases = (PREPARED, RESTORES, RESTORED, DONE)
-    return _read(Restore, RESTORE, lambda found: found.since and found.phase in phases) or Restore()
+    return _read(Restore, RESTORE, lambda restore: restore.since and restore.phase in phases) or Restore()
 
 
 def ended_here(facts: Facts) -> frozenset[str]:
-    """Return the histories that a restore has ended, as far as this host knows. Raises Failed."""
-    own = _read(dict[str, frozenset[str]], ENDED, lambda found: "ended" in found) or {}
-    # What it has only heard, the others tell it again.
-    heard = records.read_or(dict[str, frozenset[str]], facts.ended, {})
-    return frozenset().union(*own.values(), *heard.values())
+    """Return the histories that this host has recorded as ended by a restore. Raises Failed."""
+    by_local_restores = _read(dict[str, frozenset[str]], ENDED, lambda record: "ended" in record) or {}
+    # This file may be lost or damaged: the other members report its contents again.
+    by_other_hosts = records.read_or(dict[str, frozenset[str]], facts.ended, {})
+    return frozenset().union(*by_local_restores.values(), *by_other_hosts.values())
 
 
 def write_ended(path: Path, histories: frozenset[str]) -> None:
@@ -41,13 +41,16 @@ def write_ended(path: Path, histories: frozenset[str]) -> None:
 
 
 def _read(kind: type[T], path: Path, is_complete: Callable[[T], object]) -> T | None:
-    """Only a missing file means "none": on that word the server starts, and the former data are removed."""
+    """Read a record, or return None if its file is missing. Raises Failed if it is damaged.
+
+    Damage must not count as "none", because then the server starts and the former data is removed.
+    """
     try:
-        if is_complete(found := records.read(kind, path)):
-            return found
-        why = "it is incomplete"
+        if is_complete(record := records.read(kind, path)):
+            return record
+        reason = "it is incomplete"
     except FileNotFoundError:
         return None
     except (OSError, records.Malformed) as error:
-        why = str(error)
-    raise Failed(f"{path} is damaged ({why}), so a restore may be unfinished: repair it, or remove it if none is")
+        reason = str(error)
+    raise Failed(f"{path} is damaged ({reason}), so a restore may be unfinished: repair it, or remove it if none is")

@@ -34,39 +34,39 @@ GAP_TIMEOUT_S = 90.0
 
 def results() -> list[tuple[str, RestoreTest]]:
     """Return the last test of every repository, each with its subject."""
-    return [(f"the backup on {repository}", each) for repository, each in progress().proofs.items()]
+    return [(f"the backup on {repository}", result) for repository, result in progress().proofs.items()]
 
 
 def run_restore_test(facts: Facts) -> None:
-    """Test the repository whose turn it is, and record the result."""
+    """Test the repository that is next in turn, and record the result."""
     begun, state = time.time(), state_of(facts, facts.own)
     if state.read_only:
         print("the site in charge makes the backups, and tests them")
     elif state.role == WRITER and len(facts.members) > 1:
         print(restore_tests.ON_LEADER)
     else:
-        # The failure of a repository that has left the cluster file would be reported for ever.
-        earlier = {name: each for name, each in progress().proofs.items() if name in facts.places}
-        catalog, silent = read_catalog(facts)
-        # One that cannot be listed takes its turn too, and fails: it may have backups.
-        testable = sorted({*silent, *(each.repository for each in catalog if each.full)})
+        # The failure of a repository that has left the cluster file would be reported forever.
+        earlier = {name: result for name, result in progress().proofs.items() if name in facts.places}
+        catalog, errors = read_catalog(facts)
+        # A repository that cannot be listed may have backups, so it gets its turn too, and fails.
+        testable = sorted({*errors, *(entry.repository for entry in catalog if entry.full)})
         test = partial(restore_and_read, facts, state.cluster)
         record(proofs=restore_tests.run_next(testable, earlier, test))
     restore_tests.report(results(), begun)
 
 
 def restore_and_read(facts: Facts, history: str, repository: str) -> str:
-    """Restore a repository's newest state, read all of it, and say what was there. Raises Failed."""
+    """Restore a repository's newest state, read all of it, and return a summary. Raises Failed."""
     if not history:
         raise Failed("the database does not run on this host")
     committed = last_transaction()
     archive_binlogs(facts, history, relist=True)
     catalog = settled_catalog(facts, history, repository)
-    # The test follows the daily backup closely. So every other one begins with the backup before, and replays a day.
-    turns = progress().replay_next
-    if repository in turns:
+    # Tests run soon after the daily backup, so every second test starts from the previous one and replays a day.
+    replay_next = progress().replay_next
+    if repository in replay_next:
         catalog = list(without_newest_backup(catalog, history))
-        record(replay_next=turns - {repository})
+        record(replay_next=replay_next - {repository})
     target = RecoveryTarget(history)
     base = base_of(catalog, target)
     publish = partial(record_test_result, facts, base)
@@ -75,11 +75,11 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
         if number < committed:
             raise Failed(f"the restored data end at transaction {number}, but {committed} were committed")
         tables = check_tables(socket)
-        for database, question in facts.questions.items():
-            answer = ask_as_reader(socket, database, question)
+        for database, query in facts.questions.items():
+            answer = ask_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
-                raise Failed(f"in {database}, {question} answers {answer or 'nothing'}")
-    record(replay_next=turns ^ {repository})
+                raise Failed(f"in {database}, {query} answers {answer or 'nothing'}")
+    record(replay_next=replay_next ^ {repository})
     return f"{tables} tables read, up to transaction {number}"
 
 
@@ -91,14 +91,14 @@ def record_test_result(facts: Facts, backup: Entry, passed: bool) -> None:
 
 
 def settled_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
-    """Return what a repository has, once a gap behind its newest backup has had time to close. Raises Failed.
+    """Return a repository's catalog, once a gap after its newest backup has had time to close. Raises Failed.
 
-    After an SST this member lacks the binlog before it. The archivist has that, and sends it in its next run.
+    After an SST this member lacks the earlier binlog. The archivist has it, and uploads it in its next run.
     """
     for _ in polls(GAP_TIMEOUT_S, 10.0):
-        listed, silent = read_catalog(facts)
-        if repository in silent:
-            raise Failed(silent[repository])
+        listed, errors = read_catalog(facts)
+        if repository in errors:
+            raise Failed(errors[repository])
         # Unlike a restore, a test must not avoid flagged backups.
         catalog = [replace(entry, fault="") for entry in listed if entry.repository == repository]
         if not is_cut(catalog, base_of(catalog, RecoveryTarget(history))):
@@ -106,20 +106,20 @@ def settled_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
     return catalog
 
 
-def ask_as_reader(socket: Path, database: str, question: str) -> str:
-    """Ask a copy with the right to read one database only: its views are a stranger's code. Raises Failed."""
+def ask_as_reader(socket: Path, database: str, query: str) -> str:
+    """Query a copy as a user who may read only one database, since its views are untrusted code. Raises Failed."""
     user = f"{READER}@localhost"
     grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(patterns(database)[0])}.* TO {user}"
     sql(socket, f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS '{USER}'; {grant}")
-    return sql(socket, f"USE {identifier(database)}; {question}", user=READER)
+    return sql(socket, f"USE {identifier(database)}; {query}", user=READER)
 
 
 def check_tables(socket: Path) -> int:
-    """Have a server check every table, with all rows and indexes; return how many. Raises Failed."""
-    said = as_server("mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended")
-    lines = [line for line in said.splitlines() if "." in line.partition(" ")[0]]
-    if wrong := [line for line in lines if not line.endswith(("OK", "support check"))]:
-        raise Failed("; ".join(wrong[:3]))
+    """Check all rows and indexes of every table, and return the number of tables. Raises Failed."""
+    stdout = as_server("mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended")
+    lines = [line for line in stdout.splitlines() if "." in line.partition(" ")[0]]
+    if failures := [line for line in lines if not line.endswith(("OK", "support check"))]:
+        raise Failed("; ".join(failures[:3]))
     return len(lines)
 
 
@@ -127,7 +127,7 @@ if __name__ == "__main__":
     try:
         if sys.argv[2] == "now":
             sys.exit(not restore_tests.run_now(UNIT, results))
-        # A backup that is no good is told by the probe, with its reason. The unit fails if there is no result at all.
+        # The probe reports a bad backup, with the reason. The unit fails only if there is no result at all.
         run_restore_test(facts_for_root(sys.argv[1]))
     except Failed as error:
         sys.exit(str(error))

@@ -1,6 +1,6 @@
 """Point-in-time recovery into a copy beside the database: galera-tool restored_copy FACTS TARGET
 
-As a program it opens a copy for people to look into. TARGET is a `state.RecoveryTarget` as JSON.
+As a program it opens a copy for operators to inspect. TARGET is a `state.RecoveryTarget` as JSON.
 """
 
 import re
@@ -30,19 +30,19 @@ SERVER = (
     "--skip-log-bin",
     "--wsrep-on=OFF",
     "--event-scheduler=OFF",
-    # Only root writes there, so no statement can leave a file.
+    # Only root can write there, so no statement can create a file.
     f"--secure-file-priv={FOLDER}",
     "--performance-schema=OFF",
-    # A row travels whole, and an update has it twice.
+    # A row event has the whole row, and that of an update has it twice.
     LARGE_PACKETS,
     "--innodb-buffer-pool-size=256M",
     # The cluster has accepted every statement, under settings that may have changed since. So the copy refuses none.
     "--innodb-strict-mode=OFF",
     "--system-versioning-alter-history=KEEP",
-    # It can be recreated at any time.
+    # The copy can be recreated at any time.
     "--innodb-flush-log-at-trx-commit=0",
 )
-# It tells the number of its last transaction only as a member of a cluster, though it joins none then.
+# The server prints its last transaction only if it is configured as a cluster member. It joins no cluster.
 RECOVER = (
     "/usr/sbin/mariadbd",
     "--no-defaults",
@@ -59,10 +59,10 @@ START_TIMEOUT_S, STOP_TIMEOUT_S = 120.0, 600.0
 
 
 class ReplayError(Failed):
-    """The copy has not taken the transaction of that ``number``."""
+    """The copy failed to replay the transaction ``number``."""
 
-    def __init__(self, number: int, at: float, why: str) -> None:
-        super().__init__(f"transaction {number} of {utc(at)} cannot be replayed ({why}); those before it can")
+    def __init__(self, number: int, at: float, reason: str) -> None:
+        super().__init__(f"transaction {number} of {utc(at)} cannot be replayed ({reason}); those before it can")
         self.number = number
 
 
@@ -81,40 +81,40 @@ def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequenc
     number = position_of(facts, folder)
     print(f"restored the backup of {utc(base.begun)} from {base.repository}", flush=True)
     start(facts, folder)
-    for each in binlogs_after(catalog, base, number):
-        file = folder / each.name
-        download(facts, each, "dd", f"of={file}", "status=none", folder=target.folder)
-        found = ask("binlog_files", "replay", str(file), str(folder), str(number), records.text(target))
+    for binlog in binlogs_after(catalog, base, number):
+        file = folder / binlog.name
+        download(facts, binlog, "dd", f"of={file}", "status=none", folder=target.folder)
+        result = ask("binlog_files", "replay", str(file), str(folder), str(number), records.text(target))
         as_server("rm", "--", str(file))
-        if "failed" in found:
-            raise ReplayError(found["failed"], found["at"], found["why"])
-        number = int(found["number"])
-        if found["reached"]:
+        if "failed" in result:
+            raise ReplayError(result["failed"], result["at"], result["why"])
+        number = int(result["number"])
+        if result["reached"]:
             return number
     if lacks_binlog(catalog, base, target, number):
-        way = f"choose {utc(restorable_until(catalog, base))} or earlier, or a time after the next backup"
-        raise Failed(f"binlog is missing before the recovery target: {way}")
+        remedy = f"choose {utc(restorable_until(catalog, base))} or earlier, or a time after the next backup"
+        raise Failed(f"binlog is missing before the recovery target: {remedy}")
     return number
 
 
 def position_of(facts: Facts, folder: Path) -> int:
-    """Return the last transaction that the files of a copy have. Raises Failed."""
-    said = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER, *facts.copy_options, *own_files(folder))
-    found = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", said)
-    if not found:
+    """Return the last transaction in the files of a copy. Raises Failed."""
+    output = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER, *facts.copy_options, *own_files(folder))
+    match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
+    if not match:
         raise Failed("the backup does not say which transaction is its last one")
-    return int(found[1])
+    return int(match[1])
 
 
 def own_files(folder: Path) -> tuple[str, ...]:
-    """Return what keeps a server apart from the one that serves: all that is its own is in its folder."""
+    """Return the options that keep a copy's data, socket and pid file in its folder, apart from the live server's."""
     return (f"--datadir={folder}", f"--socket={folder / 'socket'}", f"--pid-file={folder / 'pid'}")
 
 
 def start(facts: Facts, folder: Path) -> None:
-    """Start a server with a copy, which only its socket leads to. Raises Failed."""
+    """Start a server on a copy, reachable only through its socket. Raises Failed."""
     log = f"--log-error={folder / 'server.log'}"
-    # Nobody's child: its end is seen by whoever stops it.
+    # Detached, so that it leaves no zombie and `stop` sees it exit.
     as_server("sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER, *facts.copy_options, *own_files(folder), log)
     for _ in polls(START_TIMEOUT_S, 0.2):
         with suppress(Failed):
@@ -124,7 +124,7 @@ def start(facts: Facts, folder: Path) -> None:
 
 
 def stop(folder: Path) -> None:
-    """Stop the server of a copy, if it runs, and wait for its end. Raises Failed."""
+    """Stop the server of a copy, if it runs, and wait until it exits. Raises Failed."""
     pid = as_server("sh", "-c", 'cat "$0" 2>/dev/null || true', str(folder / "pid"))
     if not is_server_of(pid, folder):
         return
@@ -133,7 +133,7 @@ def stop(folder: Path) -> None:
 
 
 def is_server_of(pid: str, folder: Path) -> bool:
-    """Tell whether a process runs a copy. After a power cut its number is nobody's, or that of the real database."""
+    """Return whether a process is a copy's server. After a power cut the pid may be unused, or the live server's."""
     try:
         arguments = Path("/proc", pid, "cmdline").read_bytes().split(b"\0") if pid.isdigit() else []
     except OSError:
@@ -141,17 +141,17 @@ def is_server_of(pid: str, folder: Path) -> bool:
     return f"--datadir={folder}".encode() in arguments
 
 
-def sql(socket: Path, text: str, timeout_s: float = DATA_TIMEOUT_S, user: str = USER) -> str:
-    """Return what a statement prints on the server behind a socket. Raises Failed."""
-    how = ("--no-defaults", f"--socket={socket}", f"--user={user}", "--skip-column-names", "--batch")
-    return as_server("mariadb", *how, "--execute", text, timeout_s=timeout_s)
+def sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, user: str = USER) -> str:
+    """Run a statement on the server at ``socket``, and return the client's output. Raises Failed."""
+    options = ("--no-defaults", f"--socket={socket}", f"--user={user}", "--skip-column-names", "--batch")
+    return as_server("mariadb", *options, "--execute", statement, timeout_s=timeout_s)
 
 
 @contextmanager
 def temporary_copy(
     facts: Facts, name: str, target: RecoveryTarget, catalog: Sequence[Entry]
 ) -> Iterator[tuple[Path, int]]:
-    """Have a copy run while the block does; yield its socket and its last transaction. Raises Failed."""
+    """Run a copy for the duration of the block; yield its socket and its last transaction. Raises Failed."""
     with copy_in(COPIES / name).temporary(base_of(catalog, target).data_bytes) as folder:
         yield folder / "socket", recover(facts, folder, target, catalog)
 

@@ -1,7 +1,7 @@
-"""Which member takes the writes. Pure.
+"""Decide which member takes the writes. Pure.
 
-The name of the writer is a row in the database itself. All members see changes of it in the same order, and a member
-that is cut off can neither change it nor serve. So no two of them ever agree on different writers.
+The writer's name is a row in the database itself. All members see its changes in the same order, and a partitioned
+member can neither change it nor serve. So serving members never disagree about the writer.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -16,10 +16,10 @@ DONOR, SYNCED = 2, 4
 
 @dataclass(frozen=True, slots=True)
 class ServerStatus:
-    """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody).
+    """A server's status: whether it may serve, the ``members`` of its cluster, and their ``writer`` ("" for none).
 
-    ``pauses``: it asks the others for flow control. ``queue``: how many write-sets it has yet to apply.
-    ``stands_aside``: it lags, and has stopped asking for flow control (`stuck.py`).
+    ``pauses``: it requests flow control. ``queue``: how many write-sets it has yet to apply.
+    ``stands_aside``: it lags, and has stopped requesting flow control (`stuck.py`).
     """
 
     primary: bool
@@ -41,7 +41,7 @@ class ServerStatus:
 
 
 def server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
-    """Return what the status variables of a server mean. ``members``: who is in its cluster."""
+    """Parse the status variables of a server. ``members`` are the members of its cluster."""
     return ServerStatus(
         primary=status.get("wsrep_cluster_status") == "Primary",
         ready=status.get("wsrep_ready") == "ON",
@@ -57,22 +57,22 @@ def server_status(status: Mapping[str, str], members: Sequence[str], writer: str
     )
 
 
-def role_of(own: str, server: ServerStatus) -> str:
+def role_of(host: str, server: ServerStatus) -> str:
     """Return the role of a member, "" when clients may not be sent to it."""
     if not server.serves:
         return ""
-    if server.writer == own and not server.read_only:
+    if server.writer == host and not server.read_only:
         return WRITER
     return "" if server.stands_aside else REPLICA
 
 
 def takes_part(state: MemberState) -> bool:
-    """Tell whether a member's binlog keeps up with the cluster. One that stands aside is synced without a role."""
+    """Return whether a member's binlog keeps up with the cluster. One that stands aside is synced but has no role."""
     return bool(state.role) or state.state == SYNCED
 
 
 def archivist(members: Sequence[str], writer: str, corrupt: Collection[str] = ()) -> str:
-    """Return who makes the backups: the last sound member that takes no writes, "" when nobody serves."""
+    """Return the member that makes the backups: preferably the last sound one that takes no writes; "" if none."""
     return max(members, key=lambda name: (name not in corrupt, name != writer, members.index(name)), default="")
 
 
@@ -82,14 +82,14 @@ def sound_replicas(others: Mapping[str, MemberState]) -> list[str]:
 
 
 def should_claim(server: ServerStatus) -> bool:
-    """Tell whether a member asks to become the writer: that one has left. The first to be heard is the next."""
+    """Return whether a member should claim the writer's role because the writer has left. The first claim wins."""
     return server.serves and not server.stands_aside and server.writer not in server.members
 
 
-def is_left_out(own: str, others: Iterable[MemberState]) -> bool:
-    """Tell whether the others serve in a cluster without this member. ``others``: what they tell of themselves.
+def is_left_out(host: str, others: Iterable[MemberState]) -> bool:
+    """Return whether the other members, by their states, serve in a cluster without ``host``.
 
-    The member itself cannot tell: one whose transfer has failed for good looks like one that is still catching up.
+    Its own status does not show this: a member whose transfer failed for good looks like one that is catching up.
     """
     clusters = [state.members for state in others if state.role]
-    return bool(clusters) and not any(own in members for members in clusters)
+    return bool(clusters) and not any(host in members for members in clusters)

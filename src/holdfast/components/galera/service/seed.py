@@ -1,11 +1,11 @@
-"""The first data of a cluster: galera-tool seed FACTS [STANDBY [FOLDER]]
+"""Give an empty cluster its first data: galera-tool seed FACTS [STANDBY [FOLDER]]
 
-systemd runs it when no member has data, on the one that would bootstrap the cluster (`run.py`). If the database has
-backups, all its servers were lost, and it goes on with the newest backup and the binlog since. It is a new, empty
-database only when every repository says that it has nothing. Until then this program fails, and is run again.
+systemd runs this when no member has data, on the member that would bootstrap the cluster (`run.py`). If the database
+has backups, all its servers were lost, and it continues from the newest backup and the binlog since. It starts empty
+only when every repository confirms that it is empty. Until then this program fails, and is run again.
 
-STANDBY: a file that exists at a standby site, which gets its data from the other one. FOLDER: of the other
-site's off-site backups.
+STANDBY: a file that exists at a standby site, which gets its data from the other site. FOLDER: the folder of the
+other site's off-site backups.
 """
 
 import sys
@@ -28,17 +28,17 @@ from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, sparse
 from .store import FACTS, TOOL, as_server, read_catalog
 
 PAUSE_S = 1.0
-# By this file an operator accepts the backups of the repositories that answer.
+# An operator creates this file to accept the backups of the reachable repositories.
 SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 
 
 def main(facts: Facts, standby: str = "", other_folder: str = "") -> None:
-    """Take the member one step further. Raises Failed."""
-    begun = last_restore()
-    if (begun.wanted, begun.phase) == (SEED, RESTORES):
-        start_with(facts, begun)
+    """Take the next step of seeding this member. Raises Failed."""
+    restore = last_restore()
+    if (restore.wanted, restore.phase) == (SEED, RESTORES):
+        start_with(facts, restore)
     elif not is_wanted(facts):
-        # The member has not told it yet. systemd starts this program again for as long as the file is there.
+        # The member's state does not show the request yet. systemd reruns this program while the file exists.
         time.sleep(PAUSE_S)
     elif standby and Path(standby).exists():
         allow_empty()
@@ -47,58 +47,60 @@ def main(facts: Facts, standby: str = "", other_folder: str = "") -> None:
 
 
 def is_wanted(facts: Facts) -> bool:
-    """Tell whether this member waits for the first data."""
+    """Return whether this member is waiting to be seeded."""
     state = state_of(facts, facts.own)
     return state.phase == READY and state.seed is not None
 
 
 def allow_empty() -> None:
-    """Answer the member's question, for this one start. Raises Failed when it does not ask any more."""
+    """Allow the member to start empty, for this start only. Raises Failed if it has withdrawn its request."""
     as_server("mv", "--", str(SEED_WANTED), str(EMPTY))
 
 
 def seed(facts: Facts, other_folder: str) -> None:
-    """Have the member start with what the backups have, or empty if there are none. Raises Failed."""
-    catalog, silent = read_catalog(facts)
-    if silent and any(entry.full for entry in catalog) and not SKIP_UNREACHABLE.exists():
-        way = f"to use the others, run this on {facts.own}: touch {SKIP_UNREACHABLE}"
-        raise Failed(f"a repository that may have newer data cannot be read: {'; '.join(silent.values())}; {way}")
-    base = last_backup(catalog, silent)
+    """Start the member with the data of the backups, or empty if there are none. Raises Failed."""
+    catalog, errors = read_catalog(facts)
+    if errors and any(entry.full for entry in catalog) and not SKIP_UNREACHABLE.exists():
+        remedy = f"to use the others, run this on {facts.own}: touch {SKIP_UNREACHABLE}"
+        raise Failed(f"a repository that may have newer data cannot be read: {'; '.join(errors.values())}; {remedy}")
+    base = last_backup(catalog, errors)
     if other_folder:
-        theirs, unanswered = read_catalog(facts, other_folder)
-        other_s = max((each.ended for each in theirs if each.full), default=0)
+        other_catalog, other_errors = read_catalog(facts, other_folder)
+        other_s = max((entry.ended for entry in other_catalog if entry.full), default=0)
         own_s = max((entry.ended for entry in catalog if entry.full), default=0)
-        refuse_outdated(own_s, other_s, other_folder, unanswered.values())
+        refuse_outdated(own_s, other_s, other_folder, other_errors.values())
     if base is None:
         print("no repository has a backup: this is a new database")
         allow_empty()
         return
     records.write(SEED_NOTE, sparse(Seeding(restores=f"the backup of {utc(base.begun)} from {base.repository}")))
-    # Up to a gap in the binlog, if there is one: nothing better is left, and nobody may be there to choose.
+    # Stop at a gap in the binlog: nothing better is left, and there may be no operator to choose.
     usable = (base, *binlogs_after(catalog, base, base.after))
-    gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable[-1].upto))
+    has_gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable[-1].upto))
     target = RecoveryTarget(base.history, before=records.read_or(int, SEED_BEFORE, 0))
     try:
-        get_data(facts, target, usable if gap else catalog)
+        get_data(facts, target, usable if has_gap else catalog)
     except ReplayError as error:
-        # Unlike a gap it may pass, as a full disk does. So only a person gives up the rest.
-        way = f"to start without it and all later ones, run this on {facts.own}: echo {error.number} > {SEED_BEFORE}"
-        raise Failed(f"{error}; {way}") from None
+        # Unlike a gap this may be transient, such as a full disk. So only an operator may give up the rest.
+        remedy = (
+            f"to start without it and all later ones, run this on {facts.own}: echo {error.number} > {SEED_BEFORE}"
+        )
+        raise Failed(f"{error}; {remedy}") from None
     if not is_wanted(facts):
         raise Failed("this member does not wait for data any more")
-    until = f"it has all that was written until {utc(restorable_until(catalog, base))}"
-    until += "; later changes are lost behind a gap in the binlog" if gap else ""
+    extent = f"it has all that was written until {utc(restorable_until(catalog, base))}"
+    extent += "; later changes are lost behind a gap in the binlog" if has_gap else ""
     if target.before:
-        until = f"as you asked, it ends before transaction {target.before}"
-    unheard = "".join(f"; {name} did not answer, and may have newer data" for name in silent)
-    files.replace(SEEDED, f"the database comes from its backups: {until}{unheard}\n")
+        extent = f"as you asked, it ends before transaction {target.before}"
+    caveats = "".join(f"; {name} did not answer, and may have newer data" for name in errors)
+    files.replace(SEEDED, f"the database comes from its backups: {extent}{caveats}\n")
     job = Restore(SEED, since=str(time.time()), left=base.history, goal=target)
     mark(job, RESTORES)
     start_with(facts, job)
 
 
 def start_with(facts: Facts, job: Restore) -> None:
-    """Put the data in place, and start the member. Unlike a restore it is never rolled back: there were no data."""
+    """Put the data in place, and start the member. Seeding is never rolled back, since there was no data before."""
     put_in_place(facts, job)
     as_server(TOOL, "datadir", FACTS, "seeded")
     mark(job, DONE)

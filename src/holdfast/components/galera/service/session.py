@@ -1,4 +1,4 @@
-"""Sessions on a server. That of this host is reached through its socket, and knows us by our system user."""
+"""SQL sessions. The local server is reached through its socket, and authenticates us by our system user."""
 
 import errno
 import os
@@ -15,18 +15,18 @@ from holdfast.host.errors import Failed, TimedOut
 
 from .facts import SOCKET
 
-# A member that is cut off answers, too; and no parameter of the cluster file changes what is meant here.
+# A partitioned member must answer too, and no parameter of the cluster file may change what our statements mean.
 _OPENING = (
     "SET SESSION wsrep_dirty_reads = ON, autocommit = ON, sql_mode = '', time_zone = 'SYSTEM', max_statement_time = 0"
 )
 # Errors that end a session: the client's own, and a server that shuts down or has killed it.
 _LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
-# Errors that say nothing of the data: no quorum, a lock, a deadlock, a stop.
+# Errors that are unrelated to the data: no quorum, a lock, a deadlock, a shutdown.
 TRANSIENT = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 # No such table, no such database.
 MISSING = (1146, 1049)
 NO_SUCH_SESSION, _TLS_ERROR = 1094, 2026
-# The first byte of an error packet; the size of a packet that goes on in the next one.
+# The first byte of an error packet; the size of a packet that continues in the next one.
 _ERROR, _FULL_PACKET_BYTES = b"\xff", 2**24 - 1
 _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
     LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID
@@ -50,7 +50,7 @@ class SqlError(Failed):
 
 
 class Session:
-    """One session, which is opened when it is needed, and again after it was lost."""
+    """A session that connects on first use, and reconnects after a lost connection."""
 
     def __init__(self, path: str = SOCKET, user: str = "") -> None:
         self._path, self._user = path, user
@@ -62,28 +62,28 @@ class Session:
 
     def rows(self, statement: str, timeout_s: float = 2.5) -> list[tuple[str, ...]]:
         """Run one statement, and return its rows; NULL is "". Raises as `query`."""
-        found = self.run(statement, timeout_s)
-        return [tuple((each or b"").decode(errors="replace") for each in row) for row in found]
+        raw_rows = self.run(statement, timeout_s)
+        return [tuple((value or b"").decode(errors="replace") for value in row) for row in raw_rows]
 
     def run(self, statement: str | bytes, timeout_s: float) -> list[tuple[bytes | None, ...]]:
-        """Run one statement, never several, and return its rows as they came. Raises as `query`."""
+        """Run one statement, never several, and return its rows as raw bytes. Raises as `query`."""
         with self._connected(timeout_s) as connection:
             cursor = connection.cursor()
             cursor.execute(statement)
         return list(cursor.fetchall())
 
     def apply(self, statement: str, timeout_s: float) -> None:
-        """Run one statement, and discard its answer, however malformed. Raises as `query`.
+        """Run one statement, and discard its result, however malformed. Raises as `query`.
 
         When `BINLOG` replays a statement that has a result, such as OPTIMIZE TABLE, the server never ends that
-        result. So we then ask for a database whose name nobody can guess: the error that quotes it is the end.
-        Not by a statement, whose error would depend on the `sql_mode` that the event has left.
+        result. So we then select a database with an unguessable name: the error that quotes it marks the end.
+        A statement would not do, since its error would depend on the `sql_mode` that the event has left.
         """
-        word = f"end_{secrets.token_hex(16)}"
+        sentinel = f"end_{secrets.token_hex(16)}"
         with self._connected(timeout_s) as connection:
             connection._execute_command(pymysql.constants.COMMAND.COM_QUERY, statement)
-            connection._execute_command(pymysql.constants.COMMAND.COM_INIT_DB, word)
-            if error := first_error(connection._read_bytes, word.encode()):
+            connection._execute_command(pymysql.constants.COMMAND.COM_INIT_DB, sentinel)
+            if error := first_error(connection._read_bytes, sentinel.encode()):
                 pymysql.err.raise_mysql_exception(error)
 
     @contextmanager
@@ -103,18 +103,18 @@ class Session:
         connection = pymysql.Connection(
             defer_connect=True,
             user=self._user or pwd.getpwuid(os.geteuid()).pw_name,
-            # A socket needs no TLS, and a server whose certificate has expired must be told to read the new one.
+            # A socket needs no TLS, and a server with an expired certificate must stay reachable for a reload.
             ssl_disabled=True,
             **_options(timeout_s),
         )
-        link = socket.socket(socket.AF_UNIX)
-        link.settimeout(timeout_s)
-        if code := link.connect_ex(self._path):
-            link.close()
+        unix_socket = socket.socket(socket.AF_UNIX)
+        unix_socket.settimeout(timeout_s)
+        if code := unix_socket.connect_ex(self._path):
+            unix_socket.close()
             if code in (errno.ENOENT, errno.ECONNREFUSED):
                 raise NotRunning("the server does not run")
             raise Failed(f"the server takes no connection: {os.strerror(code)}")
-        connection.connect(link)
+        connection.connect(unix_socket)
         return connection
 
     def close(self) -> None:
@@ -125,7 +125,7 @@ class Session:
 
 
 class _TlsConnection(pymysql.Connection):  # type: ignore[misc]
-    """PyMySQL would log in without TLS if whoever answers offers none."""
+    """A connection that requires TLS. PyMySQL would log in without it if the peer offers none."""
 
     def _request_authentication(self) -> None:
         if not self.server_capabilities & pymysql.constants.CLIENT.SSL:
@@ -134,7 +134,7 @@ class _TlsConnection(pymysql.Connection):  # type: ignore[misc]
 
 
 class RemoteSession(Session):
-    """A session on another host's server, by TLS. ``authority``: the file of the CA that vouches for it."""
+    """A TLS session on another host's server. ``authority`` is the file of the CA that signed its certificate."""
 
     def __init__(self, address: str, port: int, user: str, password: str, authority: str) -> None:
         super().__init__()
@@ -144,16 +144,16 @@ class RemoteSession(Session):
         return _TlsConnection(**self._login, connect_timeout=timeout_s, **_options(timeout_s))
 
 
-def first_error(read: Callable[[int], bytes], word: bytes) -> bytes:
-    """Read packets up to the error that quotes a word; return the first other error, b"" if there was none."""
-    found, goes_on = b"", False
+def first_error(read: Callable[[int], bytes], sentinel: bytes) -> bytes:
+    """Read packets up to the error that quotes ``sentinel``. Return the first other error, or b""."""
+    error, is_continuation = b"", False
     while True:
         packet = read(int.from_bytes(read(4)[:3], "little"))
-        if packet.startswith(_ERROR) and not goes_on:
-            if word in packet:
-                return found
-            found = found or packet
-        goes_on = len(packet) == _FULL_PACKET_BYTES
+        if packet.startswith(_ERROR) and not is_continuation:
+            if sentinel in packet:
+                return error
+            error = error or packet
+        is_continuation = len(packet) == _FULL_PACKET_BYTES
 
 
 def _options(timeout_s: float) -> dict[str, Any]:
@@ -175,8 +175,8 @@ def quoted(text: str) -> str:
 
 
 def identifier(*names: str) -> str:
-    """Return the name of a database, or of a table in one, as it stands in a statement."""
-    return ".".join(f"`{each.replace('`', '``')}`" for each in names)
+    """Return the quoted name of a database, or of a table in a database."""
+    return ".".join(f"`{name.replace('`', '``')}`" for name in names)
 
 
 def change_writer(session: Session, former: str, new: str) -> None:
@@ -187,13 +187,13 @@ def change_writer(session: Session, former: str, new: str) -> None:
 
 def clients(session: Session) -> dict[str, bool]:
     """Return the id of each client's session, and whether it is in a statement or a transaction."""
-    return {number: busy != "0" for number, busy in map(str.split, session.query(_SESSIONS))}
+    return {session_id: busy != "0" for session_id, busy in map(str.split, session.query(_SESSIONS))}
 
 
-def kill(session: Session, number: str) -> None:
-    """End a session that may have ended by itself."""
+def kill(session: Session, session_id: str) -> None:
+    """Kill a session. It is no error if the session has already ended."""
     try:
-        session.query(f"KILL {number}")
+        session.query(f"KILL {session_id}")
     except SqlError as error:
         if error.code != NO_SUCH_SESSION:
             raise

@@ -1,6 +1,6 @@
-"""A member of a database with two sites: galera-tool site FACTS SETTINGS
+"""Run a member of a database with two sites: galera-tool site FACTS SETTINGS
 
-Every member keeps itself read-only unless its site may write, and reports to the other site. The one that is named in
+Every member keeps itself read-only unless its site may write, and reports to the other site. The member named in
 ``holdfast.writer`` also takes the steps of `standby.py`.
 """
 
@@ -25,7 +25,7 @@ from .session import MISSING, Session, SqlError, clients, kill, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
 POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
-# By then the routers of both sites have given a member up: those at the other site need two checks, a second apart.
+# By then the routers of both sites have marked a member down: the other site's need two checks, a second apart.
 ALL_ROUTERS_S = 2.5
 HEARTBEAT, LINEAGE = f"{REPLICATOR}.heartbeat", "holdfast.lineage"
 # The details in the other site's reports are untyped.
@@ -36,7 +36,10 @@ _CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT clus
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """This member. ``near``: those of its site. ``far``: the others' addresses; ``far_domain``: of their GTIDs."""
+    """A member of one site. ``near`` lists that site's hosts.
+
+    ``far`` maps the other site's hosts to their addresses, and ``far_domain`` is that site's GTID domain.
+    """
 
     facts: Facts
     session: Session
@@ -52,7 +55,7 @@ class Member:
         return Source(self.facts, self.far[host], self.password, self.far_domain)
 
     def rows(self) -> tuple[Heartbeat, Lineage]:
-        """Return what the database says of both sites."""
+        """Read the heartbeat and the lineage from the database."""
         return records.parse(Heartbeat, self._row(HEARTBEAT)), records.parse(Lineage, self._row(LINEAGE))
 
     def _row(self, table: str) -> str:
@@ -64,7 +67,7 @@ class Member:
             raise
 
     def put(self, table: str, value: Heartbeat | Lineage) -> None:
-        """Have a table with one row."""
+        """Store a value as the only row of a table, creating the table if needed."""
         for statement in (
             f"CREATE TABLE IF NOT EXISTS {table} (number BIGINT PRIMARY KEY, value TEXT NOT NULL) ENGINE=InnoDB",
             f"REPLACE INTO {table} VALUES (0, {quoted(records.text(value))})",  # noqa: S608
@@ -80,78 +83,88 @@ class Member:
 
 def lead(member: Member, view: SiteView) -> None:
     """Take the next step of the site in charge."""
-    (beat, lineage), far = member.rows(), view.reports(member.layer, member.far)
-    step = leading_step(member.site, view.term, beat, lineage, far)
+    (heartbeat, lineage), remote_reports = member.rows(), view.reports(member.layer, member.far)
+    step = leading_step(member.site, view.term, heartbeat, lineage, remote_reports)
     if step is Step.FOLLOW:
         follow(member, view, lineage)
     elif step is Step.OPEN and not link_of(member.session).busy:
         disconnect(member.session)
-        if not beat.site:
-            member.put(HEARTBEAT, beat)
-        beat, _ = member.rows()
-        member.put(LINEAGE, Lineage(logged(member.session, member.facts.domain), beat.token))
-        member.beat(beat, view.term.number)
+        if not heartbeat.site:
+            member.put(HEARTBEAT, heartbeat)
+        heartbeat, _ = member.rows()
+        member.put(LINEAGE, Lineage(logged(member.session, member.facts.domain), heartbeat.token))
+        member.beat(heartbeat, view.term.number)
         print("this site may write")
-    elif step is Step.BEAT and abs(time.time() - beat.at) > BEAT_S - POLL_S:
+    elif step is Step.BEAT and abs(time.time() - heartbeat.at) > BEAT_S - POLL_S:
         if lineage.source:
             disconnect(member.session)
             member.put(LINEAGE, replace(lineage, source=""))
-        member.beat(beat, view.term.number)
+        member.beat(heartbeat, view.term.number)
 
 
 def stand_by(member: Member, view: SiteView, present: set[str]) -> None:
-    """Take the next step of the standby site. ``present``: the members that are in its cluster now."""
-    near, far = (
-        {host: each for host, each in view.reports(member.layer, hosts).items() if each.term == view.term.number}
+    """Take the next step of the standby site. ``present`` are the members that are in its cluster now."""
+    local_reports, remote_reports = (
+        {
+            host: report
+            for host, report in view.reports(member.layer, hosts).items()
+            if report.term == view.term.number
+        }
         for hosts in (present, member.far)
     )
-    if not all(host in near and near[host].fenced for host in present):
+    if not all(host in local_reports and local_reports[host].fenced for host in present):
         return
-    beat, lineage = member.rows()
-    host = max((host for host, each in far.items() if each.writes), default="")
-    step = standby_step(member.site, view.term, beat, lineage, far.get(host))
+    heartbeat, lineage = member.rows()
+    host = max((host for host, report in remote_reports.items() if report.writes), default="")
+    step = standby_step(member.site, view.term, heartbeat, lineage, remote_reports.get(host))
     if step is Step.CLOSE:
-        member.beat(beat, view.term.number, final=True)
+        member.beat(heartbeat, view.term.number, final=True)
         print("this site has stopped writing")
     elif step is Step.TURN:
-        begin(member, lineage, far[host], far[host].details["opened"])
+        begin(member, lineage, remote_reports[host], remote_reports[host].details["opened"])
     elif step is Step.COPY:
-        copy(member, host, far[host])
+        copy(member, host, remote_reports[host])
     elif step is Step.FOLLOW and (error := link_of(member.session).broken):
         print(f"replication has ended with error {error}")
-        copy(member, host, far[host])
+        copy(member, host, remote_reports[host])
     elif step is Step.FOLLOW:
         follow(member, view, lineage)
 
 
 def begin(member: Member, lineage: Lineage, writer: Report, start: int) -> None:
-    """Note that these data are those of a writer after one of its transactions."""
+    """Record that this site's data equals that of ``writer`` as of its transaction ``start``."""
     stale = logged(member.session, member.far_domain)
     member.put(LINEAGE, replace(lineage, source=writer.details["history"], start=start, stale=stale, copying=False))
 
 
 def follow(member: Member, view: SiteView, lineage: Lineage) -> None:
-    """Replicate from a member of the other site that has the history of these data."""
-    far, link = view.reports(member.layer, member.far), link_of(member.session)
-    able = {member.far[host]: host for host, each in far.items() if each.details["history"] == lineage.source}
-    if not able or link.busy or (link.runs and link.address in able):
+    """Replicate from a member of the other site that has the history which this site follows."""
+    remote_reports, link = view.reports(member.layer, member.far), link_of(member.session)
+    sources = {
+        member.far[host]: host
+        for host, report in remote_reports.items()
+        if report.details["history"] == lineage.source
+    }
+    if not sources or link.busy or (link.runs and link.address in sources):
         return
     disconnect(member.session)
-    host, last = max(able.values()), logged(member.session, member.far_domain)
-    replication.connect(member.session, member.source(host), lineage.start if last == lineage.stale else last)
+    host, last_number = max(sources.values()), logged(member.session, member.far_domain)
+    replication.connect(
+        member.session, member.source(host), lineage.start if last_number == lineage.stale else last_number
+    )
     print(f"this site follows {host}")
 
 
 def copy(member: Member, host: str, writer: Report) -> None:
-    """Replace these data by those of a writer. They stay until the new ones are here, and then as a dump."""
-    beat, lineage = member.rows()
-    if beat.origin not in ("", writer.details["origin"]):
+    """Replace this site's data with that of ``writer``. The old data stays until then, and is kept as a dump."""
+    heartbeat, lineage = member.rows()
+    if heartbeat.origin not in ("", writer.details["origin"]):
         raise Failed("the other site has another database, perhaps an empty one: these data stay as they are")
     fetched = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
     if not lineage.copying:
         # Two quarantines: data that is merely old must not push out writes that only this site has.
-        folder, dumped = COPIES / ("diverged" if beat.site == member.site else "outdated"), COPIES / "dump"
+        folder, dumped = COPIES / ("diverged" if heartbeat.site == member.site else "outdated"), COPIES / "dump"
         replication.dump(dumped / "all.sql.gz")
         move_to_quarantine(dumped, folder)
     # Dumps take long: this site may have been put in charge meanwhile.
@@ -163,23 +176,23 @@ def copy(member: Member, host: str, writer: Report) -> None:
 
 
 def is_writable(session: Session) -> bool:
-    """Tell whether clients may write."""
+    """Return whether clients may write."""
     return session.query("SELECT @@read_only + 0") == ["0"]
 
 
-def set_writable(session: Session, wanted: bool) -> None:
-    """Let clients write, or not. The server first waits for commits that are under way."""
-    if is_writable(session) != wanted:
-        session.query(f"SET GLOBAL read_only = {int(not wanted)}", TIMEOUT_S)
+def set_writable(session: Session, writable: bool) -> None:
+    """Allow or refuse writes of clients. The server first waits for commits that are under way."""
+    if is_writable(session) != writable:
+        session.query(f"SET GLOBAL read_only = {int(not writable)}", TIMEOUT_S)
 
 
 def demote(session: Session) -> None:
     """Stop writes, then end all sessions: one that stayed would read stale rows once the other site writes."""
     set_writable(session, False)
-    # A client that is killed earlier comes straight back.
+    # A client that is killed earlier would reconnect at once.
     time.sleep(ALL_ROUTERS_S)
-    for number in clients(session):
-        kill(session, number)
+    for session_id in clients(session):
+        kill(session, session_id)
 
 
 def membership(session: Session) -> tuple[str | None, str, list[str]]:
@@ -188,7 +201,7 @@ def membership(session: Session) -> tuple[str | None, str, list[str]]:
     try:
         (answer,) = session.query(_CLUSTER)
     except SqlError:
-        # Else the next round could not even make this member read-only.
+        # Otherwise the next round could not even make this member read-only.
         session.query("SET wsrep_sync_wait = 0")
         raise
     session.query("SET wsrep_sync_wait = 0")
@@ -196,7 +209,7 @@ def membership(session: Session) -> tuple[str | None, str, list[str]]:
 
 
 def reconcile(member: Member) -> Report:
-    """Take one step, and return how this member is then. Raises one of `TROUBLE`."""
+    """Take one step, and return this member's report. Raises one of `TROUBLE`."""
     session, view = member.session, sites.view()
     if view.term.site != member.site and is_writable(session):
         demote(session)
@@ -207,30 +220,30 @@ def reconcile(member: Member) -> Report:
         lead(member, view)
     elif view.term.site != member.site:
         stand_by(member, view, set(member.near).intersection(present))
-    beat, lineage = member.rows()
-    writes = view.in_charge and may_write(member.site, view.term, beat, lineage)
+    heartbeat, lineage = member.rows()
+    writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
     set_writable(session, writes)
-    own = beat.site == member.site
-    follows = bool(lineage.source and not own and (writer != member.facts.own or link_of(session).runs))
-    history = f"{cluster}/{lineage.opened}" if own else None
-    details = {"history": history, "origin": beat.origin, "opened": lineage.opened, "token": lineage.token}
-    until = 0.0 if lineage.copying else beat.at
-    return Report(view.term.number, writes, not writes, follows, [beat.number], until, details)
+    is_own_heartbeat = heartbeat.site == member.site
+    follows = bool(lineage.source and not is_own_heartbeat and (writer != member.facts.own or link_of(session).runs))
+    history = f"{cluster}/{lineage.opened}" if is_own_heartbeat else None
+    details = {"history": history, "origin": heartbeat.origin, "opened": lineage.opened, "token": lineage.token}
+    until = 0.0 if lineage.copying else heartbeat.at
+    return Report(view.term.number, writes, not writes, follows, [heartbeat.number], until, details)
 
 
 def main(member: Member) -> None:
     """Reconcile this member until systemd stops this daemon; more slowly after a failure, which is logged once."""
-    said = ""
+    logged_error = ""
     for _ in polls(FOREVER, RETRY_S):
         try:
             for _ in polls(FOREVER, POLL_S):
                 sites.report(member.layer, report := reconcile(member))
                 if report.details["opened"] not in (0, records.read_or(int, OPENED, 0)):
                     files.replace(OPENED, str(report.details["opened"]))
-                said = ""
+                logged_error = ""
         except TROUBLE as error:
-            if said != str(error):
-                print(said := str(error))
+            if logged_error != str(error):
+                print(logged_error := str(error))
 
 
 if __name__ == "__main__":

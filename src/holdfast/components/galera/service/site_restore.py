@@ -1,6 +1,6 @@
-"""Refuse a restore after which the two sites could not go on: galera-tool site_restore FACTS SOCKET
+"""Refuse a restore after which the two sites could not continue: galera-tool site_restore FACTS SOCKET
 
-SOCKET leads to the restored copy, which runs beside the database.
+SOCKET is the socket of the restored copy, which runs beside the database.
 """
 
 import sys
@@ -21,8 +21,8 @@ SETTINGS = Path("/etc/mysql/site.json")
 def main(copy: Member) -> None:
     """Raise Failed unless this site would take writes with the copy's data, and the other one would follow."""
     view = sites.view()
-    near, far = view.reports(copy.layer, copy.near), view.reports(copy.layer, copy.far)
-    if refusal := check_restore(view.term, *copy.rows(), near, far):
+    local_reports, remote_reports = view.reports(copy.layer, copy.near), view.reports(copy.layer, copy.far)
+    if refusal := check_restore(view.term, *copy.rows(), local_reports, remote_reports):
         raise Failed(f"{refusal}, or restore with --database or --table. Nothing was changed")
 
 

@@ -1,4 +1,4 @@
-"""The variables that follow this member's memory and disk. They are computed when the server starts."""
+"""The server variables that depend on this member's memory and disk. They are computed when the server starts."""
 
 import shutil
 from collections.abc import Mapping

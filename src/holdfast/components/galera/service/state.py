@@ -1,4 +1,4 @@
-"""What a member tells of itself at ``/state``, and the restore journal that is part of it. Pure.
+"""The state that a member serves at ``/state``, including its restore journal. Pure.
 
 Members of two versions read each other's JSON during an apply, so no field is ever renamed.
 """
@@ -12,19 +12,19 @@ from .decision import NO_CLUSTER, Answer, LastView
 
 # The phases of a restore, in their order. `decision.RESTORES` comes after the first.
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
-# What a member tells in place of a phase when it cannot read its journal.
+# The phase that a member reports when it cannot read its journal.
 DAMAGED = "damaged"
-# Why a member is busy whose server runs outside a primary component.
+# The reason why a member is busy while its server runs outside a primary component.
 NO_QUORUM = "runs without a quorum"
-# What a restore is called that gives a cluster its first data (`seed.py`).
+# The `Restore.wanted` of a restore that gives a cluster its first data (`seed.py`).
 SEED = "seed"
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryTarget:
-    """Where a recovery ends: before transaction ``before``, else before the time ``at``, else with its history.
+    """The end of a recovery: before transaction ``before``, else before the time ``at``, else the end of ``history``.
 
-    ``folder``: where the backups are, if they are another site's.
+    ``folder``: the folder of the backups, if they are another site's.
     """
 
     history: str
@@ -33,7 +33,7 @@ class RecoveryTarget:
     folder: str | None = None
 
     def wants(self, number: int, began: float) -> bool:
-        """Tell whether a transaction is replayed."""
+        """Return whether to replay the transaction ``number``, which ``began`` at that Unix time."""
         return number < self.before if self.before else began < self.at if self.at else True
 
 
@@ -46,9 +46,9 @@ class Restore:
 
     - ``wanted``: the recovery target as the operator gave it. ``goal``, ``at``, ``what``: that target, its Unix
       time, and the statement that it precedes.
-    - ``since``: when it was planned, which is also its name. ``until``: when it was done.
-    - ``left``: the history that it ends. ``host``: who restores. ``former``: who has the last commit of that history.
-    - ``past``: the restore before it. ``given_up``: the operator asks to roll it back.
+    - ``since``: when it was planned, which is also its identifier. ``until``: when it was done.
+    - ``left``: the history that it ends. ``former``: the host with the last commit of that history.
+    - ``host``: the restoring host. ``past``: the previous restore. ``given_up``: the operator asks for a rollback.
     """
 
     wanted: str = ""
@@ -67,7 +67,7 @@ class Restore:
 
 @dataclass(frozen=True, slots=True)
 class Seeding:
-    """How far `seed.py` is: which backup it ``restores``, or why it has ``failed``."""
+    """The progress of `seed.py`: the backup that it ``restores``, or the error with which it has ``failed``."""
 
     restores: str | None = None
     failed: str | None = None
@@ -75,7 +75,7 @@ class Seeding:
 
 @dataclass(frozen=True, slots=True)
 class Tables:
-    """Some of the tables (``database.table``) that Galera does not replicate, and of those without a primary key."""
+    """Examples (``database.table``) of tables that Galera does not replicate, and of tables without a primary key."""
 
     unreplicated: tuple[str, ...] = ()
     keyless: tuple[str, ...] = ()
@@ -86,7 +86,7 @@ NO_TABLES = Tables()
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """How a server differs from the design, one phrase for each finding. ``error``: why that is not known now."""
+    """A server's differences from the design, one phrase each. ``error``: why the check is failing now."""
 
     settings: tuple[str, ...] = ()
     accounts: tuple[str, ...] = ()
@@ -95,7 +95,7 @@ class Drift:
 
 @dataclass(frozen=True, slots=True)
 class MemberState:
-    """How a member is; ``phase`` is "" when it gives no answer. See also `decision.Answer`, `roles.ServerStatus`."""
+    """A member's state; ``phase`` is "" if it does not answer. See also `decision.Answer`, `roles.ServerStatus`."""
 
     phase: str = ""
     role: str = ""
@@ -103,7 +103,7 @@ class MemberState:
     cluster: str = ""
     position: int = -1
     ended: frozenset[str] = frozenset()
-    # What is damaged in its data.
+    # The damage in its data, if any.
     corrupt: str = ""
     # While its server runs.
     state: int = 0
@@ -111,14 +111,14 @@ class MemberState:
     arbitrators: tuple[str, ...] = ()
     writer: str = ""
     read_only: bool = False
-    # Why the others must not count on it; the change that it has long been at; see `survey.py`.
+    # Why the others must not rely on it; a change that it has long been applying; unsafe tables (`survey.py`).
     trouble: str = ""
     applying: str = ""
     tables: Tables = NO_TABLES
     drift: Drift | None = None
     # The folders in which repairs have kept old data.
     quarantines: tuple[str, ...] = ()
-    # While it waits for the others.
+    # While it waits for the others. ``note`` has the fields of its `LastView`.
     note: tuple[str, str, frozenset[str]] | None = None
     was_synced: bool = False
     without: frozenset[str] = frozenset()
@@ -127,14 +127,15 @@ class MemberState:
     failed: int = 0
     begun_s: float | None = None
     joiner_pid: int | None = None
-    # The last restore that began on it, and the one for which it has archived its binlog; again if that failed.
+    # The last restore that began on it. Then the `Restore.since` for which it has archived its binlog, repeated in
+    # ``unarchived`` if that failed.
     restore: Restore | None = None
     handed_over: str | None = None
     unarchived: str | None = None
 
     @property
     def answer(self) -> Answer:
-        """What `decision.py` needs of it."""
+        """The part of this state that `decision.py` needs."""
         view, cluster = LastView(*self.note) if self.note else None, self.cluster or NO_CLUSTER
         return Answer(
             self.phase,
@@ -167,6 +168,8 @@ def state_from(answer: Answer, seed: Seeding | None) -> MemberState:
 
 
 def sparse(record: object) -> Any:
-    """Return a record as JSON data without the fields that are None: its readers ask whether a key is there."""
+    """Return a record as JSON data without the fields that are None, because its readers test for keys."""
     data = record if isinstance(record, dict) else records.dump(record)
-    return {key: sparse(each) if isinstance(each, dict) else each for key, each in data.items() if each is not None}
+    return {
+        key: sparse(value) if isinstance(value, dict) else value for key, value in data.items() if value is not None
+    }

@@ -1,7 +1,7 @@
-"""Serve this member's health, and see to it that there is a writer: galera-tool status FACTS
+"""Serve this member's health, and ensure that there is a writer: galera-tool status FACTS
 
-- ``/writer``, ``/replica`` and ``/serves`` (either, at the site in charge) answer 200 when clients may be sent here
-  for that, else 503; 404 while a switchover drains it.
+- ``/writer``, ``/replica`` and ``/serves`` (either role, at the site in charge) answer 200 when this member may take
+  clients in that role, else 503; 404 while a switchover drains it.
 - ``/state`` is its `MemberState` as JSON; ``/metrics`` is for Prometheus. Drift is looked up only for a request
   with the header ``Holdfast-Drift``, which version 1.0.0 ignores.
 """
@@ -36,17 +36,17 @@ from .survey import Survey
 
 REQUEST_TIMEOUT_S = 5.0
 POLL_S = 0.2
-# The last status holds so long: a server that hangs is none. On a busy host an answer takes over a second, and
-# routers end all sessions of a writer that is taken for dead. (One that has ended is noticed at once.)
+# How long the last status is valid before the server counts as hung. On a busy host an answer takes over a second,
+# and routers end all sessions of a writer that seems dead. (A server that has exited is noticed at once.)
 FRESH_S = 3.0
-# How often it is written down who is in the cluster.
+# How often the cluster's members are recorded.
 REMEMBER_S = 20.0
-# As often as Prometheus asks at most.
+# The shortest interval at which Prometheus scrapes.
 METRICS_S = 5.0
-# A member without a quorum gives the others so long to come back to it before it asks whether they wait for it.
+# How long a member without a quorum waits for the others to return, before it checks whether they wait for it.
 ALONE_S = 5.0
-# So often in a row it may find that they go on without it. After a partition it is back sooner; after a failed
-# state transfer, or an inconsistency vote against it, never.
+# After so many checks in a row show the others serving without it, the server is killed. After a partition it is
+# back sooner; after a failed state transfer, or an inconsistency vote against it, it never is.
 LEFT_OUT = 3
 _VARIABLES = (
     "wsrep_cluster_status",
@@ -62,7 +62,7 @@ _STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALU
     '$.read_only', IF(@@read_only, 'ON', 'OFF'),
     '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_CHOSEN})"""  # noqa: S608
-# Not `wsrep_incoming_addresses`: a member that joins beside another one may miss that one there for ever.
+# Not `wsrep_incoming_addresses`: when two members join together, one may never list the other there.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
 _TABLE = (
     "CREATE DATABASE IF NOT EXISTS holdfast",
@@ -72,7 +72,7 @@ _TABLE = (
 
 
 class Member:
-    """This host's member: one thread polls it, others answer for it."""
+    """This host's member. One thread polls its server, and other threads answer requests."""
 
     def __init__(self, facts: Facts, session: Session) -> None:
         self.facts, self.guard, self.survey = facts, Guard(facts), Survey(facts.parameters)
@@ -88,8 +88,8 @@ class Member:
         self._writing = threading.Thread()
 
     def reconcile(self) -> None:
-        """Ask the server how it is, and do what follows from that."""
-        # Before the question: what the server then says is no older than this view.
+        """Poll the server's status, and act on it."""
+        # Read before the query, so that the status is no older than this view.
         view = last_view()
         try:
             self._server = server = self._ask()
@@ -130,7 +130,7 @@ class Member:
         return server_status(status, members, writer)
 
     def _claim(self, server: ServerStatus) -> None:
-        """Become the writer, unless another member was first: its change is the one that all of them make."""
+        """Become the writer, unless another member claimed first: all members apply only the first claim."""
         if self._find_substitute(server):
             return
         change_writer(self._session, server.writer, self.facts.own)
@@ -159,7 +159,7 @@ class Member:
             kill_server(server_pid(), "has left the cluster, which goes on")
 
     def _watch_joiner(self) -> None:
-        """End a joiner whose donors are all gone. It answers nobody, and they would wait for it once back."""
+        """Kill a joiner whose donors are all gone. It answers no requests, so they would wait for it on return."""
         starting, now_s = self._starting(), time.monotonic()
         pid = starting.joiner_pid
         # An SST that has arrived needs no donor, and may be the last copy of the data.
@@ -177,7 +177,7 @@ class Member:
         return records.read_or(MemberState, self.facts.starting, MemberState(BUSY, why=self._why))
 
     def _remember(self, server: ServerStatus, view: str) -> None:
-        """Write down who is in the cluster, for `force.py`; and that this member is synced in it, for `run.py`."""
+        """Record the cluster's members for `force.py`, and that this member is synced in ``view`` for `run.py`."""
         if self._writing.is_alive():
             return
         seen = records.read_or(Seen, self.facts.seen, Seen())
@@ -186,14 +186,14 @@ class Member:
             return
         self._remembered_s = time.monotonic()
         seen = Seen(server.members, seen.last | dict.fromkeys(server.members, time.time()), view)
-        # Beside the polling: a busy disk may take longer than `FRESH_S` to flush it.
+        # In another thread, because a busy disk may take longer than `FRESH_S` to flush the file.
         self._writing = threading.Thread(target=self._write_when_applied, args=(seen,), daemon=True)
         self._writing.start()
 
     def _write_when_applied(self, seen: Seen) -> None:
-        """Write it once the server has applied all that it has received; if that fails, a later poll tries again.
+        """Write ``seen`` once the server has applied all received changes. On failure a later poll tries again.
 
-        Galera says "synced" while commits still wait in memory. If their writer has left, only its disk has them.
+        Galera reports "synced" while commits still wait in memory. If their writer has left, only its disk has them.
         """
         with suppress(Failed), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
@@ -201,44 +201,44 @@ class Member:
             records.write(self.facts.seen, seen)
 
     def role(self) -> str:
-        """Return its role, "" when it has none at this moment."""
+        """Return this member's role, or "" if it has none or its status is stale."""
         server = self._server
         return role_of(self.facts.own, server) if server and time.monotonic() - self._seen_s < FRESH_S else ""
 
     def is_read_only(self) -> bool:
-        """Tell whether it refuses writes, as all members of a standby site do."""
+        """Return whether this member refuses writes, as all members of a standby site do."""
         server = self._server
         return not server or server.read_only
 
     def is_leaving(self) -> bool:
-        """Tell whether a switchover drains it."""
+        """Return whether a switchover is draining this member."""
         return time.monotonic() < records.read_or(Leaving, self.facts.leaving, Leaving()).until_s
 
     def metrics(self) -> str:
-        """Return its metrics."""
+        """Return this member's metrics page."""
         role = self.role()
         return page(self._metrics, serves=bool(role), writes=role == WRITER)
 
     def state(self) -> MemberState:
-        """Return all that others may want to know."""
+        """Return the state that is served at ``/state``."""
         try:
             restore, ended = last_restore(), ended_here(self.facts)
         except Failed as error:
-            # It answers all the same: a silent member passes for one that may be given up.
+            # Answer anyway: an operator may give up a member that does not answer.
             restore, ended = Restore(phase=DAMAGED, what=str(error)), frozenset()
         archived = records.read_or(Restore, ARCHIVED, Restore())
-        own = replace(self._own_state(ended), restore=restore if restore.phase else None)
-        if own.phase != READY:
-            # A waiting member keeps the answer by which it decides.
-            own = replace(own, corrupt=read_damage())
-        return replace(own, handed_over=archived.since, unarchived=archived.since if archived.what else None)
+        state = replace(self._own_state(ended), restore=restore if restore.phase else None)
+        if state.phase != READY:
+            # A waiting member must report the same answer on which it bases its decision.
+            state = replace(state, corrupt=read_damage())
+        return replace(state, handed_over=archived.since, unarchived=archived.since if archived.what else None)
 
     def _own_state(self, ended: frozenset[str]) -> MemberState:
         starting, server = self._starting(), self._server
         if starting.phase in (READY, RESTORES):
             return starting
         if server is None or time.monotonic() - self._seen_s > FRESH_S:
-            # What its start has noted is long past for a server that was a member.
+            # Once the server has been a member, the state that its start published is outdated.
             hangs = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.trouble())))
             return MemberState(BUSY, why=hangs) if self.guard.is_member else starting
         return MemberState(
@@ -260,17 +260,17 @@ class Member:
 
 
 class Page(BaseHTTPRequestHandler):
-    """One request."""
+    """The handler of one HTTP request."""
 
     server_version, sys_version = "holdfast", ""
 
-    def __init__(self, member: Member, link: ssl.SSLSocket) -> None:
+    def __init__(self, member: Member, connection: ssl.SSLSocket) -> None:
         self.member = member
         # This answers the request. The handler needs neither the client's address nor a server.
-        super().__init__(link, ("", 0), None)  # type: ignore[arg-type]
+        super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
 
     def do_GET(self) -> None:
-        """Answer it."""
+        """Answer a request for the state, the metrics, or a role."""
         if self.path == "/state":
             state = self.member.state()
             if state.phase == RUNS and "Holdfast-Drift" in self.headers:
@@ -280,21 +280,23 @@ class Page(BaseHTTPRequestHandler):
             self._end(200, self.member.metrics())
         else:
             role = self.member.role()
-            fits = role and (self.path == f"/{role}" or (self.path == "/serves" and not self.member.is_read_only()))
-            fits = fits and (role == WRITER or not self.member.substitute)
-            self._end((404 if self.member.is_leaving() else 200) if fits else 503, role)
+            matches = role and (
+                self.path == f"/{role}" or (self.path == "/serves" and not self.member.is_read_only())
+            )
+            matches = matches and (role == WRITER or not self.member.substitute)
+            self._end((404 if self.member.is_leaving() else 200) if matches else 503, role)
 
     def _end(self, status: int, text: str) -> None:
         body = f"{text}\n".encode()
         self.send_response(status)
-        # Prometheus reads nothing of an unknown kind.
+        # Prometheus rejects a response without a known content type.
         self.send_header("Content-Type", "text/plain")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing: routers ask several times a second."""
+        """Log nothing, because routers ask several times a second."""
 
 
 def main(facts: Facts) -> None:

@@ -1,4 +1,4 @@
-"""The way to the backup repositories, which only root can open. In the server's folders its own user acts."""
+"""Access to the backup repositories, which only root can open. The server's own user acts in the server's folders."""
 
 import json
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from .catalog import Entry, entry_of
 from .facts import USER, Facts
 
-# Without a session, which the journal would report each time.
+# setpriv opens no login session, which the journal would report each time.
 AS_SERVER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "--")
 TOOL = "/usr/local/lib/holdfast/galera-tool"
 FACTS = "/etc/holdfast/galera.json"
@@ -20,18 +20,18 @@ OWNER = "galera"
 
 
 def as_server(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
-    """Return what a command prints that runs as the server's user. Raises Failed."""
+    """Run a command as the server's user, and return its stdout. Raises Failed."""
     return run(*AS_SERVER, *argv, timeout_s=timeout_s)
 
 
-def ask(*words: str) -> Any:
-    """Return what one of the other programs prints as JSON. Raises Failed."""
-    return json.loads(as_server(TOOL, words[0], FACTS, *words[1:]))
+def ask(*argv: str) -> Any:
+    """Run a subcommand of galera-tool as the server's user, and parse its JSON output. Raises Failed."""
+    return json.loads(as_server(TOOL, argv[0], FACTS, *argv[1:]))
 
 
-def upload(facts: Facts, repository: str, what: str, name: str, words: Iterable[str], *command: str) -> None:
-    """Store what a command prints that runs as the server's user. Raises Failed."""
-    run(facts.store, "keep", repository, OWNER, what, name, *words, "--", *AS_SERVER, *command)
+def upload(facts: Facts, repository: str, kind: str, name: str, tags: Iterable[str], *command: str) -> None:
+    """Run a command as the server's user, and store its stdout in a repository. Raises Failed."""
+    run(facts.store, "keep", repository, OWNER, kind, name, *tags, "--", *AS_SERVER, *command)
 
 
 def download(facts: Facts, entry: Entry, *command: str, folder: str | None = None) -> None:
@@ -41,12 +41,12 @@ def download(facts: Facts, entry: Entry, *command: str, folder: str | None = Non
 
 
 def read_catalog(facts: Facts, folder: str | None = None) -> tuple[tuple[Entry, ...], dict[str, str]]:
-    """Return what all repositories have together, and why some do not answer, by repository. Raises Failed."""
+    """Return the entries of all repositories, and the error of each repository that failed. Raises Failed."""
     answers = json.loads(run(facts.store, "kept", OWNER, *_from(folder)))
-    catalog = tuple(entry_of(answer["place"], each) for answer in answers for each in answer["kept"])
-    return catalog, {each["place"]: each["error"] for each in answers if each["error"]}
+    catalog = tuple(entry_of(answer["place"], stored) for answer in answers for stored in answer["kept"])
+    return catalog, {answer["place"]: answer["error"] for answer in answers if answer["error"]}
 
 
 def _from(folder: str | None) -> tuple[str, ...]:
-    """Return the options for another site's folder in the storages."""
+    """Return the options that select another site's folder in the storages."""
     return ("--from", folder) if folder else ()

@@ -1,7 +1,7 @@
-"""Routines, views, triggers and events, which dumps here leave out.
+"""Routines, views, triggers and events, which our dumps leave out.
 
-Their text is an application's own. The client that loads a dump splits text by other rules than the server, so it
-would find statements in there that the server never saw. A `Session` sends each definition whole, as one statement.
+Applications control their text. The client that loads a dump splits statements by other rules than the server, so it
+could find statements in there that the server never saw. A `Session` sends each definition whole, as one statement.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,17 +14,17 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from .session import MISSING, Session, SqlError, identifier, quoted
 
 VIEW, TRIGGER, EVENT = "VIEW", "TRIGGER", "EVENT"
-# No such table or database, column, function, or view that works.
+# Error codes for a missing table, database, column or function, and for an invalid view.
 _GONE = (*MISSING, 1054, 1305, 1356)
 _LISTS = (
     "SELECT ROUTINE_TYPE, ROUTINE_NAME FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {} ORDER BY 1, 2",
     "SELECT 'VIEW', TABLE_NAME FROM information_schema.VIEWS WHERE TABLE_SCHEMA = {} ORDER BY 2",
-    # Those of a table fire in the order in which they were made.
+    # The triggers of a table fire in the order of their creation.
     "SELECT 'TRIGGER', TRIGGER_NAME FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = {} "
     "ORDER BY ACTION_ORDER, 2",
     "SELECT 'EVENT', EVENT_NAME FROM information_schema.EVENTS WHERE EVENT_SCHEMA = {} ORDER BY 2",
 )
-# What each column of SHOW CREATE is, after the name: a variable of the session that made it, or the definition.
+# The columns of SHOW CREATE after the name: variables of the creating session, and the definition.
 _CHARSET = ("character_set_client", "collation_connection")
 _COLUMNS = {VIEW: ("definition", *_CHARSET), EVENT: ("sql_mode", "time_zone", "definition", *_CHARSET)}
 _OTHER_COLUMNS = ("sql_mode", "definition", *_CHARSET)
@@ -32,7 +32,11 @@ _OTHER_COLUMNS = ("sql_mode", "definition", *_CHARSET)
 
 @dataclass(frozen=True, slots=True)
 class StoredObject:
-    """``kind``: as SHOW CREATE has it. ``definition``: in the character set that the statement ``context`` sets."""
+    """A routine, view, trigger or event; ``kind`` is its keyword in SHOW CREATE.
+
+    ``context``: the SET statement that restores the creating session's variables, including the character set of
+    ``definition``.
+    """
 
     database: str
     kind: str
@@ -42,43 +46,55 @@ class StoredObject:
 
 
 def stored_objects(source: Session, database: str) -> Iterator[StoredObject]:
-    """Yield those of a database. Raises Failed."""
+    """Yield the stored objects of a database. Raises Failed."""
     listed = [row for query in _LISTS for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)]
     for kind, name in listed:
         show = f"SET STATEMENT character_set_results = binary FOR SHOW CREATE {kind} {identifier(database, name)}"
         (_, *row), columns = source.run(show, DATA_TIMEOUT_S)[0], _COLUMNS.get(kind, _OTHER_COLUMNS)
-        found = {column: each or b"" for column, each in zip(columns, row, strict=False)}
-        definition = found.pop("definition")
-        context = ", ".join(f"{column} = {quoted(each.decode())}" for column, each in found.items())
+        values = {column: value or b"" for column, value in zip(columns, row, strict=False)}
+        definition = values.pop("definition")
+        context = ", ".join(f"{column} = {quoted(value.decode())}" for column, value in values.items())
         yield StoredObject(database, kind, name, f"SET {context}", definition)
 
 
 def dump_options(objects: Sequence[StoredObject]) -> tuple[str, ...]:
-    """Return the options by which mariadb-dump leaves them out."""
-    views = (f"--ignore-table={each.database}.{each.name}" for each in objects if each.kind == VIEW)
+    """Return the options that make mariadb-dump skip the stored objects."""
+    views = (
+        f"--ignore-table={stored_object.database}.{stored_object.name}"
+        for stored_object in objects
+        if stored_object.kind == VIEW
+    )
     return ("--skip-routines", "--skip-triggers", "--skip-events", *views)
 
 
 def create_all(objects: Sequence[StoredObject]) -> None:
-    """Create them on this host's server, which has their tables. Views of what is gone are named. Raises Failed."""
-    failed = {each: error for each in objects if (error := _create(each))}
+    """Create the objects on the local server, which must have their tables. Raises Failed.
+
+    A view whose dependency no longer exists is only reported.
+    """
+    failed = {stored_object: error for stored_object in objects if (error := _create(stored_object))}
     if 0 < len(failed) < len(objects):
-        # A view may need another one, or a function, that came later.
+        # A view may depend on a view or function that was created later.
         create_all(list(failed))
         return
-    for each, error in failed.items():
-        words = f"{each.kind.lower()} {each.database}.{each.name} cannot be created: {error}"
-        if each.kind != VIEW or error.code not in _GONE:
-            raise Failed(words)
-        print(words, flush=True)
+    for stored_object, error in failed.items():
+        message = (
+            f"{stored_object.kind.lower()} {stored_object.database}.{stored_object.name} cannot be created: {error}"
+        )
+        if stored_object.kind != VIEW or error.code not in _GONE:
+            raise Failed(message)
+        print(message, flush=True)
 
 
-def _create(each: StoredObject) -> SqlError | None:
-    """Return the error if the server refuses a definition. Each gets a new session, as it changes what text means."""
-    opening = (f"USE {identifier(each.database)}", f"DROP {each.kind} IF EXISTS {identifier(each.name)}")
+def _create(stored_object: StoredObject) -> SqlError | None:
+    """Create an object, and return the server's error, if any. Uses a new session, as the context affects parsing."""
+    preamble = (
+        f"USE {identifier(stored_object.database)}",
+        f"DROP {stored_object.kind} IF EXISTS {identifier(stored_object.name)}",
+    )
     with closing(Session()) as session:
         try:
-            for statement in (*opening, each.context, each.definition):
+            for statement in (*preamble, stored_object.context, stored_object.definition):
                 session.run(statement, DATA_TIMEOUT_S)
         except SqlError as error:
             return error

@@ -1,11 +1,11 @@
-"""What a member does that is alive and stuck. Pure.
+"""Decide what a member does when it is alive but stuck. Pure.
 
-Galera evicts only a member that is silent. One that stays and applies nothing stops all writes by flow control. So it
-stands aside by itself, provided that those who are well keep a quorum without it:
+Galera evicts only silent members. A member that stays but applies nothing stops all writes by flow control. So it
+stands aside by itself, provided that the healthy members keep a quorum without it:
 
-- It cannot keep up: it lifts its own limit for flow control, and serves nobody until it has caught up. (Not by
-  ``wsrep_desync``: that request waits behind the very pause that it is to end.)
-- Its disk is full or stalled, it does not answer, or the pause goes on even so: it is killed, and joins again.
+- If it cannot keep up, it lifts its own flow control limit, and serves no clients until it has caught up. (Not by
+  ``wsrep_desync``: that request would wait behind the very pause that it should end.)
+- If its disk is full or stalled, it does not answer, or the pause still continues, it is killed and rejoins.
 """
 
 from collections.abc import Collection, Iterable
@@ -14,15 +14,15 @@ from enum import Enum
 
 from .state import MemberState
 
-# Others learn after the first time that this member pauses them, so that two never stand aside for one change.
+# A member reports its pauses before it stands aside, so that two members never stand aside for the same change.
 PAUSING_TOLD_S, PAUSING_S = 1.0, 3.0
-# Time without a pause counts so many times against that: it acts from three quarters of the time on.
+# The bucket drains this many times faster than it fills: it rises only with pauses for over 3/4 of the time.
 RELIEF = 3
-# The pause ends with the change that it is at. Killing it during a schema change costs an SST, so that waits long.
+# The pause ends with the change being applied. A kill during a schema change costs an SST, so this is long.
 STILL_PAUSING_S = 30.0
-# How long its queue must have been short before it serves again.
+# How long the receive queue must stay short before the member serves again.
 CAUGHT_UP_S = 5.0
-# Five questions in a row. A busy host misses one or two.
+# Five unanswered polls in a row. A busy host misses one or two.
 SILENT_S = 12.0
 
 Act = Enum("Act", "NOTHING STAND_ASIDE RETURN KILL")
@@ -30,10 +30,10 @@ Act = Enum("Act", "NOTHING STAND_ASIDE RETURN KILL")
 
 @dataclass(frozen=True, slots=True)
 class Signs:
-    """What is known of a member's server. Times say for how long something has held.
+    """Observations of a member's server. Each time is the duration for which a condition has held.
 
-    ``disk``: what is wrong with it. ``pausing_s``: see `pausing`. ``aside_s``: since it stands aside, else None.
-    ``caught_up_s``: its receive queue has been short.
+    ``disk``: the disk's problem, or "". ``pausing_s``: see `pausing`. ``aside_s``: None unless the member stands
+    aside. ``caught_up_s``: how long the receive queue has been short.
     """
 
     disk: str = ""
@@ -43,26 +43,26 @@ class Signs:
     caught_up_s: float = 0.0
 
 
-def pausing(so_far_s: float, pauses: bool, elapsed_s: float) -> float:
-    """Return the next value of a leaky bucket that fills while the member asks for flow control."""
-    return min(max(0.0, so_far_s + (elapsed_s if pauses else -RELIEF * elapsed_s)), 2 * PAUSING_S)
+def pausing(level_s: float, pauses: bool, elapsed_s: float) -> float:
+    """Return the next level of a leaky bucket that fills while the member requests flow control."""
+    return min(max(0.0, level_s + (elapsed_s if pauses else -RELIEF * elapsed_s)), 2 * PAUSING_S)
 
 
 def remedy(signs: Signs) -> tuple[Act, str]:
-    """Return what a member would do if the others can spare it, and why."""
+    """Return the action that a member takes if the cluster can spare it, and the reason."""
     if signs.disk:
         return Act.KILL, signs.disk
     if signs.silent_s >= SILENT_S:
         return Act.KILL, f"has not answered for {signs.silent_s:.0f} s"
-    pauses = signs.pausing_s >= PAUSING_S
+    is_pausing = signs.pausing_s >= PAUSING_S
     if signs.aside_s is None:
-        return (Act.STAND_ASIDE, "cannot keep up") if pauses else (Act.NOTHING, "")
-    if pauses:
+        return (Act.STAND_ASIDE, "cannot keep up") if is_pausing else (Act.NOTHING, "")
+    if is_pausing:
         return (Act.KILL, "keeps holding up all writes") if signs.aside_s >= STILL_PAUSING_S else (Act.NOTHING, "")
     return (Act.RETURN, "has caught up") if signs.caught_up_s >= CAUGHT_UP_S else (Act.NOTHING, "")
 
 
-def is_spare(own: str, component: Collection[str], arbitrators: int, others: Iterable[MemberState]) -> bool:
-    """Tell whether members that are well keep a quorum of the primary ``component`` without this one."""
-    well = sum(bool(each.role) and not each.trouble and own in each.members for each in others)
-    return well > 0 and 2 * (well + arbitrators) > len(component)
+def is_spare(own_name: str, component: Collection[str], arbitrators: int, others: Iterable[MemberState]) -> bool:
+    """Return whether the healthy members keep a quorum of the primary ``component`` without this member."""
+    healthy_count = sum(bool(member.role) and not member.trouble and own_name in member.members for member in others)
+    return healthy_count > 0 and 2 * (healthy_count + arbitrators) > len(component)

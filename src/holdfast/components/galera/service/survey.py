@@ -1,4 +1,4 @@
-"""Two looks at the server that may take long, in a thread of their own: what it is stuck at, and unsafe tables.
+"""A background thread for two slow checks of the server: the change that it is stuck on, and unsafe tables.
 
 The server refuses new tables that Galera cannot replicate. Older ones remain, and CREATE TABLE … SELECT gets past it.
 The same thread keeps the limit for temporary files below the free space of the data disk.
@@ -20,7 +20,7 @@ from .session import Session
 from .state import NO_TABLES, Tables
 
 POLL_S, TIMEOUT_S = 5.0, 60.0
-# Reading all tables opens each, so it is done only after a change of the schema, and not more often than this.
+# A scan opens every table, so it runs only after a schema change, and at most this often.
 TABLES_S = 30.0
 MOST_NAMED = 20
 # The limit for temporary files is a multiple of this, so that it seldom changes.
@@ -30,7 +30,7 @@ _TEMPORARY = """SELECT @@max_tmp_total_space_usage, VARIABLE_VALUE FROM informat
 _OWN = "TABLE_SCHEMA NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys')"
 _TABLES = f"""SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE, COALESCE(TABLE_ROWS, 0) FROM information_schema.TABLES
     WHERE {_OWN} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND ENGINE IS NOT NULL ORDER BY 1, 2"""  # noqa: S608
-# A unique key of columns that cannot be NULL counts as one, too.
+# A unique key on NOT NULL columns also counts as a primary key.
 _KEYED = f"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE {_OWN} AND COLUMN_KEY = 'PRI'"  # noqa: S608
 _COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
     SUM(IF(VARIABLE_NAME LIKE 'COM%', VARIABLE_VALUE, 0)) FROM information_schema.GLOBAL_STATUS
@@ -38,7 +38,7 @@ _COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
         'COM_DROP_TABLE', 'COM_DROP_DB', 'COM_DROP_INDEX')"""
 _APPLIERS = """SELECT CONCAT(ID, ' ', LEFT(INFO, 200)) FROM information_schema.PROCESSLIST
     WHERE USER = 'system user' AND INFO IS NOT NULL AND STATE NOT LIKE 'wsrep applier%'"""
-# Of a statement only the beginning, which holds no value.
+# Captures only the start of a statement, which contains no user data.
 _CHANGE = re.compile(
     r"\d+ \s*((?:(?:ALTER|OPTIMIZE) TABLE|CREATE (?:UNIQUE )?INDEX|DELETE FROM|INSERT INTO|UPDATE) [\w$.`-]+)",
     re.IGNORECASE,
@@ -55,17 +55,21 @@ def unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
     ]
 
 
-def named(found: Sequence[tuple[str, str, str, str]]) -> Tables:
-    """Return `unsafe_tables` as `status` names them."""
-    local = [f"{of}.{name} ({engine}, {rows} rows here)" for of, name, engine, rows in found if engine != "InnoDB"]
-    keyless = [f"{of}.{name}" for of, name, engine, _ in found if engine == "InnoDB"]
-    return Tables(tuple(local[:MOST_NAMED]), tuple(keyless[:MOST_NAMED]))
+def named(tables: Sequence[tuple[str, str, str, str]]) -> Tables:
+    """Format the result of `unsafe_tables` for `status`."""
+    unreplicated = [
+        f"{database}.{name} ({engine}, {rows} rows here)"
+        for database, name, engine, rows in tables
+        if engine != "InnoDB"
+    ]
+    keyless = [f"{database}.{name}" for database, name, engine, _ in tables if engine == "InnoDB"]
+    return Tables(tuple(unreplicated[:MOST_NAMED]), tuple(keyless[:MOST_NAMED]))
 
 
 def long_change(appliers: Collection[str]) -> str:
-    """Say which change appliers are at, each given by a number and its statement; "" without any."""
-    named = (found[1] for each in sorted(appliers) if (found := _CHANGE.match(each)))
-    return next(named, "a large change" if appliers else "")
+    """Describe the change that is being applied; "" if none. Each applier is given as "ID STATEMENT"."""
+    statements = (match[1] for applier in sorted(appliers) if (match := _CHANGE.match(applier)))
+    return next(statements, "a large change" if appliers else "")
 
 
 def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
@@ -80,13 +84,16 @@ def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
         return
     ((limit_bytes, used_bytes),) = session.rows(_TEMPORARY, TIMEOUT_S)
     share_bytes = (shutil.disk_usage(DATA).free + int(used_bytes)) // 2
-    wanted_bytes = max(share_bytes // TEMPORARY_STEP_BYTES, 1) * TEMPORARY_STEP_BYTES
-    if wanted_bytes != int(limit_bytes):
-        session.query(f"SET GLOBAL max_tmp_total_space_usage = {wanted_bytes}", TIMEOUT_S)
+    new_limit_bytes = max(share_bytes // TEMPORARY_STEP_BYTES, 1) * TEMPORARY_STEP_BYTES
+    if new_limit_bytes != int(limit_bytes):
+        session.query(f"SET GLOBAL max_tmp_total_space_usage = {new_limit_bytes}", TIMEOUT_S)
 
 
 class Survey:
-    """``applying``: the change at which the server has been since the look before. ``tables``: see `named`."""
+    """The background thread and its results.
+
+    ``applying``: the change that the server has been applying since the previous poll. ``tables``: see `named`.
+    """
 
     def __init__(self, parameters: Path) -> None:
         self.applying, self.tables = "", NO_TABLES
@@ -96,7 +103,7 @@ class Survey:
         self._tables_s = -math.inf
 
     def start(self) -> None:
-        """Begin to look."""
+        """Start the thread."""
         background(self._watch)
 
     def _watch(self) -> None:
@@ -105,14 +112,14 @@ class Survey:
                 self._look()
                 limit_temporary_files(self._session, read_options(self._parameters))
             except (Failed, OSError):
-                # It may come back with other data.
+                # The server may come back with different data.
                 self.applying = self._schema = ""
 
     def _look(self) -> None:
         ((position, schema),) = self._session.rows(_COUNTERS, TIMEOUT_S)
-        stands, self._position = position == self._position, position
-        earlier, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
-        self.applying = long_change(earlier & self._appliers) if stands else ""
+        is_stalled, self._position = position == self._position, position
+        previous_appliers, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
+        self.applying = long_change(previous_appliers & self._appliers) if is_stalled else ""
         is_due = schema != self._schema or self.tables.unreplicated
         if is_due and time.monotonic() - self._tables_s > TABLES_S:
             self._tables_s = time.monotonic()

@@ -15,17 +15,17 @@ from .peers import state_of
 from .run import recovered
 from .store import read_catalog
 
-# A member may take itself for synced this long after the others have gone on without it (evs.inactive_timeout).
+# A member may consider itself synced this long after the others have continued without it (evs.inactive_timeout).
 UNNOTICED_S = 5.0
 
 
 def format_time(unix_time: float) -> str:
-    """Return a time as `holdfast restore --to` takes it."""
+    """Format a time for `holdfast restore --to`."""
     return f"{datetime.fromtimestamp(unix_time, UTC):%Y-%m-%d %H:%M:%S}"
 
 
 def assess(facts: Facts) -> None:
-    """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
+    """Print how recent this copy and the archive are. Raises Failed for an incomplete copy."""
     state = state_of(facts, facts.own)
     synced_at = records.read_or(Seen, facts.seen, Seen()).last.get(facts.own)
     if (DATA / UNFINISHED).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
@@ -37,14 +37,14 @@ def assess(facts: Facts) -> None:
     print(f"{facts.own} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost")
     if state.corrupt:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
-    catalog, silent = read_catalog(facts) if facts.store else ((), {})
+    catalog, errors = read_catalog(facts) if facts.store else ((), {})
     print(compare(catalog, state.cluster, max((binlog.upto for binlog in local_binlogs()), default=0), synced_at))
-    for repository, reason in silent.items():
+    for repository, reason in errors.items():
         print(f"not compared with the repository on {repository}: {reason}")
 
 
 def compare(catalog: Sequence[Entry], history: str, last_transaction: int, synced_at: float) -> str:
-    """Say whether the archive has later transactions of this copy's history, or a later history."""
+    """Describe whether the archive has later transactions of this copy's history, or a later history."""
     if not catalog:
         return "there is no archived binlog to compare with"
     newer = [
@@ -62,8 +62,8 @@ def compare(catalog: Sequence[Entry], history: str, last_transaction: int, synce
 
 
 def detach(_facts: Facts) -> None:
-    """Have the next start begin a new history: lost members may have other changes under the coming numbers."""
-    # The folder of the server's socket has gone with its unit.
+    """Make the next start begin a new history: lost members may have used the next sequence numbers already."""
+    # The directory of the server's socket was removed when its unit stopped.
     commands.output(("systemd-tmpfiles", "--create", "mariadb.conf"), 60.0)
     commands.become(USER)
     files.replace(ABANDONED, recovered()[0])

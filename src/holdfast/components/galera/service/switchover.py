@@ -1,7 +1,7 @@
 """Make another member the writer: galera-tool handover FACTS [HOST]
 
-First this member is drained. New sessions wait at the routers. A young session belongs to one request, as in PHP, and
-ends with it; one that an application keeps open is killed between two transactions. Then the writer changes.
+This member is drained first, while new sessions wait at the routers. A short-lived session, as in PHP, ends with its
+request. A persistent session is killed between two transactions. Then the writer changes.
 """
 
 import sys
@@ -20,7 +20,7 @@ from .session import Session, change_writer, clients, kill
 from .state import MemberState
 
 TIMEOUT_S = 20.0
-# By then every router has seen a change: it asks three times a second.
+# Every router notices a change within this time, as it checks three times a second.
 ROUTERS_S = 0.5
 # New sessions wait at the routers for 5 s at most, and the next writer needs a part of that.
 DRAIN_S = 2.5
@@ -29,28 +29,30 @@ POLL_S = 0.12
 
 
 def switch_over(facts: Facts, session: Session, target: str) -> str:
-    """Make ``target`` the writer ("": the best replica), and return what was done. Raises Failed."""
+    """Make ``target`` the writer ("" for the best replica), and return a message for the operator. Raises Failed."""
     if state_of(facts, facts.own).role != WRITER:
         return "this member is not the writer: no switchover is needed"
-    new = successor(states(facts, facts.others), target)
+    new_writer = successor(states(facts, facts.others), target)
     try:
         persistent = persistent_sessions(session)
         records.write(facts.leaving, Leaving(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
         time.sleep(ROUTERS_S)
         busy = drain(session, persistent)
-        change_writer(session, facts.own, new)
+        change_writer(session, facts.own, new_writer)
     except Failed:
         files.discard(facts.leaving)
         raise
-    wait_until(f"{new} to become the writer", lambda: state_of(facts, new).role == WRITER, TIMEOUT_S, 0.1)
+    wait_until(
+        f"{new_writer} to become the writer", lambda: state_of(facts, new_writer).role == WRITER, TIMEOUT_S, 0.1
+    )
     # The routers end the sessions that are still here.
     time.sleep(3 * ROUTERS_S if busy else ROUTERS_S)
-    return f"{new} is the writer now" + (f"; {busy} busy sessions were cut off" if busy else "")
+    return f"{new_writer} is the writer now" + (f"; {busy} busy sessions were cut off" if busy else "")
 
 
 def successor(others: Mapping[str, MemberState], target: str) -> str:
     """Return the next writer: ``target``, or else the most advanced replica. Raises Failed unless it is synced."""
-    synced = [name for name, each in others.items() if each.role == REPLICA and each.state == SYNCED]
+    synced = [name for name, member in others.items() if member.role == REPLICA and member.state == SYNCED]
     if target and target not in synced:
         raise Failed(f"{target} cannot take over: it is not synced with the cluster")
     if target and others[target].corrupt:
@@ -61,24 +63,24 @@ def successor(others: Mapping[str, MemberState], target: str) -> str:
 
 
 def persistent_sessions(session: Session) -> set[str]:
-    """Return the sessions that outlast a request. The server does not tell their age, so they are watched."""
-    found = set(clients(session))
+    """Return the sessions that outlast a request. The server does not report their age, so this polls them."""
+    session_ids = set(clients(session))
     for elapsed_s in polls(DRAIN_S, POLL_S):
         if elapsed_s:
-            found &= clients(session).keys()
-        if not found:
+            session_ids &= clients(session).keys()
+        if not session_ids:
             break
-    return found
+    return session_ids
 
 
 def drain(session: Session, persistent: set[str]) -> int:
     """Kill ``persistent`` sessions when they are idle, and wait for the others; return how many are left."""
     for _ in polls(DRAIN_S, POLL_S):
-        found = clients(session)
-        idle = [number for number in persistent & found.keys() if not found[number]]
-        for number in idle:
-            kill(session, number)
-        if not (busy := len(found) - len(idle)):
+        is_busy_by_id = clients(session)
+        idle = [session_id for session_id in persistent & is_busy_by_id.keys() if not is_busy_by_id[session_id]]
+        for session_id in idle:
+            kill(session, session_id)
+        if not (busy := len(is_busy_by_id) - len(idle)):
             break
     return busy
 

@@ -1,1 +1,1 @@
-"""A program for servers: the volume of shared files, and how it is."""
+"""Server-side programs that manage the volume of shared files and report its status."""

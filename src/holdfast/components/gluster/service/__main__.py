@@ -44,23 +44,23 @@ from .volume import (
 
 
 def upkeep(unit: str) -> None:
-    """Do what is due for this server's brick. Raises Failed, OSError."""
+    """Run the maintenance that is due for this server's brick. Raises Failed, OSError."""
     revive(unit)
     require_comparison()
     if REINDEX_DUE.exists():
         reindex()
     if has_brick() and (cause := scrubbing.next_cause()):
         scrubbing.request(cause)
-    # Without room every create fails, and the brick would be walked again and again.
+    # On a full disk every create fails, and the brick would be walked again and again.
     if handles.DUE.exists() and has_brick() and has_room():
         scrubbing.restore_handles()
         handles.DUE.unlink()
 
 
-def main(*words: str) -> None:
-    """Do what the words ask for; what fails is said in one sentence."""
+def main(*arguments: str) -> None:
+    """Run a command. A failure ends the program with its message."""
     try:
-        match words:
+        match arguments:
             case ("prepare",):
                 prepare()
             case ("reload", pid):
@@ -95,10 +95,10 @@ def main(*words: str) -> None:
                 relay(int(port))
             case ("mount", unit):
                 mount(unit)
-            case ("folder", unit, path, number):
+            case ("folder", unit, path, uid):
                 # A client that started too early can look mounted for a moment.
                 mount(unit)
-                make_folder(path, int(number))
+                make_folder(path, int(uid))
             case ("has", path):
                 sys.exit(not has_folder(path))
             case ("status",):

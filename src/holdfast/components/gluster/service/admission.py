@@ -1,7 +1,7 @@
-"""Before a brick is served, it is compared with the others: its disk may have gone back to a snapshot.
+"""Compare a brick with the others before it is served, because its disk may have been reverted to a snapshot.
 
-The engine marks what a brick misses while it is away, but not what it once had and has lost. Such entries get the
-same marks here. Clients then read them from the other bricks only, and self-heal replaces them.
+The engine marks the changes that a brick misses while it is offline, but not data that it once had and has lost. This
+module gives such entries the same marks. Clients then read them only from other bricks, and self-heal replaces them.
 """
 
 import os
@@ -29,20 +29,20 @@ from .witness import Request, Witness, ask
 # Missing during an update from 1.0.0, until another server can answer; or removed by an operator.
 REQUIRED = STATE / "comparison-required"
 CLOCK_TOLERANCE_S = 24 * 3600
-# After the first, systemd starts the unit again. For the second, servers that boot together wait for the last one.
+# After the timeout systemd restarts the unit. During the grace period, servers that boot together wait for the last.
 TIMEOUT_S, GRACE_S, RETRY_S = 30.0, 10.0, 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Stale:
-    """This brick's version of an entry, the others' versions, and what those that replace it have to mark."""
+    """An outdated entry: this brick's version, the other bricks' versions, and the mark each source must set."""
 
     own: Entry
     others: Mapping[Witness, Entry]
     sources: Mapping[Witness, Pending]
 
     def is_superseded(self) -> bool:
-        """Tell whether an application has changed the entry since this version."""
+        """Return whether an application has changed the entry since this brick's version."""
         return all(self.others[peer].changed_ns > self.own.changed_ns for peer in self.sources)
 
 
@@ -74,18 +74,18 @@ def require_comparison() -> None:
             files.replace(REQUIRED, "")
 
 
-def _compare(brick: Path, hosts: Collection[str], grace_ends: float) -> None:
-    answers, silent = peers.ask_all(hosts, partial(_fetch_changes, brick))
+def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None:
+    answers, errors = peers.ask_all(hosts, partial(_fetch_changes, brick))
     listings = {peer: entries for peer, entries in answers.values() if peer.brick}
-    may_be_booting = time.monotonic() < grace_ends and not any(peer.is_serving for peer in listings)
-    if silent and (not listings or may_be_booting):
-        raise Failed("; ".join(f"{host} does not answer ({reason})" for host, reason in sorted(silent.items())))
+    may_be_booting = time.monotonic() < grace_deadline and not any(peer.is_serving for peer in listings)
+    if errors and (not listings or may_be_booting):
+        raise Failed("; ".join(f"{host} does not answer ({reason})" for host, reason in sorted(errors.items())))
     stale = []
     for gfid in {gfid for entries in listings.values() for gfid in entries}:
-        own = read_entry(brick, locate(brick, gfid))
+        local_entry = read_entry(brick, locate(brick, gfid))
         others = {peer: entries[gfid] for peer, entries in listings.items() if gfid in entries}
-        if sources := choose_sources(own, others):
-            stale.append(Stale(own, others, sources))
+        if sources := choose_sources(local_entry, others):
+            stale.append(Stale(local_entry, others, sources))
     replaced = _replaced_paths(brick, stale)
     if not preserve(brick, {facts().own: (brick, replaced)}):
         stale = [entry for entry in stale if entry.is_superseded()]
@@ -104,13 +104,13 @@ def _compare(brick: Path, hosts: Collection[str], grace_ends: float) -> None:
 
 
 def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
-    """Return by gfid what has changed on a host, but for files that are the same here and entries that are new."""
+    """Return a host's witness and changed entries by gfid, except identical files and entries missing here."""
     entries = {}
 
     def collect(entry: Entry) -> None:
         with unless_gone():
-            own = read_entry(brick, locate(brick, entry.gfid))
-            if entry != own or entry.children is not None:
+            local_entry = read_entry(brick, locate(brick, entry.gfid))
+            if entry != local_entry or entry.children is not None:
                 entries[entry.gfid] = entry
 
     return ask(host, Request(facts().own, last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
@@ -134,16 +134,16 @@ def _child_gfids(entry: Entry) -> Collection[str]:
 
 
 def _unlist_deleted(brick: Path, folder: Path) -> None:
-    """Take a deleted directory's contents out of the index: self-heal deletes them only once that is empty."""
+    """Remove a deleted directory's contents from the index: self-heal deletes them only once the index is empty."""
     for path, _ in walk(folder):
         with unless_gone():
             (brick / INDEX / gfid_of(path)).unlink()
 
 
 def _request_heal(brick: Path, entry: Stale) -> None:
-    """Withdraw what this brick says about the others' versions, and list the entry for this server's self-heal.
+    """Clear this brick's marks against the other bricks, and add the entry to this server's self-heal index.
 
-    A running brick process would never drop an index entry that it has not made, so the sources get none.
+    A running brick process never drops an index entry that it has not created, so the sources get none.
     """
     gfid = entry.own.gfid
     path = locate(brick, gfid)

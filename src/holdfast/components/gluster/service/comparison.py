@@ -1,6 +1,6 @@
-"""Comparing the bricks byte for byte while they are in use, and having the engine heal those that differ.
+"""Compare the bricks byte for byte while they are in use, and make the engine heal the differences.
 
-The engine notices only what a client has seen fail. It does not notice what a disk has lost or changed.
+The engine notices only operations that failed for a client. It does not notice data that a disk has lost or changed.
 """
 
 import errno
@@ -25,30 +25,30 @@ from .facts import INTERNAL
 from .healing import Pending, is_marked, mark_of
 from .preserving import preserve
 
-# Reading this attribute has the engine heal a file at once, also one in split-brain.
+# Reading this attribute makes the engine heal a file at once, even in split-brain.
 HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
 LACKS_CONTENTS = Pending(data=1).pack()
-# Longer than the kernel remembers what it was told of a file.
+# Longer than the kernel caches the attributes of a file.
 PAUSE_S = 1.5
-# A small file costs round trips, not work: so many are read at once, of so many at a time.
+# Small files cost round trips, not work, so several threads read them, in batches.
 READERS, BATCH = 8, 256
-# A scrub of all files has fewer readers, and each rests so many times as long as a file has taken. So it slows down
+# A full scrub has fewer readers, and each rests for this multiple of the time that a file took. So it slows down
 # when customers keep the servers busy.
 THROTTLED_READERS, REST_FACTOR = 2, 1.0
-# So many differences are held in memory, and healed before the comparison goes on.
+# At most this many differences are held in memory. They are healed before the comparison continues.
 MAX_DIFFERENCES = 10_000
-# How often a file is healed in vain, and how often it may have changed again, before it is given up.
+# A file is given up after this many failed heals, or after changing this many times.
 ATTEMPTS, CHANGES = 3, 5
-# No file is given up sooner: a heal does nothing while a brick restarts, or self-heal has locked the file.
+# Heals are retried at least this long: they do nothing while a brick restarts, or self-heal has locked the file.
 HEAL_TIMEOUT_S = 120.0
-# Holes cost an application no room, and terabytes of them would take the scrub days. A file of at least this size
-# that has data in less than this share of it, on every brick, is compared by its size only.
+# Holes cost an application no disk space, and terabytes of them would take the scrub days. A file of at least this
+# size that has data in less than this share of it, on every brick, is compared by its size only.
 SPARSE_BYTES, SPARSE_SHARE = 2**20, 0.1
 
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """What one brick has under a name. ``content``: the SHA-256 of a file, the target of a link, or an error.
+    """One brick's version of a path. ``content``: the SHA-256 of a file, the target of a link, or an error.
 
     ``permissions``: mode, user and group.
     """
@@ -60,16 +60,16 @@ class Version:
 
 
 MISSING, PRESENT = Version("missing"), Version("present")
-# By the engine's name of each brick.
+# Keyed by the engine's name for each brick.
 Versions = Mapping[str, Version]
 
 
 @dataclass(frozen=True, slots=True)
 class Mounts:
-    """Each brick by itself, by the engine's name for it, and all of them through a client that heals.
+    """The mounts of a scrub: each brick alone, by the engine's name for it, and the volume through a healing client.
 
-    ``own``: the name of this server's brick, which is mounted without the engine; ``folder``: where it is on the
-    disk. None of these mounts may follow links: an application makes them.
+    ``own``: the name of this server's brick, which is mounted without the engine; ``folder``: its path on the disk.
+    None of these mounts may follow links, because applications create them.
     """
 
     bricks: Mapping[str, Path]
@@ -81,65 +81,67 @@ class Mounts:
 def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str], list[str]]:
     """Compare and heal these paths, or everything at a throttled pace. Returns and raises as `settle`."""
     is_full = paths is None
-    found = _compare(mounts, children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full)
+    differing = _compare(
+        mounts, children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full
+    )
     healed, failed = set[str](), set[str]()
-    while batch := dict(islice(found, MAX_DIFFERENCES)):
+    while batch := dict(islice(differing, MAX_DIFFERENCES)):
         batch_healed, batch_failed = settle(mounts, batch)
         healed |= batch_healed
         failed |= batch_failed
     return sorted(healed), sorted(failed)
 
 
-def settle(mounts: Mounts, found: dict[Path, Versions]) -> tuple[set[str], set[str]]:
+def settle(mounts: Mounts, differing: dict[Path, Versions]) -> tuple[set[str], set[str]]:
     """Heal differences; return the paths that were healed, and those that still differ.
 
-    What the engine knew of already, such as the files that a server has missed, does not count as healed. A file that
-    is being written differs too, so only one that differs in the same way twice is healed. Raises OSError when a
-    brick goes out of reach.
+    Differences that the engine had already marked, such as files that a server has missed, do not count as healed. A
+    file that is being written differs too, so a file is healed only if it differs in the same way twice. Raises
+    OSError when a brick becomes unreachable.
     """
     attempts, changes = Counter[Path](), Counter[Path]()
-    unknown, failed = set[Path](), set[Path]()
+    unmarked, failed = set[Path](), set[Path]()
     preserved = dict[Path, Versions]()
     # No timeout of its own: each file is given up after `ATTEMPTS` or `CHANGES`.
     pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
-    while found:
+    while differing:
         is_overdue = next(pauses) > HEAL_TIMEOUT_S
-        before, found = found, differences(mounts, found)
+        previous, differing = differing, differences(mounts, differing)
         due = dict[Path, Versions]()
-        for path, versions in list(found.items()):
-            if versions != before.get(path):
+        for path, versions in list(differing.items()):
+            if versions != previous.get(path):
                 changes[path] += 1
             elif attempts[path] >= ATTEMPTS and is_overdue:
                 failed.add(path)
             else:
                 if not attempts[path] and not is_known(mounts, path, versions):
-                    unknown.add(path)
+                    unmarked.add(path)
                 due[path] = versions
                 attempts[path] += 1
             if path in failed or changes[path] > CHANGES:
-                del found[path]
+                del differing[path]
         repair(mounts, due, preserved)
-    return set(map(str, unknown - failed)), set(map(str, failed))
+    return set(map(str, unmarked - failed)), set(map(str, failed))
 
 
 def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, Versions]) -> None:
-    """Have the majority's version replace the other one, once that is in the quarantine. Raises OSError.
+    """Quarantine the outvoted versions, then replace them with the majority's version. Raises OSError.
 
-    ``preserved``: the differences whose losers are there already; it is updated.
+    ``preserved``: the differences whose losing versions are already in the quarantine; updated in place.
     """
     losers = dict[Path, list[str]]()
-    own = mounts.bricks[mounts.own]
+    own_brick = mounts.bricks[mounts.own]
     for path, versions in due.items():
         holders = [brick for brick, version in versions.items() if version != MISSING]
-        if holders == [mounts.own] and handles.is_unfinished(own / path):
-            handles.remove(own, own / path)
+        if holders == [mounts.own] and handles.is_unfinished(own_brick / path):
+            handles.remove(own_brick, own_brick / path)
         elif is_known(mounts, path, versions):
             heal(mounts, path)
-        elif wrong := outvoted(versions):
-            losers[path] = wrong
+        elif losing_bricks := outvoted(versions):
+            losers[path] = losing_bricks
     copies = dict[str, tuple[Path, list[Path]]]()
-    for path, wrong in losers.items():
-        for brick in wrong:
+    for path, losing_bricks in losers.items():
+        for brick in losing_bricks:
             if _has_contents(due[path][brick]) and preserved.get(path) != due[path]:
                 copies.setdefault(brick, (mounts.bricks[brick], []))[1].append(path)
     if preserve(mounts.folder, copies):
@@ -159,12 +161,12 @@ def _has_contents(version: Version) -> bool:
 
 
 def is_known(mounts: Mounts, path: Path, versions: Versions) -> bool:
-    """Tell whether the engine has marked a difference, and so knows better than a vote. Raises OSError."""
+    """Return whether the engine has marked a difference. Its marks take precedence over a vote. Raises OSError."""
     marked_path = path.parent if MISSING in versions.values() else path
     marks = set(map(mark_of, mounts.bricks))
-    readable = [top for brick, top in mounts.bricks.items() if versions[brick].kind != "unreadable"]
+    readable = [root for brick, root in mounts.bricks.items() if versions[brick].kind != "unreadable"]
     try:
-        return not readable or any(is_marked(top / marked_path, marks) for top in readable)
+        return not readable or any(is_marked(root / marked_path, marks) for root in readable)
     except OSError as error:
         if _is_gone(error):
             return True
@@ -174,78 +176,81 @@ def is_known(mounts: Mounts, path: Path, versions: Versions) -> bool:
 def outvoted(versions: Versions) -> list[str]:
     """Return the bricks whose version differs from that of a majority; none if there is no majority.
 
-    Empty files outvote no contents: disks that lose their caches in one power cut agree on those.
+    Empty files never outvote contents: disks that lose their caches in the same power cut agree on an empty file.
     """
     ((common, votes),) = Counter(versions.values()).most_common(1)
     if common.kind == "unreadable" or 2 * votes <= len(versions):
         return []
-    filled = [version for version in versions.values() if version.kind == "file" and version.size_bytes]
-    if common.kind == "file" and not common.size_bytes and filled:
-        common = filled[0]
+    nonempty = [version for version in versions.values() if version.kind == "file" and version.size_bytes]
+    if common.kind == "file" and not common.size_bytes and nonempty:
+        common = nonempty[0]
     return [brick for brick, version in versions.items() if version != common]
 
 
-def overrule(mounts: Mounts, path: Path, versions: Versions, wrong: Collection[str]) -> None:
-    """Give the wrong bricks the version of the others. The next comparison tells whether that has worked."""
-    right = [brick for brick in versions if brick not in wrong]
-    winner = versions[right[0]]
+def overrule(mounts: Mounts, path: Path, versions: Versions, losing_bricks: Collection[str]) -> None:
+    """Give the losing bricks the version of the others. The next comparison shows whether that has worked."""
+    winning_bricks = [brick for brick in versions if brick not in losing_bricks]
+    winner = versions[winning_bricks[0]]
     with suppress(OSError):
-        for brick in wrong:
-            top = mounts.bricks[brick]
+        for brick in losing_bricks:
+            root = mounts.bricks[brick]
             if winner == MISSING and brick == mounts.own:
-                handles.remove(top, top / path)
+                handles.remove(root, root / path)
             elif winner == MISSING:
-                files.discard(top / path)
+                files.discard(root / path)
             elif winner.permissions and replace(versions[brick], permissions=winner.permissions) == winner:
                 mode, user, group = winner.permissions
-                os.lchown(top / path, user, group)
-                (top / path).chmod(stat.S_IMODE(mode))
+                os.lchown(root / path, user, group)
+                (root / path).chmod(stat.S_IMODE(mode))
             elif winner.kind == "file" and versions[brick] != MISSING:
-                for source in right:
+                for source in winning_bricks:
                     os.setxattr(mounts.bricks[source] / path, mark_of(brick), LACKS_CONTENTS, follow_symlinks=False)
         heal(mounts, path)
 
 
 def heal(mounts: Mounts, path: Path) -> None:
-    """Have the engine heal an entry by its marks. Without any, it creates what is missing and takes the longest."""
-    # It answers with an error also when it has healed; the next comparison tells.
+    """Make the engine heal an entry by its marks. Without marks it creates missing copies, and the longest wins."""
+    # The call fails even after a successful heal; the next comparison shows the result.
     with suppress(OSError):
         os.getxattr(mounts.volume / path, HEAL_SPLIT_BRAIN, follow_symlinks=False)
 
 
 def differences(mounts: Mounts, paths: Iterable[Path], descend: bool = True) -> dict[Path, Versions]:
-    """Return what differs among these paths, and with ``descend`` below them."""
+    """Return the versions of the paths that differ. With ``descend``, directories are compared recursively."""
     return dict(_compare(mounts, paths, descend, throttle=False))
 
 
 def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: bool) -> Iterator[tuple[Path, Versions]]:
-    """Yield what differs. Depth first, and a directory is listed only in its turn: so few names are in memory."""
-    listed = lru_cache(maxsize=64)(_names)
+    """Yield the differences. Walks depth first and lists directories lazily, to keep few names in memory."""
+    list_names = lru_cache(maxsize=64)(_names)
 
-    def look(path: Path) -> Versions:
-        begun = time.monotonic()
-        versions = _versions(mounts, listed, path)
+    def read_versions(path: Path) -> Versions:
+        started_at = time.monotonic()
+        versions = _versions(mounts, list_names, path)
         if throttle:
-            time.sleep((time.monotonic() - begun) * REST_FACTOR)
+            time.sleep((time.monotonic() - started_at) * REST_FACTOR)
         return versions
 
-    left = [iter(paths)]
+    stack = [iter(paths)]
     with ThreadPoolExecutor(THROTTLED_READERS if throttle else READERS) as pool:
-        while left:
-            batch = list(islice(left[-1], BATCH))
+        while stack:
+            batch = list(islice(stack[-1], BATCH))
             if not batch:
-                left.pop()
-            for path, versions in zip(batch, pool.map(look, batch), strict=True):
+                stack.pop()
+            for path, versions in zip(batch, pool.map(read_versions, batch), strict=True):
                 distinct = set(versions.values())
                 if descend and all(version.kind == "directory" for version in distinct):
-                    left.append(children(mounts, path))
+                    stack.append(children(mounts, path))
                 if len(distinct) > 1 or distinct.pop().kind == "unreadable":
                     yield path, versions
 
 
 def children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterator[Path]:
-    """Yield what any brick has in a directory, but for the engine's own. ``only_uneven``: and some brick lacks."""
-    holders = Counter(name for top in mounts.bricks.values() for name in _names(top / folder))
+    """Yield the paths that any brick has in a directory, except the engine's internal ones.
+
+    With ``only_uneven``, yield only the paths that some brick lacks.
+    """
+    holders = Counter(name for root in mounts.bricks.values() for name in _names(root / folder))
     for name in sorted(holders):
         if (folder.parts or not name.startswith(INTERNAL)) and not (
             only_uneven and holders[name] == len(mounts.bricks)
@@ -255,42 +260,42 @@ def children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterato
 
 def _names(folder: Path) -> frozenset[str]:
     try:
-        return frozenset(each.name for each in folder.iterdir())
+        return frozenset(child.name for child in folder.iterdir())
     except OSError as error:
         if _is_gone(error):
             return frozenset()
         raise
 
 
-def _versions(mounts: Mounts, listed: Callable[[Path], frozenset[str]], path: Path) -> Versions:
-    there = {brick: path.name in listed(top / path.parent) for brick, top in mounts.bricks.items()}
-    if not all(there.values()):
-        return {brick: PRESENT if has else MISSING for brick, has in there.items()}
-    # All bricks first: a file whose creation was cut off has no id yet, and must get the same one on each.
-    whole = _version(mounts.volume / path, read=False)
-    if whole.kind in ("missing", "unreadable"):
-        return dict.fromkeys(mounts.bricks, whole)
-    read = not all(_is_sparse(top / path) for top in mounts.bricks.values())
-    return {brick: _version(top / path, read) for brick, top in mounts.bricks.items()}
+def _versions(mounts: Mounts, list_names: Callable[[Path], frozenset[str]], path: Path) -> Versions:
+    is_present = {brick: path.name in list_names(root / path.parent) for brick, root in mounts.bricks.items()}
+    if not all(is_present.values()):
+        return {brick: PRESENT if exists else MISSING for brick, exists in is_present.items()}
+    # Through the volume first: a file whose creation was interrupted has no gfid yet, and needs the same everywhere.
+    volume_version = _version(mounts.volume / path, read=False)
+    if volume_version.kind in ("missing", "unreadable"):
+        return dict.fromkeys(mounts.bricks, volume_version)
+    read = not all(_is_sparse(root / path) for root in mounts.bricks.values())
+    return {brick: _version(root / path, read) for brick, root in mounts.bricks.items()}
 
 
 def _is_sparse(path: Path) -> bool:
     with suppress(OSError):
-        found = path.lstat()
-        return found.st_size >= SPARSE_BYTES and found.st_blocks * 512 < found.st_size * SPARSE_SHARE
+        status = path.lstat()
+        return status.st_size >= SPARSE_BYTES and status.st_blocks * 512 < status.st_size * SPARSE_SHARE
     return False
 
 
 def _version(path: Path, read: bool = True) -> Version:
     size_bytes = 0
     try:
-        found = path.lstat()
-        size_bytes, permissions = found.st_size, (found.st_mode, found.st_uid, found.st_gid)
-        if stat.S_ISDIR(found.st_mode):
+        status = path.lstat()
+        size_bytes, permissions = status.st_size, (status.st_mode, status.st_uid, status.st_gid)
+        if stat.S_ISDIR(status.st_mode):
             return Version("directory", permissions=permissions)
-        if stat.S_ISLNK(found.st_mode):
+        if stat.S_ISLNK(status.st_mode):
             return Version("link", content=str(path.readlink()))
-        if not stat.S_ISREG(found.st_mode):
+        if not stat.S_ISREG(status.st_mode):
             return PRESENT
         if not read:
             return Version("file", size_bytes, permissions=permissions)
@@ -303,5 +308,5 @@ def _version(path: Path, read: bool = True) -> Version:
 
 
 def _is_gone(error: OSError) -> bool:
-    """Tell whether an application has deleted, moved or replaced what was asked for."""
+    """Return whether an error means that an application has deleted, moved or replaced the path."""
     return error.errno in (errno.ENOENT, errno.ESTALE, errno.ENOTDIR, errno.ELOOP)

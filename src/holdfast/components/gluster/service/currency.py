@@ -1,4 +1,4 @@
-"""Whether this server's brick may be read in the place of the mounted folder, which is far slower to walk."""
+"""Check whether this server's brick may be read instead of the mounted folder, which is far slower to walk."""
 
 from collections.abc import Collection
 from pathlib import Path
@@ -15,20 +15,20 @@ from .witness import Request, Witness, ask
 
 def require_current() -> None:
     """Return if this server's brick has every change that was acknowledged so far. Raises Failed, OSError."""
-    own, hosts = facts().own, brick_hosts()
-    if own not in hosts or not is_serving():
+    own_host, hosts = facts().own, brick_hosts()
+    if own_host not in hosts or not is_serving():
         raise Failed("this server's brick is not in service")
     if pending_heals(Path(facts().copy)) or scrubbing.due_cause() == scrubbing.UNCLEAN:
         raise Failed("this server's brick waits for a heal or a scrub")
-    answers, _ = peers.ask_all(hosts - {own}, lambda host: ask(host, Request(own)))
-    if hosts != {own} and not is_confirmed(answers.values()):
+    answers, _ = peers.ask_all(hosts - {own_host}, lambda host: ask(host, Request(own_host)))
+    if hosts != {own_host} and not is_confirmed(answers.values()):
         raise Failed("the other servers do not confirm that this server's brick is current")
 
 
 def is_confirmed(witnesses: Collection[Witness]) -> bool:
-    """Tell whether the answers show that the asker's brick lacks nothing.
+    """Return whether the witnesses confirm that this server's brick is complete.
 
-    A change that it has missed is marked on both other bricks, so one of them in service is enough.
+    A missed change is marked on both other bricks, so one witness in service is enough.
     """
     has_witness = any(witness.brick and witness.is_serving for witness in witnesses)
     return has_witness and not any(witness.pending_heals for witness in witnesses)

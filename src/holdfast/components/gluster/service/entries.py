@@ -1,4 +1,4 @@
-"""The files and directories of this server's brick, read from its disk without the engine and without contents."""
+"""Read the metadata of this server's brick directly from its disk, bypassing the engine."""
 
 import errno
 import os
@@ -32,8 +32,8 @@ class Entry:
 
     ``changed_ns``: the engine's ctime, which never decreases and which no application can set; 0 if unknown.
     ``metadata``: mode, owner and user attributes. ``size_bytes``: of a regular file, else None. ``children``: name →
-    gfid for a directory, else None. ``marks``: what the engine knows other bricks to lack, by its names for them.
-    ``pending_names``: the children that such a mark is about.
+    gfid for a directory, else None. ``marks``: the changes that other bricks lack, by the engine's brick name.
+    ``pending_names``: the children that those marks refer to.
     """
 
     gfid: str

@@ -1,4 +1,4 @@
-"""What the program knows of the volume, and how it asks the engine."""
+"""The volume's configuration, and access to the engine's command line and state files."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,22 +9,22 @@ from holdfast.host.waiting import polls
 
 FACTS = Path("/etc/glusterfs/holdfast.json")
 STATE = Path("/var/lib/glusterd")
-# Says why the brick may not start yet.
+# Contains the reason why the brick may not start yet.
 HELD_BACK = Path("/run/gluster/held-back")
-# At the top of a brick, names that begin so are the engine's own.
+# At the top of a brick, names with this prefix belong to the engine.
 INTERNAL = ".glusterfs"
-# A change needs all servers. It fails beside another change, until a dead server is known to be dead, and until the
-# others have dialled a new one.
+# A change needs all servers. It fails during another change, until a dead server is detected, and until the others
+# have connected to a new server.
 TRANSIENT = ("Another transaction", "Locking failed", "not connected")
-# How long other servers may take to answer, or to send the volume; and how often we look.
+# How long other servers may take to answer or to send the volume, and the polling interval.
 PEERS_TIMEOUT_S, POLL_S = 90.0, 0.5
 
 
 @dataclass(frozen=True)
 class Facts:
-    """The volume and this server. ``servers``: those that keep a brick, each with the number by which others know it.
+    """The volume and this server (``own``). ``servers``: the UUID of each host that has a brick.
 
-    ``copy``: the brick's path on a server's own disk. ``mounted``: where the folder is for applications.
+    ``copy``: the brick's path on a server's own disk. ``mounted``: the mount point that applications use.
     """
 
     volume: str
@@ -36,28 +36,28 @@ class Facts:
 
 
 def facts() -> Facts:
-    """Return what the design says."""
+    """Read the configuration that the Design has installed."""
     return records.parse(Facts, FACTS.read_text())
 
 
-def gluster(*words: str, timeout_s: float = 60.0) -> str:
-    """Run the engine's command line, again while its refusal is `TRANSIENT`. Raises Failed with its own words."""
+def gluster(*arguments: str, timeout_s: float = 60.0) -> str:
+    """Run gluster and return its stdout, retrying on `TRANSIENT` errors. Raises Failed with its message."""
     for _ in polls(timeout_s, interval_s=2):
-        done = commands.run(("gluster", "--mode=script", *words), timeout_s)
-        if done.ok:
-            return done.stdout
-        if not any(each in (done.stderr or done.stdout) for each in TRANSIENT):
+        result = commands.run(("gluster", "--mode=script", *arguments), timeout_s)
+        if result.ok:
+            return result.stdout
+        if not any(message in (result.stderr or result.stdout) for message in TRANSIENT):
             break
-    raise Failed(f"gluster {' '.join(words[:3])}: {(done.stderr or done.stdout).strip()}")
+    raise Failed(f"gluster {' '.join(arguments[:3])}: {(result.stderr or result.stdout).strip()}")
 
 
 def volume_info() -> dict[str, str]:
-    """Return what the engine has noted of the volume on this server; nothing when it does not know it."""
+    """Return the engine's info file for the volume; empty if this server does not have the volume."""
     return settings(STATE / "vols" / facts().volume / "info")
 
 
 def brick_files() -> list[Path]:
-    """Return the engine's file for each brick that the volume has now. Its name is the host, a colon, and more."""
+    """Return the engine's state file for each current brick. Its name begins with the host and a colon."""
     folder = STATE / "vols" / facts().volume / "bricks"
     return [folder / text for name, text in volume_info().items() if name.startswith("brick-")]
 
@@ -68,11 +68,11 @@ def brick_names() -> dict[str, str]:
 
 
 def is_replicated() -> bool:
-    """Tell whether the volume has several bricks now. With one, the engine refuses all that concerns replicas."""
+    """Return whether the volume has several bricks. With one, the engine rejects everything about replication."""
     return len(brick_files()) > 1
 
 
 def settings(path: Path) -> dict[str, str]:
-    """Return the names and values in a file of the engine; nothing when it is not there."""
+    """Return the names and values in one of the engine's state files; empty if the file is missing."""
     lines = path.read_text().splitlines() if path.exists() else []
     return dict(line.partition("=")[::2] for line in lines)

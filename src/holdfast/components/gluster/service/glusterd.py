@@ -18,44 +18,46 @@ from .identity import identify
 from .volume import has_brick, is_serving, is_started
 
 EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
-# So long after its own start glusterd has started the brick process.
+# glusterd starts the brick process within this time after its own start.
 BRICK_START_S = 10.0
-# There from a clean stop until the next start.
+# Exists from a clean stop until the next start.
 STOPPED = STATE / "stopped"
-# The daemon ends if it cannot make the folders of their hooks, and its unit may not write there.
+# The daemon exits if it cannot create the hook folders of these operations, and its unit may not write there.
 HOOKED = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
 
 def prepare() -> None:
-    """Let the daemon start: as the server that the others know, and with notes that it can read. Raises Failed.
+    """Prepare the daemon's start: restore this server's identity, and repair its state files. Raises Failed.
 
-    It deletes its note of a brick before it takes the brick off its list, and never starts after a crash in between.
+    The daemon deletes a brick's state file before it unlists the brick, and cannot start after a crash in between.
     """
     if any(map(is_daemon, others())):
-        # A stop in the middle of a start runs no ExecStop. What is left holds the port, and no new daemon starts.
+        # A stop during a start runs no ExecStop. The leftover daemon holds the port, so no new one can start.
         stop()
-    # It flushes only some of its notes.
+    # The daemon flushes only some of its state files.
     make_synchronous(STATE)
-    for operation, when in product(HOOKED, ("pre", "post")):
-        (STATE / "hooks/1" / operation / when).mkdir(parents=True, exist_ok=True)
+    for operation, phase in product(HOOKED, ("pre", "post")):
+        (STATE / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
     identify()
-    known = facts()
+    cluster = facts()
     if is_started() and not STOPPED.exists():
         scrubbing.request(scrubbing.UNCLEAN)
     files.remove(STOPPED)
-    if len(known.servers) > 1 and not all(note.exists() for note in brick_files()):
-        # The daemon would not know the port of a process that is older than the volume.
+    if len(cluster.servers) > 1 and not all(state_file.exists() for state_file in brick_files()):
+        # The daemon could not find the port of a brick process that is older than the volume.
         stop()
-        aside = STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
-        files.move(STATE / "vols" / known.volume, aside)
-        print(f"a crash damaged the volume's configuration: it is in {aside}, and the other servers send theirs")
+        torn_folder = STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
+        files.move(STATE / "vols" / cluster.volume, torn_folder)
+        print(
+            f"a crash damaged the volume's configuration: it is in {torn_folder}, and the other servers send theirs"
+        )
 
 
 def reload(pid: int) -> None:
     """Restart glusterd, which reads its peers only once. Raises Failed."""
     process = Path(f"/proc/{pid}")
     argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
-    # Asked to end, it sometimes crashes.
+    # It sometimes crashes when asked to terminate.
     os.kill(pid, signal.SIGKILL)
     wait_until("glusterd to exit", lambda: not process.exists(), EXIT_TIMEOUT_S, POLL_S)
     identify()
@@ -65,9 +67,9 @@ def reload(pid: int) -> None:
 
 
 def revive(unit: str) -> None:
-    """Have the brick served again after a crash. The daemon starts that process only when it starts itself.
+    """Restart the brick process after a crash. The daemon starts that process only during its own start.
 
-    `volume start force` would do it on all servers, and would take a disk that is not mounted for an empty brick.
+    `volume start force` would act on all servers, and would mistake an unmounted disk for an empty brick.
     """
     if not holds_within(lambda: not is_unserved(unit), BRICK_START_S, interval_s=BRICK_START_S):
         print("the brick process of the shared files has ended: starting it again")
@@ -75,12 +77,12 @@ def revive(unit: str) -> None:
 
 
 def is_unserved(unit: str) -> bool:
-    """Tell whether the daemon runs and this server has a brick, but no process serves it."""
+    """Return whether the daemon runs and this server has a brick, but no process serves it."""
     return not is_serving() and is_started() and has_brick() and commands.systemctl("is-active", unit).ok
 
 
 def stop_cleanly() -> None:
-    """Serve no more files, and note that no scrub is needed for it. Raises Failed."""
+    """Stop serving files, and record the clean stop so that no scrub follows. Raises Failed."""
     stop()
     files.replace(STOPPED, "")
 
@@ -96,20 +98,20 @@ def stop() -> None:
 def end(*signals: signal.Signals) -> None:
     """Send signals to all other processes of this unit, and wait until they are gone. Raises Failed."""
     for pid in others():
-        for each in signals:
+        for signal_number in signals:
             with suppress(ProcessLookupError):
-                os.kill(pid, each)
+                os.kill(pid, signal_number)
     wait_until("the processes of glusterd to exit", lambda: not others(), EXIT_TIMEOUT_S, POLL_S)
 
 
 def is_daemon(pid: int) -> bool:
-    """Tell whether a process is glusterd."""
+    """Return whether a process is glusterd."""
     with suppress(OSError):
         return Path(f"/proc/{pid}/comm").read_text() == "glusterd\n"
     return False
 
 
 def others() -> set[int]:
-    """Return the other processes of this one's control group."""
+    """Return the PIDs of the other processes in this control group."""
     group = Path("/proc/self/cgroup").read_text().strip().partition("::/")[2]
     return {int(pid) for pid in Path("/sys/fs/cgroup", group, "cgroup.procs").read_text().split()} - {os.getpid()}

@@ -1,7 +1,7 @@
-"""The second name that every entry of a brick has: its handle, which is named after its id (gfid).
+"""Handles: every entry of a brick has a second name, which is derived from its id (gfid).
 
-The engine makes the entry, its id and its handle one after the other. After a power cut in between, or without room
-for the handle, it lists an entry that it cannot open, and none of its self-heal daemons notices.
+The engine creates the entry, its gfid and its handle in turn. After a power cut in between, or without disk space for
+the handle, it lists an entry that it cannot open, and none of its self-heal daemons notices.
 """
 
 import os
@@ -17,20 +17,20 @@ from holdfast.host import files
 from .facts import INTERNAL
 
 GFID = "trusted.gfid"
-# `gluster-is-due` makes it when a handle may be missing. Not on the disk, which may be full.
+# `gluster-is-due` creates it when a handle may be missing. Not on the disk, which may be full.
 DUE = Path("/run/holdfast-files-upkeep.handles-due")
-# While the engine makes, moves or deletes an entry, that has no handle either; but not for so long.
+# An entry also lacks its handle while the engine creates, moves or deletes it, but never for this long.
 SETTLE_S = 1.5
 NAME_AND_HANDLE = 2
 
 
 def restore(brick: Path) -> list[str]:
     """Give every entry that has an id its handle; return the paths that lacked one. ``brick`` must follow no link."""
-    found = [each for each in _entries(brick) if _missing_handle(brick, each)]
-    if found:
+    candidates = [entry for entry in _entries(brick) if _missing_handle(brick, entry)]
+    if candidates:
         time.sleep(SETTLE_S)
     restored = []
-    for entry in found:
+    for entry in candidates:
         with suppress(FileNotFoundError, FileExistsError):
             if handle := _missing_handle(brick, entry):
                 create(entry, handle, gfid_of(entry.parent))
@@ -39,7 +39,7 @@ def restore(brick: Path) -> list[str]:
 
 
 def create(entry: Path, handle: Path, parent_gfid: str) -> None:
-    """Make a handle as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
+    """Create a handle as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
     handle.parent.mkdir(0o700, parents=True, exist_ok=True)
     if stat.S_ISDIR(entry.lstat().st_mode):
         handle.symlink_to(f"../../{_place(parent_gfid)}/{entry.name}")
@@ -48,9 +48,9 @@ def create(entry: Path, handle: Path, parent_gfid: str) -> None:
 
 
 def remove(brick: Path, entry: Path) -> None:
-    """Remove an entry of this server's brick, with all in it and their handles. Raises OSError.
+    """Remove an entry of this server's brick recursively, including the handles. Raises OSError.
 
-    The engine cannot delete an entry whose creation was cut off before it had a gfid.
+    The engine cannot delete an entry whose creation was interrupted before it had a gfid.
     """
     is_folder = stat.S_ISDIR(entry.lstat().st_mode)
     for child in list(entry.iterdir()) if is_folder else ():
@@ -62,7 +62,7 @@ def remove(brick: Path, entry: Path) -> None:
 
 
 def is_unfinished(entry: Path) -> bool:
-    """Tell whether the creation of an entry was cut off: it has neither a gfid nor contents."""
+    """Return whether the creation of an entry was interrupted: it has neither a gfid nor contents."""
     with suppress(OSError):
         status = entry.lstat()
         if stat.S_ISDIR(status.st_mode):
@@ -88,7 +88,7 @@ def _has_gfid(entry: Path) -> bool:
 def _entries(brick: Path) -> Iterator[Path]:
     for folder, folders, names in os.walk(brick):
         if folder == str(brick):
-            folders[:] = [each for each in folders if not each.startswith(INTERNAL)]
+            folders[:] = [name for name in folders if not name.startswith(INTERNAL)]
         yield from (Path(folder, name) for name in (*folders, *names))
 
 
@@ -96,7 +96,7 @@ def _missing_handle(brick: Path, entry: Path) -> Path | None:
     try:
         handle = handle_of(brick, gfid_of(entry))
     except OSError:
-        # It is gone; or it has no id yet, and the engine gives it both at the next lookup.
+        # The entry is gone; or it has no gfid yet, and the engine adds gfid and handle at the next lookup.
         return None
     return None if os.path.lexists(handle) else handle
 

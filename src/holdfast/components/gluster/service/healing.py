@@ -1,6 +1,6 @@
-"""Self-heal: how a brick gets what it lacks.
+"""Self-heal, by which a brick receives the changes that it has missed.
 
-The other bricks mark each such file with an attribute, and list it in an index. Self-heal reads the index only.
+The other bricks mark each affected file with an attribute, and list it in an index. Self-heal reads only the index.
 """
 
 import os
@@ -15,9 +15,9 @@ from .facts import STATE, brick_files, facts, gluster, is_replicated, settings, 
 
 OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
-# Every file of a brick has a second name there: its id.
+# Matches the second name that every file of a brick has, its gfid.
 BY_ID = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
-# There from just before a brick is added until `reindex` has ended: so long the index may be too short.
+# Exists from just before a brick is added until `reindex` has ended. Meanwhile the index may be incomplete.
 REINDEX_DUE = STATE / "reindex-due"
 MARK_PREFIX, DIRTY = "trusted.afr.", "trusted.afr.dirty"
 
@@ -39,12 +39,12 @@ class Pending(NamedTuple):
         return struct.pack(">3I", *self)
 
     def merge(self, other: "Pending") -> "Pending":
-        """Return counters that ask for all that either asks for."""
+        """Return the maximum of each counter."""
         return Pending(*map(max, self, other))
 
 
 def pause() -> None:
-    """Stop self-heal until `resume`: it drops the index entries for a brick that it does not know. Raises Failed.
+    """Stop self-heal until `resume`, as it drops the index entries for an unknown brick. Raises Failed.
 
     A new brick would stay empty (glusterfs#1240).
     """
@@ -58,15 +58,15 @@ def resume() -> None:
 
 
 def is_paused() -> bool:
-    """Tell whether the self-heal daemons are stopped."""
+    """Return whether the self-heal daemons are stopped."""
     return is_replicated() and volume_info().get(OPTION) == "disable"
 
 
 def pending_heals(brick: Path) -> int:
     """Return how many entries of a brick wait to be healed; at least one while its index may be incomplete."""
-    # Asked first, as `reindex` may end meanwhile. One name in the index is the engine's own.
-    at_least = int(REINDEX_DUE.exists())
-    return max(at_least, sum(not each.name.startswith("xattrop") for each in brick.glob(f"{INDEX}/*")))
+    # Checked first, as `reindex` may end meanwhile. Names that begin with "xattrop" are the engine's own.
+    minimum = int(REINDEX_DUE.exists())
+    return max(minimum, sum(not entry.name.startswith("xattrop") for entry in brick.glob(f"{INDEX}/*")))
 
 
 def reindex() -> None:
@@ -79,10 +79,10 @@ def reindex() -> None:
 def index_marked(brick: Path, marks: Collection[str]) -> None:
     """List every file in the index that has one of these marks.
 
-    When a brick leaves, what it lacked leaves the index, but stays marked. The next brick may get the same number.
-    The engine then takes those files for listed (`afr_new_entry_mark_status`), and they would stay empty there.
+    When a brick is removed, the files that it lacked leave the index but stay marked. The next brick may get the same
+    number. The engine then assumes that they are listed (`afr_new_entry_mark_status`), so they stay empty there.
 
-    No other file must be listed: what the engine has dropped once, it never drops again (`_index_action`).
+    No other file may be listed: the engine never drops the same index entry twice (`_index_action`).
     """
     for file in brick.glob(BY_ID):
         entry = brick / INDEX / file.name
@@ -95,16 +95,16 @@ def index_marked(brick: Path, marks: Collection[str]) -> None:
 
 def current_marks() -> set[str]:
     """Return the names of the attributes that mark a file for the bricks that the volume has now."""
-    return {mark_of(settings(note)["brick-id"]) for note in brick_files()}
+    return {mark_of(settings(state_file)["brick-id"]) for state_file in brick_files()}
 
 
 def mark_of(brick: str) -> str:
-    """Return the name of the attribute that marks a file as one that a brick lacks, by the engine's name of that."""
+    """Return the attribute that marks a file as outdated on a brick. ``brick``: the engine's name for it."""
     return f"{MARK_PREFIX}{brick}"
 
 
 def is_marked(file: Path, marks: Collection[str]) -> bool:
-    """Tell whether a file has one of these marks. A mark has counters, which healing sets to zero."""
+    """Return whether a file has one of these marks with a nonzero counter. Healing resets the counters."""
     try:
         names = (name for name in os.listxattr(file, follow_symlinks=False) if name in marks)
         return any(any(os.getxattr(file, name, follow_symlinks=False)) for name in names)

@@ -1,6 +1,6 @@
-"""Which server this is. All of them know each other from the start, so nobody has to introduce them.
+"""The identities of the servers. They are all configured from the start, so no peer has to be introduced.
 
-A new machine in the place of a dead one has the number of that, and gets the volume from the others by itself.
+A machine that replaces a dead one gets the same UUID, and receives the volume from the others automatically.
 """
 
 from holdfast.host import files
@@ -8,24 +8,24 @@ from holdfast.host.errors import Failed
 
 from .facts import STATE, facts
 
-# That of version 11, the first one here.
+# The operating version of release 11, the first that we use.
 VERSION = 110000
 
 
 def identify() -> None:
-    """Write down who this server and the others are, unless the engine knows it. Raises Failed."""
-    known = facts()
-    info, number = STATE / "glusterd.info", known.servers[known.own]
-    if not info.exists() or f"UUID={number}\n" not in info.read_text():
-        # The package starts it once, and then it takes any number.
+    """Write the engine's files for this server's UUID and its peers, unless they are current. Raises Failed."""
+    cluster = facts()
+    info_file, own_uuid = STATE / "glusterd.info", cluster.servers[cluster.own]
+    if not info_file.exists() or f"UUID={own_uuid}\n" not in info_file.read_text():
+        # Installing the package starts the daemon once, and it picks a random UUID.
         if any((STATE / "vols").glob("*/info")):
-            raise Failed(f"{STATE} belongs to another cluster: it has volumes, and another number than {number}")
-        files.replace(info, f"UUID={number}\noperating-version={VERSION}\n")
-    for host, other in known.servers.items():
-        peer = STATE / "peers" / other
-        if host != known.own and (not peer.exists() or not peer.stat().st_size):
-            # 3: it belongs to us.
-            files.replace(peer, f"uuid={other}\nstate=3\nhostname1={host}\n")
-    for peer in (STATE / "peers").glob("*"):
-        if peer.name not in known.servers.values():
-            files.remove(peer)
+            raise Failed(f"{STATE} belongs to another cluster: it has volumes, and another number than {own_uuid}")
+        files.replace(info_file, f"UUID={own_uuid}\noperating-version={VERSION}\n")
+    for host, peer_uuid in cluster.servers.items():
+        peer_file = STATE / "peers" / peer_uuid
+        if host != cluster.own and (not peer_file.exists() or not peer_file.stat().st_size):
+            # State 3: the peer is in the cluster.
+            files.replace(peer_file, f"uuid={peer_uuid}\nstate=3\nhostname1={host}\n")
+    for peer_file in (STATE / "peers").glob("*"):
+        if peer_file.name not in cluster.servers.values():
+            files.remove(peer_file)

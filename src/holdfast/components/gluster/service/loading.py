@@ -1,4 +1,4 @@
-"""A bulk load: a local directory tree goes to all bricks at once, past the engine.
+"""Bulk load: send a local directory tree to all bricks at once, bypassing the engine.
 
 Through the mount, each new file costs a dozen round trips and waits several times for three disks. Here the bricks
 get identical trees with identical gfids (`receiving.py`), and one rename through the mount makes them visible.
@@ -29,7 +29,7 @@ Links = Mapping[str, ssl.SSLSocket]
 
 
 def load(source: Path, target: Path) -> None:
-    """Copy a directory to a new name at the top of an application's shared folder, whose owner gets all of it.
+    """Copy a directory to a new name at the top of an application's shared folder, owned by that folder's owner.
 
     Only root may be able to change ``source``. Prints the bytes sent so far about once a second. Raises Failed or
     OSError, for example if a brick is out of service; the target does not exist then.
@@ -93,7 +93,7 @@ def pack(source: Path) -> Iterator[bytes]:
 
 
 def _walk(source: Path) -> Iterator[tuple[int, Path, os.stat_result]]:
-    """Yield the depth, path and status of all entries, each directory right before what it contains."""
+    """Yield the depth, path and status of all entries, each directory right before its contents."""
     pending = [(0, source)]
     while pending:
         depth, path = pending.pop()
@@ -110,10 +110,10 @@ def _read(path: Path, status: os.stat_result) -> Iterator[bytes]:
         yield os.readlink(os.fsencode(path)) if stat.S_ISLNK(status.st_mode) else b""  # noqa: PTH115
         return
     with path.open("rb") as file:
-        # Never more than was announced: the receiver would take the rest for items.
+        # Never more than was announced: the receiver would parse the excess as items.
         for offset in range(0, status.st_size or 1, CHUNK_BYTES):
-            wanted_bytes = min(CHUNK_BYTES, status.st_size - offset)
-            if len(chunk := file.read(wanted_bytes)) != wanted_bytes:
+            expected_bytes = min(CHUNK_BYTES, status.st_size - offset)
+            if len(chunk := file.read(expected_bytes)) != expected_bytes:
                 raise Failed(f"{path.name!a} has changed during the load")
             yield chunk
 
@@ -132,8 +132,8 @@ def _connect(hosts: tuple[str, ...]) -> Iterator[Links]:
         links = {}
         for host in hosts:
             with _naming(host):
-                dialled = peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S)
-                links[host] = stack.enter_context(dialled)
+                connection = peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S)
+                links[host] = stack.enter_context(connection)
         yield links
 
 
@@ -153,7 +153,7 @@ def _await_replies(links: Links) -> None:
 
 @contextmanager
 def _naming(host: str) -> Iterator[None]:
-    """Turn trouble with a connection into Failed with the name of its host."""
+    """Convert connection errors into Failed, with the host's name in the message."""
     try:
         yield
     except peers.TROUBLE as error:

@@ -1,4 +1,4 @@
-"""Copies of what a repair is about to overwrite or delete, in the quarantine beside this server's brick."""
+"""Copy files into the quarantine beside this server's brick before a repair overwrites or deletes them."""
 
 import os
 from collections.abc import Collection, Mapping
@@ -14,10 +14,10 @@ COPY = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents", "--f
 def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
     """Copy files into one new entry of a brick's quarantine. Returns False, and keeps none, unless all fit.
 
-    ``losers``: by a name for each brick, where it is mounted and the relative paths in it.
+    ``losers``: for each brick's name, its mount point and the relative paths to copy.
     """
     folder = quarantine.beside(brick)
-    originals = [top / path for top, paths in losers.values() for path in paths]
+    originals = [root / path for root, paths in losers.values() for path in paths]
     if not originals:
         return True
     try:
@@ -25,10 +25,10 @@ def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -
         if size_bytes > quarantine.limit_bytes(brick) or disks.refuses_copy(brick, size_bytes):
             raise quarantine.NoSpaceError(f"it has no space for {size_bytes:,} bytes")
         with files.scratch(folder) as draft:
-            for name, (top, paths) in losers.items():
+            for name, (root, paths) in losers.items():
                 (draft / name).mkdir()
                 argv = ("xargs", "--null", "--no-run-if-empty", *COPY, f"--target-directory={draft / name}", "--")
-                commands.output(argv, DATA_STALL, feed=b"\0".join(map(os.fsencode, paths)), cwd=top)
+                commands.output(argv, DATA_STALL, feed=b"\0".join(map(os.fsencode, paths)), cwd=root)
             files.move(draft, entry := quarantine.add_entry(folder))
         quarantine.trim(folder)
     except (Failed, OSError) as error:

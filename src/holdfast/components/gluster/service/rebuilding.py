@@ -19,7 +19,10 @@ HEAL_POLL_S = 5.0
 
 
 def rebuild(unit: str) -> None:
-    """Quarantine the brick, and wait until a new one has all files. ``unit``: glusterd's. Raises Failed, OSError."""
+    """Quarantine the brick, and wait until a new one has all files. Raises Failed, OSError.
+
+    ``unit``: the systemd unit of glusterd.
+    """
     brick = Path(facts().copy)
     donors = {donor.brick for donor in _ask_donors()}
     if not donors or _is_only_source(brick, donors):
@@ -33,11 +36,11 @@ def rebuild(unit: str) -> None:
     make_brick()
     # The operator's task has the timeout. One count can miss an entry that moves from one index to the other.
     counts = (sum(donor.pending_heals for donor in _ask_donors()) for _ in polls(FOREVER, HEAL_POLL_S))
-    for before, now in pairwise(counts):
-        if before == now == 0:
+    for previous_count, count in pairwise(counts):
+        if previous_count == count == 0:
             return
-        if now != before:
-            print(f"{now} entries wait to be copied", flush=True)
+        if count != previous_count:
+            print(f"{count} entries wait to be copied", flush=True)
 
 
 def _ask_donors() -> list[Witness]:

@@ -1,7 +1,7 @@
 """A brick's side of a bulk load: it stores a directory tree as the engine would have, and flushes once.
 
 The tree is built where neither the engine nor an application sees it. It is renamed into the volume when the sender
-says that all bricks have it on their disks. See `loading.py` for the sender.
+confirms that all bricks have it on their disks. See `loading.py` for the sender.
 """
 
 import os
@@ -24,7 +24,7 @@ from .entries import TIMES
 from .facts import INTERNAL, facts
 from .volume import brick_hosts, has_brick, is_serving
 
-# The sender makes the first at the top of the volume, for root only. The tree appears in it under the second name.
+# The sender creates LANDING at the top of the volume, for root only. The tree appears there under the name TREE.
 LANDING, TREE = ".load", "tree"
 WORKSPACE, LOCK = f"{INTERNAL}/holdfast-load", f"{INTERNAL}/holdfast-load.lock"
 LAYOUT = "trusted.glusterfs.dht"
@@ -39,7 +39,7 @@ END = b"\n"
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Announces a tree. ``hosts``: all that get it. ``disk_bytes``: the space it needs. ``changed_ns``: its ctime."""
+    """The announcement of a tree: all ``hosts`` that receive it, the space it needs, its owner and its ctime."""
 
     hosts: tuple[str, ...]
     disk_bytes: int
@@ -50,7 +50,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A directory, file or link. Directories precede what they contain, and the top one has ``depth`` 0.
+    """A directory, file or link. Directories precede their contents, and the top one has ``depth`` 0.
 
     ``size_bytes``: the length of a file's contents or a link's target, which follow the item's line.
     """
@@ -71,7 +71,7 @@ class Reply:
 
 
 def receive(link: socket.socket, load: Load) -> None:
-    """Store the tree that a peer sends. A failure is sent to the peer. Raises OSError if that is gone."""
+    """Store the tree that a peer sends. A failure is sent to the peer. Raises OSError if the peer is gone."""
     brick = Path(facts().copy).resolve()
     link.settimeout(STALL_TIMEOUT_S)
     try:
@@ -113,7 +113,7 @@ def store(brick: Path, load: Load, stream: IO[bytes], reserve_percent: int) -> I
 
 
 def discard_unfinished() -> None:
-    """Free the space of a load that a power cut has ended. Raises OSError."""
+    """Free the space of a load that a power cut has interrupted. Raises OSError."""
     brick = Path(facts().copy).resolve()
     if (brick / WORKSPACE).exists():
         with suppress(locks.Busy), locks.locked(brick / LOCK, 0):
@@ -176,7 +176,7 @@ def _read_exactly(stream: IO[bytes], size_bytes: int) -> bytes:
 
 
 def _copy_layout(brick: Path, folder: Path) -> None:
-    """Give a directory its hash range. The volume is not distributed, so all have the same, if any."""
+    """Give a directory its hash range. The volume is not distributed, so all directories have the same, if any."""
     with suppress(OSError):
         os.setxattr(folder, LAYOUT, os.getxattr(brick, LAYOUT))
 

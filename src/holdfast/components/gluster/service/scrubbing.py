@@ -1,4 +1,4 @@
-"""When the bricks are compared (a scrub), and what came of it."""
+"""Schedule and run scrubs, which compare the bricks, and record their results."""
 
 import errno
 import os
@@ -25,17 +25,17 @@ from .healing import is_paused
 from .volume import brick_hosts, reached
 
 UNIT = "holdfast-files-scrub.service"
-# There from when a scrub is due until one has ended; it says why.
+# DUE exists from the request of a scrub until a scrub has ended, and contains the cause.
 DUE, REPORT = STATE / "scrub-due", STATE / "scrub.json"
-# From when on files may be torn, while a scrub after an unclean stop is due; and the files that still differ.
+# The time from which files may be torn, while a scrub after an unclean stop is due; and the files that still differ.
 TORN_SINCE, DIFFERING = STATE / "scrub-since.json", STATE / "scrub-differing.json"
 UNCLEAN, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
-# What has changed so long before an unclean stop may be torn. The kernel writes everything within 35 s.
+# Files changed this long before an unclean stop may be torn. The kernel writes everything within 35 s.
 TORN_WITHIN_S = 600.0
 EVERY_S, RETRY_S = 7 * 24 * 3600, 3600
 NAMED = 20
 TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
-# It heals what it is asked to, and nothing on the side: that would go unreported.
+# The client heals only on request. Background heals would go unreported.
 HEALER = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
 CLIENT = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
 COMMAND_TIMEOUT_S = 120.0
@@ -45,7 +45,7 @@ COMMAND_TIMEOUT_S = 120.0
 class Report:
     """The last scrub: when it ended (Unix time), why it ran, how many files were healed and how many still differ.
 
-    ``full_at``: when the last scrub of all files ended. Earlier versions made no others, and wrote None.
+    ``full_at``: when the last full scrub ended. Earlier versions ran only full scrubs, and wrote None.
     """
 
     ended_at: float
@@ -61,12 +61,12 @@ class Report:
 
 
 def last_report() -> Report | None:
-    """Return what the last scrub of this server found; None before its first."""
+    """Return the report of this server's last scrub; None before its first."""
     return records.read(Report, REPORT) if REPORT.exists() else None
 
 
 def request(cause: str) -> None:
-    """Note that a scrub is due, and start it. A single brick has nothing to be compared with."""
+    """Record that a scrub is due, and start it. Does nothing with a single brick."""
     if len(facts().servers) > 1:
         if cause == UNCLEAN and due_cause() != UNCLEAN:
             records.write(TORN_SINCE, last_served_at(Path(facts().copy)) - TORN_WITHIN_S)
@@ -77,18 +77,18 @@ def request(cause: str) -> None:
 
 
 def due_cause() -> str:
-    """Return why a scrub was requested that has not ended yet; "" if there is none."""
+    """Return the cause of the requested scrub that has not ended yet; "" if there is none."""
     with suppress(FileNotFoundError):
         return DUE.read_text()
     return ""
 
 
 def next_cause() -> str:
-    """Return why this server should scrub now, or "". A scrub reads all bricks, so only one does the weekly one."""
-    known, report = facts(), last_report()
+    """Return the cause for a scrub now, or "". A scrub reads all bricks, so only one server runs the weekly one."""
+    cluster, report = facts(), last_report()
     if DUE.exists():
         return due_cause()
-    if known.own == min(known.servers) and time.time() - (report.last_full_at() if report else 0) > EVERY_S:
+    if cluster.own == min(cluster.servers) and time.time() - (report.last_full_at() if report else 0) > EVERY_S:
         return ROUTINE
     return RETRY if report and report.differing and time.time() - report.ended_at > RETRY_S else ""
 
@@ -96,8 +96,8 @@ def next_cause() -> str:
 def suspects(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | None:
     """Return the paths that a scrub for this cause must compare; None for all. Raises OSError.
 
-    After an unclean stop these are what has changed lately on this brick. What it has lost altogether was found
-    before it started (`admission`), and other servers that stopped uncleanly look at their own changes.
+    After an unclean stop these are the recent changes on this brick. Entries that it lost entirely were found before
+    it started (`admission`), and other servers that stopped uncleanly check their own changes.
     """
     report = last_report()
     if cause not in (UNCLEAN, RETRY) or (report and report.differing and not DIFFERING.exists()):
@@ -110,36 +110,36 @@ def suspects(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | None:
 
 def _changed_since(mounts: comparison.Mounts, since: float) -> Iterator[Path]:
     """Yield the entries with a later ctime on this brick, and the names in such directories that some brick lacks."""
-    own = mounts.bricks[mounts.own]
-    for name, changed_at in walk(own):
+    own_brick = mounts.bricks[mounts.own]
+    for name, changed_at in walk(own_brick):
         if changed_at >= since:
-            path = Path(name).relative_to(own)
+            path = Path(name).relative_to(own_brick)
             if path.parts:
                 yield path
             with unless_gone():
-                if stat.S_ISDIR((own / path).lstat().st_mode):
+                if stat.S_ISDIR((own_brick / path).lstat().st_mode):
                     yield from comparison.children(mounts, path, only_uneven=True)
 
 
 def progress() -> dict[str, object]:
-    """Return for `status` why and for how long a scrub is due, and the last report with its age."""
-    found: dict[str, object] = {}
+    """Return the cause and age of a due scrub, and the last report with its age, for `status`."""
+    summary: dict[str, object] = {}
     with suppress(FileNotFoundError):
-        found["due"] = {"cause": DUE.read_text(), "for_s": round(time.time() - DUE.stat().st_mtime)}
+        summary["due"] = {"cause": DUE.read_text(), "for_s": round(time.time() - DUE.stat().st_mtime)}
     if report := last_report():
-        found["last"] = asdict(report) | {"age_s": round(time.time() - report.ended_at)}
-    return found
+        summary["last"] = asdict(report) | {"age_s": round(time.time() - report.ended_at)}
+    return summary
 
 
 def restore_handles() -> None:
     """Give every entry of this server's brick its handle. It reads no contents, and needs no other server."""
-    with _own_brick() as own:
-        for path in handles.restore(own)[:NAMED]:
+    with _own_brick() as own_brick:
+        for path in handles.restore(own_brick)[:NAMED]:
             print(f"handle restored: {path!a}")
 
 
 def exit_on_stall() -> None:
-    """Have this process end once it has done no work for `DATA_STALL`. The scrub then stays due."""
+    """Make this process exit once it has done no work for `DATA_STALL`. The scrub then stays due."""
     watch = StallWatch(os.getpid(), DATA_STALL)
 
     def enforce() -> None:
@@ -153,7 +153,7 @@ def exit_on_stall() -> None:
 
 
 def scrub() -> None:
-    """Compare and heal the bricks, and write the report. While one is out of reach the scrub stays due."""
+    """Compare and heal the bricks, and write the report. The scrub stays due while a brick is unreachable."""
     # First of all: the scrubs of the other servers cannot read an entry without its handle.
     restore_handles()
     if len(facts().servers) == 1:
@@ -174,21 +174,21 @@ def scrub() -> None:
             raise
         print("the scrub is postponed: a brick went out of reach")
         return
-    for word, named in {"healed": healed, "still differs": differing}.items():
-        for path in named[:NAMED]:
-            print(f"{word}: {path!a}")
-    what = "the bricks" if paths is None else "the suspect files"
-    print(f"{what} were compared: {len(healed)} files were healed, {len(differing)} still differ")
+    for label, listed_paths in {"healed": healed, "still differs": differing}.items():
+        for path in listed_paths[:NAMED]:
+            print(f"{label}: {path!a}")
+    subject = "the bricks" if paths is None else "the suspect files"
+    print(f"{subject} were compared: {len(healed)} files were healed, {len(differing)} still differ")
     finish(cause, len(healed), differing, is_full=paths is None)
 
 
 def finish(cause: str, healed: int, differing: list[str], is_full: bool) -> None:
-    """Write the report of a scrub. One after an unclean stop that was requested meanwhile stays due."""
+    """Write the report of a scrub. A scrub that was requested meanwhile for an unclean stop stays due."""
     now, previous = time.time(), last_report()
     full_at = now if is_full else previous.last_full_at() if previous else 0.0
     example = ascii(differing[0]) if differing else ""
     records.write(DIFFERING, differing)
-    # The first one meets new bricks that are still being filled, which says nothing of the disks.
+    # The first scrub meets new bricks that are still being filled, so its heals do not indicate bad disks.
     records.write(REPORT, Report(now, cause if previous else FIRST, healed, len(differing), example, full_at))
     if cause == UNCLEAN or due_cause() != UNCLEAN:
         files.remove(DUE)
@@ -196,31 +196,33 @@ def finish(cause: str, healed: int, differing: list[str], is_full: bool) -> None
 
 
 def _all_are_there() -> bool:
-    known = facts()
-    near = {host for host, connected in reached().items() if connected}
-    return near == brick_hosts() == known.servers.keys() and not is_paused()
+    cluster = facts()
+    reachable = {host for host, connected in reached().items() if connected}
+    return reachable == brick_hosts() == cluster.servers.keys() and not is_paused()
 
 
 @contextmanager
 def _mounted() -> Iterator[comparison.Mounts]:
-    """Mount each brick and the volume, from the parts of the configuration that the engine gives its clients."""
-    known = facts()
-    parts = list(TRANSLATOR.finditer((STATE / "vols" / known.volume / f"{known.volume}.tcp-fuse.vol").read_text()))
-    clients = {each[1]: each[0] for each in parts if each[2] == "protocol/client"}
-    replication = next(each for each in parts if each[2] == "cluster/replicate")
-    healer = [f"--xlator-option={replication[1]}.{each}" for each in HEALER]
+    """Mount each brick and the volume, using translators from the engine's client configuration."""
+    cluster = facts()
+    translators = list(
+        TRANSLATOR.finditer((STATE / "vols" / cluster.volume / f"{cluster.volume}.tcp-fuse.vol").read_text())
+    )
+    clients = {translator[1]: translator[0] for translator in translators if translator[2] == "protocol/client"}
+    replication = next(translator for translator in translators if translator[2] == "cluster/replicate")
+    healer_options = [f"--xlator-option={replication[1]}.{option}" for option in HEALER]
     with ExitStack() as stack:
 
-        def remote(configuration: str, *options: str) -> Path:
+        def mount_client(configuration: str, *options: str) -> Path:
             with tempfile.NamedTemporaryFile("w", buffering=1) as file:
                 file.write(configuration)
                 return stack.enter_context(_mount(*CLIENT, f"--volfile={file.name}", *options))
 
-        own = next(name for name, text in clients.items() if f"remote-host {known.own}\n" in text)
-        bricks = {name: remote(text) for name, text in clients.items() if name != own}
-        bricks[own] = stack.enter_context(_own_brick())
-        volume = remote("".join((*clients.values(), replication[0])), *healer)
-        yield comparison.Mounts(bricks, volume, own, Path(known.copy))
+        own_name = next(name for name, text in clients.items() if f"remote-host {cluster.own}\n" in text)
+        bricks = {name: mount_client(text) for name, text in clients.items() if name != own_name}
+        bricks[own_name] = stack.enter_context(_own_brick())
+        volume = mount_client("".join((*clients.values(), replication[0])), *healer_options)
+        yield comparison.Mounts(bricks, volume, own_name, Path(cluster.copy))
 
 
 def _own_brick() -> AbstractContextManager[Path]:
@@ -229,18 +231,18 @@ def _own_brick() -> AbstractContextManager[Path]:
 
 @contextmanager
 def _mount(*command: str) -> Iterator[Path]:
-    """Mount something in a new place, which the command gets as its last word. No link is followed there."""
+    """Run a mount command with a new mount point as its last argument. The mount follows no links."""
     # Never a TemporaryDirectory: if it were still mounted, its removal would delete the uploads.
-    place = Path(tempfile.mkdtemp())
+    mount_point = Path(tempfile.mkdtemp())
     with ExitStack() as stack:
-        stack.callback(place.rmdir)
-        _run(*command, place)
-        stack.callback(_run, "umount", "--lazy", place)
-        _run("mount", "-o", "remount,bind,nosymfollow,nodev,nosuid,noexec", place)
-        yield place
+        stack.callback(mount_point.rmdir)
+        _run(*command, mount_point)
+        stack.callback(_run, "umount", "--lazy", mount_point)
+        _run("mount", "-o", "remount,bind,nosymfollow,nodev,nosuid,noexec", mount_point)
+        yield mount_point
 
 
 def _run(*argv: str | Path) -> None:
     # No pipes: a client that goes to the background would keep them open.
-    if not (done := commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None)).ok:
-        raise Failed(f"cannot scrub the bricks: {done.failure}")
+    if not (result := commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None)).ok:
+        raise Failed(f"cannot scrub the bricks: {result.failure}")

@@ -1,4 +1,4 @@
-"""How the folder is on this host."""
+"""The status of the shared folder on this host."""
 
 import os
 from contextlib import suppress
@@ -11,33 +11,33 @@ from .volume import has_brick, reached
 
 
 def status() -> dict[str, object]:
-    """Return whether the folder is mounted, which bricks its client reaches, and how this server's brick is.
+    """Return whether the folder is mounted, which bricks its client reaches, and the state of this server's brick.
 
-    The engine itself is not asked. Its servers answer one question at a time, all together. And to name files with
-    two versions it opens each one that waits: healing hardly went on meanwhile.
+    The engine is not queried: all its servers together answer only one query at a time. And to list split-brain files
+    it opens every file with a pending heal, which nearly stopped the healing.
     """
-    known = facts()
+    cluster = facts()
     with suppress(FileNotFoundError):
         return {"mounted": False, "held_back": HELD_BACK.read_text()}
-    # Not by the folder itself: it does not even say that it is one while too few bricks are in reach.
-    if known.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
+    # Do not stat the folder: even that fails while too few bricks are reachable.
+    if cluster.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
-    bricks, brick = reached(), Path(known.copy)
-    waiting = pending_heals(brick) if known.own in bricks else 0
-    found: dict[str, object] = {"mounted": True, "copies": bricks, "waiting": waiting, "paused": is_paused()}
+    bricks, brick = reached(), Path(cluster.copy)
+    waiting = pending_heals(brick) if cluster.own in bricks else 0
+    report: dict[str, object] = {"mounted": True, "copies": bricks, "waiting": waiting, "paused": is_paused()}
     if has_brick():
-        found |= {"file_system": durability.file_system(brick), "synchronous": not durability.needs_attribute(brick)}
-        found |= {"scrub": scrubbing.progress(), "used_percent": used_percent(brick)}
-    return found
+        report |= {"file_system": durability.file_system(brick), "synchronous": not durability.needs_attribute(brick)}
+        report |= {"scrub": scrubbing.progress(), "used_percent": used_percent(brick)}
+    return report
 
 
 def has_room() -> bool:
-    """Tell whether this server's brick takes uploads."""
-    known = facts()
-    return used_percent(Path(known.copy)) < 100 - int(known.options["storage.reserve"])
+    """Return whether this server's brick has enough free space to accept uploads."""
+    cluster = facts()
+    return used_percent(Path(cluster.copy)) < 100 - int(cluster.options["storage.reserve"])
 
 
 def used_percent(brick: Path) -> float:
-    """Return how full a brick's disk is, as ``storage.reserve`` counts: what only root may use is free."""
-    room = os.statvfs(brick)
-    return 100 * (1 - room.f_bfree / room.f_blocks)
+    """Return how full a brick's disk is. As for ``storage.reserve``, blocks reserved for root count as free."""
+    usage = os.statvfs(brick)
+    return 100 * (1 - usage.f_bfree / usage.f_blocks)

@@ -26,7 +26,7 @@ def find_last_write(brick: Path) -> float:
 
 
 def assess() -> None:
-    """Print how far this brick reaches. Raises Failed if there is none."""
+    """Print the time of this brick's last write. Raises Failed if there is no brick."""
     brick = Path(facts().copy).resolve()
     if not has_brick():
         raise Failed(f"{brick} is no copy of the shared files: is its disk mounted?")
@@ -40,9 +40,9 @@ def assess() -> None:
 
 
 def detach() -> None:
-    """Forget the volume and what its other bricks lacked, while glusterd is stopped. The files stay."""
+    """Remove the volume's state and the marks for its other bricks, while glusterd is stopped. The files stay."""
     brick = Path(facts().copy).resolve()
-    # Bricks are numbered again, so an old mark could accuse this very brick, and let an empty one win.
+    # Bricks are renumbered, so an old mark could declare this very brick outdated, and let an empty one win.
     for path, _ in walk(brick):
         for name in os.listxattr(path, follow_symlinks=False):
             if name.startswith(MARK_PREFIX):

@@ -1,6 +1,6 @@
-"""Answers a server whose brick is about to start: what has changed here, and marks what it lacks.
+"""Answer a server whose brick is about to start: list the changes here, and mark the entries that it lacks.
 
-It works on the disk, not through the engine: after a power cut of all servers, no brick is served yet.
+This works directly on the disk, not through the engine: after a power cut of all servers, no brick is served yet.
 """
 
 import os
@@ -26,7 +26,10 @@ ENTRIES_PER_HEARTBEAT = 1000
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """``since``: list what has changed from then on (Unix time). ``lacks``: by gfid, what to mark for ``host``."""
+    """A request to a witness. ``since``: list the entries changed from this Unix time on.
+
+    ``lacks``: the marks to set for ``host``, by gfid. ``load``: begin a bulk load instead.
+    """
 
     host: str
     since: float | None = None
@@ -46,7 +49,7 @@ class Witness:
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One line of an answer. An empty one says that the witness is still searching."""
+    """One line of an answer. An empty line is a heartbeat while the witness is working."""
 
     entry: Entry | None = None
     witness: Witness | None = None

@@ -1,4 +1,4 @@
-"""hardware REPORT: examine all devices once, and write the report. The history lies beside it."""
+"""hardware REPORT: examine all devices once, and write the report. The history is stored beside it."""
 
 import json
 import sys
@@ -13,26 +13,26 @@ from holdfast.host.errors import Failed
 from . import history, smart, sysfs
 from .device import Device
 
-# A healthy disk answers within a second; the kernel gives a command 30.
+# A healthy disk answers within a second; the kernel's timeout for a command is 30 s.
 TIMEOUT_S = 45
 UNANSWERED = (OSError, ValueError, LookupError, Failed)
 
 
 def output(*argv: str) -> str:
-    """Return a command's output. Raises Failed only if there is none: smartctl's exit code tells of the disk."""
-    done = commands.run(argv, TIMEOUT_S)
-    return done.stdout or done.checked()
+    """Return a command's stdout. Raises Failed only if it is empty: smartctl's exit code reflects disk health."""
+    result = commands.run(argv, TIMEOUT_S)
+    return result.stdout or result.checked()
 
 
 def disks() -> Iterator[Device]:
     """Yield every disk that smartctl finds, also behind MegaRAID controllers."""
     try:
-        found = json.loads(output("smartctl", "--json", "--scan-open")).get("devices", ())
+        scanned_disks = json.loads(output("smartctl", "--json", "--scan-open")).get("devices", ())
     except UNANSWERED as error:
         yield Device("disk", unreadable=str(error))
         return
-    for each in found:
-        path, kind = each["name"], each["type"]
+    for scanned_disk in scanned_disks:
+        path, kind = scanned_disk["name"], scanned_disk["type"]
         # Disks behind a controller share its path, and differ in their type: "megaraid,3".
         name = path.removeprefix("/dev/") + (f" {kind}" if "," in kind else "")
         try:
@@ -51,14 +51,14 @@ def clock() -> Device:
 
 
 def main(report: Path) -> None:
-    """Examine, and write. A history that a power cut has damaged starts again."""
+    """Examine the devices, and write the report. A history that a power cut has damaged starts again."""
     devices, now_s = (*disks(), *sysfs.devices(Path("/sys")), clock()), time.time()
-    kept = report.with_name("history.json")
-    before: list[Any] = records.read_or(list[Any], kept, [])
-    after = history.extended(before, history.snapshot(devices, now_s))
-    if after != before:
-        records.write(kept, after)
-    records.write(report, history.report(devices, after, now_s))
+    history_file = report.with_name("history.json")
+    old_history: list[Any] = records.read_or(list[Any], history_file, [])
+    new_history = history.extended(old_history, history.snapshot(devices, now_s))
+    if new_history != old_history:
+        records.write(history_file, new_history)
+    records.write(report, history.report(devices, new_history, now_s))
 
 
 if __name__ == "__main__":

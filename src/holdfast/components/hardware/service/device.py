@@ -1,4 +1,4 @@
-"""What is recorded of any device."""
+"""The values that are recorded for a device of any kind."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 class Device:
     """One device at one moment.
 
-    - ``serial``: follows a disk when its name changes, and tells it from its replacement.
+    - ``serial``: identifies a disk when its name changes, and distinguishes it from its replacement.
     - ``counters``: errors, which only grow. ``gauges``: values that rise and fall.
-    - ``failures``: what the device itself declares broken. ``unreadable``: why it told nothing.
+    - ``failures``: faults that the device itself declares. ``unreadable``: the reason why it gave no data.
     """
 
     kind: str
@@ -23,10 +23,10 @@ class Device:
 
     @property
     def key(self) -> str:
-        """Its name in the history."""
+        """The device's key in the history."""
         return f"{self.kind} {self.serial or self.name}"
 
 
 def known(values: Mapping[str, float | None]) -> dict[str, float]:
-    """Leave out what a device did not tell: a missing value is not zero."""
+    """Drop the values that a device did not report: a missing value is not zero."""
     return {name: value for name, value in values.items() if value is not None}

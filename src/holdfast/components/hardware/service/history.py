@@ -1,4 +1,4 @@
-"""A snapshot of all values each day, and what follows from them: growth, and when an SSD is worn out."""
+"""Daily snapshots of all values, and their trends: the growth of errors, and when an SSD will be worn out."""
 
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -9,7 +9,7 @@ from .device import Device
 
 DAY_S = 86400
 RECENT_S, RETENTION_S = 7 * DAY_S, 180 * DAY_S
-# Wear is told in whole per cent, so a single step says nothing about its pace.
+# Wear is reported in whole per cent, so a single step does not show its rate.
 WEAR_STEPS = 2
 
 
@@ -22,35 +22,39 @@ class Snapshot(TypedDict):
 
 
 def snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
-    """Return what is kept of some devices."""
-    values = {each.key: {**each.counters, **each.gauges} for each in devices}
-    disks = sum(each.kind == "disk" and not each.unreadable for each in devices)
+    """Return a snapshot of the devices' counters and gauges."""
+    values = {device.key: {**device.counters, **device.gauges} for device in devices}
+    disks = sum(device.kind == "disk" and not device.unreadable for device in devices)
     return {"at_s": now_s, "disks": disks, "values": values}
 
 
-def extended(history: Sequence[Snapshot], now: Snapshot) -> list[Snapshot]:
-    """Return the history without what is too old, and with a new snapshot if the last one is a day old."""
-    kept = [each for each in history if 0 <= now["at_s"] - each["at_s"] <= RETENTION_S]
-    return kept if kept and now["at_s"] - kept[-1]["at_s"] < DAY_S else [*kept, now]
+def extended(history: Sequence[Snapshot], current: Snapshot) -> list[Snapshot]:
+    """Return the history without expired snapshots, and with ``current`` added if the last one is a day old."""
+    retained = [entry for entry in history if 0 <= current["at_s"] - entry["at_s"] <= RETENTION_S]
+    return retained if retained and current["at_s"] - retained[-1]["at_s"] < DAY_S else [*retained, current]
 
 
 def report(devices: Sequence[Device], history: Sequence[Snapshot], now_s: float) -> dict[str, Any]:
-    """Return the devices with the growth of their counters in the last week, and the days that their wear leaves."""
-    whole = [*history, snapshot(devices, now_s)]
-    recent = [each for each in whole if now_s - each["at_s"] <= RECENT_S]
-    familiar = {key for each in whole if now_s - each["at_s"] > RECENT_S for key in each["values"]}
-    told = [
-        asdict(each)
-        | {"growth": {name: _growth(_series(recent, each, name)) for name in each.counters}}
-        | {"days_left": _days_left(_series(whole, each, "wear")), "new": each.key not in familiar}
-        for each in devices
+    """Return the devices with the growth of their counters in the last week, and the days until they wear out."""
+    snapshots = [*history, snapshot(devices, now_s)]
+    recent = [entry for entry in snapshots if now_s - entry["at_s"] <= RECENT_S]
+    old_keys = {key for entry in snapshots if now_s - entry["at_s"] > RECENT_S for key in entry["values"]}
+    device_reports = [
+        asdict(device)
+        | {"growth": {name: _growth(_series(recent, device, name)) for name in device.counters}}
+        | {"days_left": _days_left(_series(snapshots, device, "wear")), "new": device.key not in old_keys}
+        for device in devices
     ]
-    return {"at_s": now_s, "disks_gone": max(each["disks"] for each in recent) - whole[-1]["disks"], "devices": told}
+    return {
+        "at_s": now_s,
+        "disks_gone": max(entry["disks"] for entry in recent) - snapshots[-1]["disks"],
+        "devices": device_reports,
+    }
 
 
 def _series(history: Sequence[Snapshot], device: Device, name: str) -> list[tuple[float, float]]:
-    values = ((each["at_s"], each["values"].get(device.key, {})) for each in history)
-    return [(at_s, own[name]) for at_s, own in values if name in own]
+    values = ((entry["at_s"], entry["values"].get(device.key, {})) for entry in history)
+    return [(at_s, device_values[name]) for at_s, device_values in values if name in device_values]
 
 
 def _growth(series: Sequence[tuple[float, float]]) -> float:

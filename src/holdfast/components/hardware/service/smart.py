@@ -8,7 +8,7 @@ from .device import Device, known
 
 Json = Mapping[str, Any]
 
-# The five attributes that precede most failures in Backblaze's statistics, and the one that tells of a bad cable.
+# The five attributes that precede most failures in Backblaze's statistics, and one that indicates a bad cable.
 ATA_COUNTERS = {
     5: "reallocated sectors",
     187: "uncorrectable errors",
@@ -30,60 +30,70 @@ NVME_WARNINGS = (
 NVME_LOG = "nvme_smart_health_information_log"
 
 
-def disk(name: str, answer: Json) -> Device:
-    """Return a disk from the answer of ``smartctl --json --all``."""
-    serial = answer.get("serial_number", "")
-    if "smart_status" not in answer and not _attributes(answer):
-        messages = [each["string"] for each in _at(answer, "smartctl", "messages") or ()]
+def disk(name: str, report: Json) -> Device:
+    """Return a disk from the output of ``smartctl --json --all``."""
+    serial = report.get("serial_number", "")
+    if "smart_status" not in report and not _attributes(report):
+        messages = [message["string"] for message in _at(report, "smartctl", "messages") or ()]
         return Device("disk", name, serial, unreadable=messages[0] if messages else "it offers no SMART data")
-    gauges = {"temperature": _at(answer, "temperature", "current") or None, "wear": _wear_percent(answer)}
-    return Device("disk", name, serial, _counters(answer), known(gauges), tuple(_failures(answer)))
+    gauges = {"temperature": _at(report, "temperature", "current") or None, "wear": _wear_percent(report)}
+    return Device("disk", name, serial, _counters(report), known(gauges), tuple(_failures(report)))
 
 
-def _counters(answer: Json) -> dict[str, float]:
-    scsi = [each.get("total_uncorrected_errors", 0) for each in answer.get("scsi_error_counter_log", {}).values()]
+def _counters(report: Json) -> dict[str, float]:
+    scsi = [log.get("total_uncorrected_errors", 0) for log in report.get("scsi_error_counter_log", {}).values()]
     # Not NVMe's count of log entries: many healthy drives add one at every boot.
-    found = {
-        "media errors": _at(answer, NVME_LOG, "media_errors"),
-        "reallocated sectors": answer.get("scsi_grown_defect_list"),
+    counters = {
+        "media errors": _at(report, NVME_LOG, "media_errors"),
+        "reallocated sectors": report.get("scsi_grown_defect_list"),
         "uncorrectable errors": sum(scsi) if scsi else None,
-        "logged errors": _at(answer, "ata_smart_error_log", "summary", "count"),
-        "failed self-tests": _at(answer, "ata_smart_self_test_log", "standard", "error_count_total"),
+        "logged errors": _at(report, "ata_smart_error_log", "summary", "count"),
+        "failed self-tests": _at(report, "ata_smart_self_test_log", "standard", "error_count_total"),
     }
-    ata = {ATA_COUNTERS[each["id"]]: _raw(each) for each in _attributes(answer) if each["id"] in ATA_COUNTERS}
-    return known(found | ata)
+    ata = {
+        ATA_COUNTERS[attribute["id"]]: _raw(attribute)
+        for attribute in _attributes(report)
+        if attribute["id"] in ATA_COUNTERS
+    }
+    return known(counters | ata)
 
 
 def _raw(attribute: Json) -> int | None:
-    # Vendors pack several numbers into the raw value; smartctl's text has them apart.
-    first = re.match(r"\d+", attribute["raw"]["string"])
-    return int(first.group()) if first else None
+    # Vendors pack several numbers into the raw value; smartctl's text separates them.
+    match = re.match(r"\d+", attribute["raw"]["string"])
+    return int(match.group()) if match else None
 
 
-def _wear_percent(answer: Json) -> float | None:
-    told = (
-        _at(answer, NVME_LOG, "percentage_used"),
-        answer.get("scsi_percentage_used_endurance_indicator"),
-        *(max(0, 100 - each["value"]) for each in _attributes(answer) if each["name"] in ATA_LIFE_LEFT),
+def _wear_percent(report: Json) -> float | None:
+    candidates = (
+        _at(report, NVME_LOG, "percentage_used"),
+        report.get("scsi_percentage_used_endurance_indicator"),
+        *(
+            max(0, 100 - attribute["value"])
+            for attribute in _attributes(report)
+            if attribute["name"] in ATA_LIFE_LEFT
+        ),
     )
-    return next((each for each in told if each is not None), None)
+    return next((percent for percent in candidates if percent is not None), None)
 
 
-def _failures(answer: Json) -> Iterator[str]:
-    if _at(answer, "smart_status", "passed") is False:
+def _failures(report: Json) -> Iterator[str]:
+    if _at(report, "smart_status", "passed") is False:
         yield "fails its own health check"
     yield from (
-        f"is past its limit of {each['name']}" for each in _attributes(answer) if each.get("when_failed") == "now"
+        f"is past its limit of {attribute['name']}"
+        for attribute in _attributes(report)
+        if attribute.get("when_failed") == "now"
     )
-    bits = _at(answer, NVME_LOG, "critical_warning") or 0
-    yield from (words for bit, words in enumerate(NVME_WARNINGS) if bits >> bit & 1)
+    bits = _at(report, NVME_LOG, "critical_warning") or 0
+    yield from (warning for bit, warning in enumerate(NVME_WARNINGS) if bits >> bit & 1)
 
 
-def _attributes(answer: Json) -> list[Json]:
-    return _at(answer, "ata_smart_attributes", "table") or []
+def _attributes(report: Json) -> list[Json]:
+    return _at(report, "ata_smart_attributes", "table") or []
 
 
-def _at(answer: Any, *keys: str) -> Any:
+def _at(report: Any, *keys: str) -> Any:
     for key in keys:
-        answer = (answer or {}).get(key)
-    return answer
+        report = (report or {}).get(key)
+    return report

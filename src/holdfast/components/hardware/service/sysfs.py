@@ -1,4 +1,4 @@
-"""Arrays, memory, sensors and network cards, as the kernel shows them below /sys."""
+"""Read the state of RAID arrays, memory, temperature sensors and network interfaces from /sys."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +10,7 @@ PLAUSIBLE_LIMITS_C = range(40, 150)
 
 
 def devices(sys: Path) -> tuple[Device, ...]:
-    """Return all of them."""
+    """Return all arrays, memory controllers, sensors and network interfaces. ``sys`` is the mount point of sysfs."""
     return (*_arrays(sys), *_memory(sys), *_sensors(sys), *_cards(sys))
 
 
@@ -38,28 +38,28 @@ def _memory(sys: Path) -> Iterator[Device]:
 def _sensors(sys: Path) -> Iterator[Device]:
     """Yield one sensor for each chip, the one nearest to its limit: a processor has one for every core."""
     for chip in sorted(sys.glob("class/hwmon/hwmon*")):
-        if found := list(_temperatures_c(chip)):
-            now, limit = max(found, key=lambda each: each[0] - each[1])
+        if temperatures := list(_temperatures_c(chip)):
+            temperature, critical = max(temperatures, key=lambda pair: pair[0] - pair[1])
             name = f"{_text(chip / 'name')} ({chip.name})"
-            yield Device("sensor", name, gauges={"temperature": now, "critical temperature": limit})
+            yield Device("sensor", name, gauges={"temperature": temperature, "critical temperature": critical})
 
 
 def _temperatures_c(chip: Path) -> Iterator[tuple[int, int]]:
     for sensor in chip.glob("temp*_input"):
-        now, limit = _number(sensor), _number(chip / sensor.name.replace("input", "crit"))
-        if now is not None and limit is not None and limit // 1000 in PLAUSIBLE_LIMITS_C:
-            yield now // 1000, limit // 1000
+        temperature, critical = _number(sensor), _number(chip / sensor.name.replace("input", "crit"))
+        if temperature is not None and critical is not None and critical // 1000 in PLAUSIBLE_LIMITS_C:
+            yield temperature // 1000, critical // 1000
 
 
 def _cards(sys: Path) -> Iterator[Device]:
     # Bridges, bonds and tunnels have no device.
-    for card in sorted(each.parent for each in sys.glob("class/net/*/device")):
+    for interface in sorted(device_link.parent for device_link in sys.glob("class/net/*/device")):
         counters = {
-            "receive errors": _number(card / "statistics/rx_errors"),
-            "transmit errors": _number(card / "statistics/tx_errors"),
-            "link losses": _number(card / "carrier_down_count"),
+            "receive errors": _number(interface / "statistics/rx_errors"),
+            "transmit errors": _number(interface / "statistics/tx_errors"),
+            "link losses": _number(interface / "carrier_down_count"),
         }
-        yield Device("network card", card.name, counters=known(counters))
+        yield Device("network card", interface.name, counters=known(counters))
 
 
 def _text(path: Path) -> str:

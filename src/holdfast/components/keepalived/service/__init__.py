@@ -1,1 +1,1 @@
-"""Programs for servers: what keepalived must know."""
+"""vip-watch, the program that runs keepalived's checks on edge hosts."""

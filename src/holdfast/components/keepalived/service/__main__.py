@@ -1,9 +1,9 @@
-"""vip_watch SETTINGS: does for keepalived what it would start processes for; they speak by files and a pipe.
+"""vip_watch SETTINGS: run keepalived's checks, and exchange results with it through files and a pipe.
 
-To start one it must copy itself, and that waits for everybody who maps the same libraries at that moment. On a host
-full of work its adverts were 0.6 s late by that, and another host took the address, too.
+keepalived would have to fork for each check, and a fork waits for all processes that are mapping the same libraries.
+On a busy host this delayed adverts by 0.6 s, and a second host took the address.
 
-It runs with real-time priority, so it imports nothing of `holdfast.host`: each start would stall the host.
+This program has real-time priority, so it does not import `holdfast.host`: that would stall the host at each start.
 """
 
 import json
@@ -21,19 +21,19 @@ from typing import NamedTuple
 from .gateway import Gateway, Pings, Routed, Uplink
 from .peers import Lines, Peers, hears_adverts, keep_asking
 
-# A killed server is back within half a second: two silent checks in a row mean more than that.
+# A killed server restarts within half a second, so two failed checks in a row indicate a longer failure.
 EDGE_EVERY_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
 EDGE_TIMEOUT_S = 1.0
-# keepalived's words; it tells other news, too.
+# keepalived's state names. Its pipe also carries other events.
 HOLDER, OTHER_STATES = "MASTER", ("BACKUP", "FAULT", "STOP", "DELETED")
 ROUTES = Path("/proc/net/fib_trie")
 
 
 class Settings(NamedTuple):
-    """``port``, ``name``, ``path``: of the request that checks the edge. ``hosts``: all edge hosts' addresses.
+    """Settings of vip-watch. ``port``, ``name`` (the Host header) and ``path`` define the edge's health check.
 
-    ``apart``: visitors may come in by another interface than the other hosts. ``moved_within_s``: how long a move
-    takes where a provider makes it, else 0.
+    ``hosts``: the addresses of all edge hosts, by name. ``apart``: visitors may arrive on a different interface than
+    traffic between hosts. ``moved_within_s``: the duration of a move by the provider; 0 without a provider.
     """
 
     folder: str
@@ -51,7 +51,7 @@ class Settings(NamedTuple):
 
 
 class Streak:
-    """Well until ``fall`` failures in a row, then ill until ``rise`` successes in a row."""
+    """A health state that turns bad after ``fall`` failures in a row, and good after ``rise`` successes in a row."""
 
     def __init__(self, fall: int, rise: int) -> None:
         self.well = True
@@ -59,7 +59,7 @@ class Streak:
         self._against = 0
 
     def take(self, success: bool) -> bool:
-        """Take one result in; return whether the verdict has changed."""
+        """Record the result of a check; return whether the health state has changed."""
         self._against = 0 if success == self.well else self._against + 1
         if self._against < self._needed[self.well]:
             return False
@@ -68,56 +68,57 @@ class Streak:
 
 
 def edge_answers(port: int, name: str, path: str, address: str = "127.0.0.1") -> bool:
-    """Return whether the edge of this host answers a real request: one that hangs has an open port, too.
+    """Return whether this host's edge answers an HTTP request; an open port proves nothing if the edge hangs.
 
-    Without TLS, as the same workers answer both ports, and it takes a third of the processor time. The port is the
-    one on this host whoever holds the floating address.
+    Plain HTTP takes a third of the CPU time of TLS, and the same workers serve both ports. The request goes to this
+    host, regardless of which host holds the floating address.
     """
     try:
-        with socket.create_connection((address, port), EDGE_TIMEOUT_S) as line:
-            line.sendall(f"GET {path} HTTP/1.0\r\nHost: {name}\r\n\r\n".encode())
-            return line.recv(4096).partition(b"\r")[0].split()[1:2] == [b"200"]
+        with socket.create_connection((address, port), EDGE_TIMEOUT_S) as connection:
+            connection.sendall(f"GET {path} HTTP/1.0\r\nHost: {name}\r\n\r\n".encode())
+            return connection.recv(4096).partition(b"\r")[0].split()[1:2] == [b"200"]
     except OSError:
         return False
 
 
 def is_here(address: str, routes: Path = ROUTES) -> bool:
-    """Return whether an address belongs to this host. (To bind to it is allowed on every host.)"""
+    """Return whether an address is assigned to this host. (Binding is no test: it succeeds on every host.)"""
     lines = routes.read_text().splitlines()
-    return any(line.split()[-1:] == [address] and "host LOCAL" in after for line, after in pairwise(lines))
+    return any(line.split()[-1:] == [address] and "host LOCAL" in next_line for line, next_line in pairwise(lines))
 
 
 def holds(line: str) -> bool | None:
-    """Read keepalived's word about itself: whether this host is the holder now, None for other news."""
+    """Parse an event from keepalived's pipe: whether this host is now the holder, or None for other events."""
     kind, _, state, *_ = [*line.split(), "", "", ""]
     return state == HOLDER if kind == "INSTANCE" and state in (HOLDER, *OTHER_STATES) else None
 
 
 def write(path: Path, value: bool) -> None:
-    """Write what keepalived tracks; it looks when the file is closed."""
+    """Write 0 or 1 to a file that keepalived tracks; keepalived rereads it when it is closed."""
     path.write_text(f"{int(value)}\n")
 
 
 def say(text: str) -> None:
-    """Write a sentence into the journal."""
+    """Write a line to the journal."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-def keep(check: Callable[[], bool], streak: Streak, every_s: float, report: Callable[[bool], None]) -> None:
-    """Check for ever, and tell the verdict at first and whenever it changes."""
+def keep(check: Callable[[], bool], streak: Streak, interval_s: float, report: Callable[[bool], None]) -> None:
+    """Run ``check`` forever; report the health state at the start and after every change."""
     report(streak.well)
     while True:
-        begun_s = time.monotonic()
+        started_s = time.monotonic()
         if streak.take(check()):
             report(streak.well)
-        time.sleep(max(0.0, begun_s + every_s - time.monotonic()))
+        time.sleep(max(0.0, started_s + interval_s - time.monotonic()))
 
 
 class Holding:
-    """Whether this host holds the address, and since when: by keepalived's word, and by the kernel's.
+    """Tracks whether and since when this host holds the address, according to both keepalived and the kernel.
 
-    ``was_standby``: keepalived's last word before this program began. An address that is here then is not its work.
+    ``was_standby``: keepalived last reported standby before this program started. If the address is on this host
+    nevertheless, keepalived did not add it.
     """
 
     def __init__(self, address: str, was_standby: bool = False) -> None:
@@ -125,47 +126,47 @@ class Holding:
         self._since_s = time.monotonic() if is_here(address) and not was_standby else None
 
     def take(self, held: bool) -> None:
-        """Take in keepalived's word, which comes with every change."""
+        """Record a state change that keepalived reported."""
         self._since_s = time.monotonic() if held else None
 
     def held_s(self) -> float | None:
-        """Return for how long the address has been here; None when it is not (a killed keepalived leaves no word)."""
+        """Return how long this host has held the address; None if it is gone (a killed keepalived sends no event)."""
         return None if self._since_s is None or not is_here(self._address) else time.monotonic() - self._since_s
 
 
-def listen(pipe: Path, holder: Path, holding: Holding) -> None:
-    """Write down whether this host holds the address, then whenever that changes, in the order of events."""
-    # For reading and writing: then it has no end when keepalived restarts.
+def listen(pipe: Path, holder_file: Path, holding: Holding) -> None:
+    """Write to ``holder_file`` whether this host holds the address: at the start, then for each event in order."""
+    # O_RDWR avoids an end of file when keepalived restarts.
     with os.fdopen(os.open(pipe, os.O_RDWR)) as lines:
-        write(holder, holding.held_s() is not None)
+        write(holder_file, holding.held_s() is not None)
         for line in lines:
             if (held := holds(line)) is not None:
                 holding.take(held)
-                write(holder, held)
+                write(holder_file, held)
 
 
-def verdicts(path: Path, well: str, ill: str) -> Callable[[bool], None]:
-    """Return what writes a verdict for keepalived, 1 for ill, and says it when it is news."""
-    seen: list[bool] = []
+def verdicts(path: Path, recovery_message: str, failure_message: str) -> Callable[[bool], None]:
+    """Return a callback that writes the health state for keepalived (1: failed), and logs changes."""
+    reported: list[bool] = []
 
-    def report(verdict: bool) -> None:
-        write(path, not verdict)
-        if seen or not verdict:
-            say(well if verdict else ill)
-        seen.append(verdict)
+    def report(healthy: bool) -> None:
+        write(path, not healthy)
+        if reported or not healthy:
+            say(recovery_message if healthy else failure_message)
+        reported.append(healthy)
 
     return report
 
 
-def yields(folder: Path, why: str) -> None:
-    """Write for keepalived whether this host keeps its hands off the address, and for people why."""
-    (folder / "why").write_text(f"{why}\n" if why else "")
-    write(folder / "yields", bool(why))
-    say(f"hands off the address: {why}" if why else "this host may hold the address again")
+def yields(folder: Path, reason: str) -> None:
+    """Signal to keepalived that this host must yield the address (empty ``reason``: need not), and log why."""
+    (folder / "why").write_text(f"{reason}\n" if reason else "")
+    write(folder / "yields", bool(reason))
+    say(f"hands off the address: {reason}" if reason else "this host may hold the address again")
 
 
 def vital_thread(work: Callable[[], None]) -> None:
-    """Run work in a thread; if it ends, all ends, and systemd starts over."""
+    """Run ``work`` in a thread. If it ends, the process exits and systemd restarts it."""
 
     def run() -> None:
         try:
@@ -177,15 +178,15 @@ def vital_thread(work: Callable[[], None]) -> None:
 
 
 def witness(settings: Settings) -> Gateway:
-    """Return the witness that fits the network."""
-    own, uplink = settings.hosts[settings.host], Uplink(time.monotonic()) if settings.apart else None
+    """Return the gateway witness that suits the network."""
+    own_address, uplink = settings.hosts[settings.host], Uplink(time.monotonic()) if settings.apart else None
     if settings.moved_within_s:
-        return Routed(own, settings.vip, settings.moved_within_s, uplink, partial(is_here, settings.vip))
-    return Gateway(own, settings.vip, settings.memory_s, uplink)
+        return Routed(own_address, settings.vip, settings.moved_within_s, uplink, partial(is_here, settings.vip))
+    return Gateway(own_address, settings.vip, settings.memory_s, uplink)
 
 
 def main(settings: Settings) -> None:
-    """Check the edge, ask the other edge hosts, and note who holds, for ever."""
+    """Check the edge, query the other edge hosts and track the holder, forever."""
     folder, port = Path(settings.folder), settings.port
     report = verdicts(
         folder / "front",
@@ -194,16 +195,18 @@ def main(settings: Settings) -> None:
     )
     check = partial(edge_answers, port, settings.name, settings.path)
     vital_thread(lambda: keep(check, Streak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
-    holder = folder / "holder"
-    holding = Holding(settings.vip, bool(settings.moved_within_s) and holder.exists() and holder.read_text() == "0\n")
-    own, hosts = settings.host, settings.hosts
+    holder_file = folder / "holder"
+    holding = Holding(
+        settings.vip, bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
+    )
+    own_name, hosts = settings.host, settings.hosts
     if len(hosts) > 1:
-        memory_s, others = settings.memory_s, [each for each in hosts if each != own]
+        memory_s, others = settings.memory_s, [host for host in hosts if host != own_name]
         gateway = witness(settings)
-        peers = Peers(own, others, holding.held_s, memory_s, gateway)
-        lines = Lines(peers, hosts, settings.peer_port, settings.router, hears_adverts(), Pings(gateway))
-        vital_thread(lambda: keep_asking(lines, partial(yields, folder), partial(write, folder / "alone")))
-    listen(folder / "news", holder, holding)
+        peers = Peers(own_name, others, holding.held_s, memory_s, gateway)
+        sockets = Lines(peers, hosts, settings.peer_port, settings.router, hears_adverts(), Pings(gateway))
+        vital_thread(lambda: keep_asking(sockets, partial(yields, folder), partial(write, folder / "alone")))
+    listen(folder / "news", holder_file, holding)
 
 
 if __name__ == "__main__":

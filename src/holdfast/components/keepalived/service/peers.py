@@ -1,8 +1,8 @@
-"""What edge hosts ask one another: who answers, and who holds the address.
+"""UDP queries between edge hosts: which hosts are alive, and which one holds the address.
 
-Adverts come from the holder alone. Who does not hear them cannot tell a dead holder from a dead line, and a holder
-that nobody hears does not notice. So each host answers datagrams: they pass where adverts are dropped, and a third
-host tells of a holder that two hosts do not hear of each other.
+Only the holder sends adverts. A standby that misses them cannot distinguish a dead holder from a dead link, and the
+holder does not notice that they are lost. So every host also answers UDP queries. These pass where adverts are
+dropped, and let a third host report the holder when the link between two hosts is cut.
 """
 
 import select
@@ -17,97 +17,99 @@ from .quorum import EdgeView, why_not
 
 VRRP, FAREWELL = 112, 0
 ASK, TELL = b"who holds?", "holds"
-# The last word of an answer, from a host whose uplink is sound.
+# Appended to the answer by a host whose uplink is sound.
 SOUND = " +uplink"
-# Adverts come every 0.02 s, and the first standby takes over after 0.25 s of silence. Until then the others must have
-# been asked and have answered. Adverts are looked at a few at a time, as each would cost a start of this program: a
-# host asks when none came between two looks (0.08 to 0.12 s), and decides 0.05 s later.
+# Adverts come every 0.02 s, and the first standby takes over after 0.25 s of silence. The peers must have answered by
+# then. Adverts are read in batches, to avoid a wake-up for each: a host queries its peers when no advert came between
+# two reads (0.08 to 0.12 s), and decides 0.05 s later.
 LOOK_S, SILENT_S = 0.04, 0.07
-# An advert that is older than this proves no holder: when somebody decides, nobody tells of one that has died.
+# An older advert is no proof of a holder, so no peer still reports a dead holder when a standby decides.
 FRESH_S = 0.08
-# How long a host is in its situation before it is judged, and for how long an answer counts. A holder gives up a
-# little later than others take over: both others may have been busy, or a slow line takes 0.4 s there and back.
+# The grace periods of a new situation, and how long an answer stays valid. A holder gives up a little later than
+# others take over: both peers may have been busy, and a slow link has a round trip of 0.4 s.
 HOLDER_S, STANDBY_S, ANSWER_S = 0.9, 0.05, 0.25
-# How often others are asked: by who hears a holder (only to know how many they are), by a holder, and by who has no
-# answer: in haste at first. On a line that loses 30 % every second question has none.
+# Query intervals: while adverts arrive (only to count the peers), as the holder, and in doubt: short for HASTE_S,
+# then longer. With 30 % packet loss, every second query goes unanswered.
 CALM_S, HOLDING_S, DOUBT_S, LASTING_S = 1.0, 0.2, 0.02, 0.1
 HASTE_S = 10.0
-# This loop came late by more than this: the host stood still, and knows nothing about the others.
+# If the loop is late by more than this, the host was stalled and its data on the peers is stale.
 LATE_S = 0.1
 
 
 class Situation(Enum):
-    """What a host has to decide: nothing, whether to go on holding, whether a silent holder is gone."""
+    """A host's situation: it receives adverts, it holds the address, or the holder's adverts have stopped."""
 
     HEARS, HOLDS, SILENT = range(3)
 
 
 class Peers:
-    """What this host was told, on its monotonic clock.
+    """The adverts and answers that this host has received, timed by its monotonic clock.
 
-    ``held_s``: for how long it has held the address, or None. ``memory_s``: hosts that are silent for so long are
-    gone, and the others decide without them.
+    ``held_s`` returns how long this host has held the address, or None. A peer that has been silent for ``memory_s``
+    counts as gone, and the others decide without it.
     """
 
     def __init__(
         self,
-        own: str,
+        own_name: str,
         others: Sequence[str],
         held_s: Callable[[], float | None],
         memory_s: float,
         gateway: Gateway,
     ) -> None:
-        self.own, self.others, self.held_s, self.memory_s, self.gateway = own, others, held_s, memory_s, gateway
+        self.own, self.others, self.held_s, self.memory_s, self.gateway = own_name, others, held_s, memory_s, gateway
         self.situation, self.since_s = Situation.HEARS, time.monotonic()
-        # First and last advert of every holder that is heard.
+        # The times of the first and the latest advert, by holder.
         self.adverts: dict[str, tuple[float, float]] = {}
         self.answers: dict[str, tuple[float, dict[str, float]]] = {}
         self.known: dict[str, float] = {}
-        # When each host last said that its uplink is sound.
+        # When each peer last reported a sound uplink.
         self.sound: dict[str, float] = {}
 
     def hear(self, holder: str, priority: int, now_s: float) -> None:
-        """Note an advert; the last one of a holder that leaves has priority 0."""
+        """Record an advert. Priority 0 means that the holder resigns."""
         if priority == FAREWELL:
             self.adverts.pop(holder, None)
         else:
             first_s, last_s = self.adverts.get(holder, (now_s, now_s))
             self.adverts[holder] = (first_s if now_s - last_s < SILENT_S else now_s, now_s)
 
-    def take(self, other: str, text: str, now_s: float) -> None:
-        """Note an answer."""
-        self.known[other] = now_s
-        self.answers[other] = (now_s, read(text.removesuffix(SOUND)))
+    def take(self, peer: str, text: str, now_s: float) -> None:
+        """Record a peer's answer."""
+        self.known[peer] = now_s
+        self.answers[peer] = (now_s, read(text.removesuffix(SOUND)))
         if text.endswith(SOUND):
-            self.sound[other] = now_s
+            self.sound[peer] = now_s
         else:
-            self.sound.pop(other, None)
+            self.sound.pop(peer, None)
         self.gateway.begin(now_s)
 
     def answer(self, now_s: float) -> str:
-        """Return what this host tells one that asks."""
+        """Return this host's answer to a query."""
         uplink = self.gateway.uplink
         return written(self.holders(now_s)) + (SOUND if uplink and uplink.is_sound(now_s) else "")
 
     def holders(self, now_s: float) -> dict[str, float]:
-        """Return who holds the address as far as this host knows by itself, and for how long."""
+        """Return the holders that this host observes directly, including itself, with their seconds as holder."""
         held_s = self.held_s()
-        heard = {who: now_s - first_s for who, (first_s, last_s) in self.adverts.items() if now_s - last_s < FRESH_S}
-        return heard if held_s is None else {self.own: held_s} | heard
+        advertised = {
+            holder: now_s - first_s for holder, (first_s, last_s) in self.adverts.items() if now_s - last_s < FRESH_S
+        }
+        return advertised if held_s is None else {self.own: held_s} | advertised
 
     def stood_still(self, now_s: float) -> None:
-        """Start over: what was heard before tells nothing about now."""
+        """Start over after this host was stalled: earlier observations are stale."""
         self.since_s, self.answers = now_s, {}
-        self.adverts = {who: (first_s, now_s) for who, (first_s, _) in self.adverts.items()}
+        self.adverts = {holder: (first_s, now_s) for holder, (first_s, _) in self.adverts.items()}
 
     def judge(self, now_s: float) -> str | None:
-        """Return why this host may not hold the address now, "" when it may, None when that is not known yet."""
+        """Return the reason why this host must not hold the address, "" if it may, or None if undecided."""
         held_s, last_s = self.held_s(), max((last_s for _, last_s in self.adverts.values()), default=0.0)
         silent = now_s - last_s >= SILENT_S
-        now = Situation.HOLDS if held_s is not None else Situation.SILENT if silent else Situation.HEARS
-        if now is not self.situation:
-            self.situation, self.since_s, self.answers = now, now_s, {}
-        grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_S, Situation.HOLDS: HOLDER_S}[now]
+        situation = Situation.HOLDS if held_s is not None else Situation.SILENT if silent else Situation.HEARS
+        if situation is not self.situation:
+            self.situation, self.since_s, self.answers = situation, now_s, {}
+        grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_S, Situation.HOLDS: HOLDER_S}[situation]
         if now_s - self.since_s < grace_s:
             return None
         answers = self._recent_answers(now_s)
@@ -117,17 +119,17 @@ class Peers:
 
     def _better(self, now_s: float) -> tuple[str, ...]:
         lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
-        return tuple(other for other, at_s in sorted(self.sound.items()) if lost and now_s - at_s < GAP_S)
+        return tuple(peer for peer, at_s in sorted(self.sound.items()) if lost and now_s - at_s < GAP_S)
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
-        for_s = HOLDER_S if self.situation is Situation.HOLDS else ANSWER_S
-        return {other: holders for other, (at_s, holders) in self.answers.items() if now_s - at_s < for_s}
+        max_age_s = HOLDER_S if self.situation is Situation.HOLDS else ANSWER_S
+        return {peer: holders for peer, (at_s, holders) in self.answers.items() if now_s - at_s < max_age_s}
 
     def _count(self, now_s: float) -> int:
         return 1 + sum(now_s - at_s < self.memory_s for at_s in self.known.values())
 
     def pause_s(self, now_s: float) -> float:
-        """Return how long to wait before the others are asked again."""
+        """Return how long to wait before the next query."""
         if self.situation is Situation.HEARS:
             return CALM_S
         if self.is_answered(now_s) and self.situation is Situation.HOLDS:
@@ -135,26 +137,26 @@ class Peers:
         return DOUBT_S if now_s - max(self.since_s, self.gateway.alone_s) < HASTE_S else LASTING_S
 
     def is_answered(self, now_s: float) -> bool:
-        """Return whether any other host has answered of late."""
+        """Return whether any peer has answered recently."""
         return any(now_s - at_s < 2 * HOLDING_S for at_s, _ in self.answers.values())
 
 
 def written(holders: Mapping[str, float]) -> str:
-    """Write an answer: who holds the address, each with the seconds since."""
+    """Format an answer: the holders of the address, with their seconds as holder."""
     return " ".join([TELL, *(f"{holder}={held_s:.3f}" for holder, held_s in sorted(holders.items()))])
 
 
 def read(text: str) -> dict[str, float]:
-    """Read an answer; one that makes no sense names nobody."""
-    kind, *words = text.split() or [""]
-    pairs = [word.partition("=") for word in words if kind == TELL]
+    """Parse an answer; a malformed one yields no holders."""
+    kind, *fields = text.split() or [""]
+    pairs = [field.partition("=") for field in fields if kind == TELL]
     with suppress(ValueError):
         return {holder: float(held_s) for holder, _, held_s in pairs}
     return {}
 
 
 class Lines:
-    """The sockets: one that answers, one to each other host, one that hears adverts. ``hosts``: their addresses."""
+    """The sockets: ``door`` answers queries, ``calls`` query the peers, ``adverts`` receives VRRP packets."""
 
     def __init__(
         self,
@@ -167,25 +169,25 @@ class Lines:
     ) -> None:
         self.peers, self.router, self.adverts, self.pings = peers, router, adverts, pings
         self.pinged_s = 0.0
-        self.names = {hosts[other]: other for other in peers.others}
+        self.names = {hosts[peer]: peer for peer in peers.others}
         self.door = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.door.bind((hosts[peers.own], port))
         self.calls: dict[socket.socket, str] = {}
-        for other in peers.others:
-            call = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-            call.bind((hosts[peers.own], 0))
-            call.connect((hosts[other], port))
-            self.calls[call] = other
-        for each in (self.door, *self.calls):
-            each.setblocking(False)
+        for peer in peers.others:
+            peer_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            peer_socket.bind((hosts[peers.own], 0))
+            peer_socket.connect((hosts[peer], port))
+            self.calls[peer_socket] = peer
+        for sock in (self.door, *self.calls):
+            sock.setblocking(False)
 
     def ask(self) -> None:
-        """Ask all others; what fails at once (no route) is like an answer that does not come."""
-        for call in self.calls:
+        """Query all peers. An immediate error, such as a missing route, counts as no answer."""
+        for peer_socket in self.calls:
             try:
-                call.send(ASK)
+                peer_socket.send(ASK)
             except ConnectionRefusedError:
-                self._refused(call)
+                self._refused(peer_socket)
             except OSError:
                 continue
         now_s = time.monotonic()
@@ -194,22 +196,22 @@ class Lines:
             self.pinged_s = now_s
 
     def look(self) -> None:
-        """Take in the adverts, and the answers of the gateway, that have come since the last look."""
+        """Read the adverts and ping replies that have arrived since the last call."""
         if self.pings:
             self.pings.look(time.monotonic())
         with suppress(BlockingIOError):
             while self.adverts:
                 data, (sender, _) = self.adverts.recvfrom(2048)
-                # After the header of IP: version and type, router, priority. It may be too short.
+                # After the IP header: version and type, router ID, priority. Padded in case it is truncated.
                 _, router, priority = (data[4 * (data[0] & 15) :] + bytes(3))[:3]
                 if router == self.router and sender in self.names:
                     self.peers.hear(self.names[sender], priority, time.monotonic())
 
-    def hear(self, for_s: float) -> None:
-        """Answer, and take answers in, for some seconds."""
-        until_s = time.monotonic() + for_s
-        while (left_s := until_s - time.monotonic()) > 0:
-            for ready in select.select([self.door, *self.calls], [], [], left_s)[0]:
+    def hear(self, duration_s: float) -> None:
+        """Answer queries and receive answers for ``duration_s``."""
+        deadline_s = time.monotonic() + duration_s
+        while (remaining_s := deadline_s - time.monotonic()) > 0:
+            for ready in select.select([self.door, *self.calls], [], [], remaining_s)[0]:
                 try:
                     data, sender = ready.recvfrom(2048)
                 except ConnectionRefusedError:
@@ -219,9 +221,9 @@ class Lines:
                 else:
                     self._take(ready, data, sender)
 
-    def _refused(self, call: socket.socket) -> None:
-        """Note a host that is there and knows nothing: its service is being restarted, say."""
-        self.peers.take(self.calls[call], "", time.monotonic())
+    def _refused(self, peer_socket: socket.socket) -> None:
+        """Record an empty answer: the peer is alive, but its service is not listening, as during a restart."""
+        self.peers.take(self.calls[peer_socket], "", time.monotonic())
 
     def _take(self, ready: socket.socket, data: bytes, sender: tuple[str, int]) -> None:
         now_s = time.monotonic()
@@ -233,31 +235,31 @@ class Lines:
 
 
 def hears_adverts() -> socket.socket:
-    """Return a socket that gets a copy of every advert that reaches this host."""
-    made = socket.socket(socket.AF_INET, socket.SOCK_RAW, VRRP)
-    made.setblocking(False)
-    return made
+    """Return a raw socket that receives a copy of every advert that reaches this host."""
+    sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, VRRP)
+    sock.setblocking(False)
+    return sock
 
 
-def keep_asking(lines: Lines, report: Callable[[str], None], report_alone: Callable[[bool], None]) -> None:
-    """Ask, answer and judge for ever.
+def keep_asking(sockets: Lines, report: Callable[[str], None], report_alone: Callable[[bool], None]) -> None:
+    """Query the peers, answer them and judge the situation, forever.
 
-    Tell why this host may not hold the address ("": it may), and whether no other one answers, when either changes.
+    On a change, ``report`` gets the reason to yield the address (or ""), and ``report_alone`` whether all are silent.
     """
-    peers, asked_s, verdict, seen_s, alone = lines.peers, 0.0, "", time.monotonic(), False
+    peers, asked_s, reported_reason, last_loop_s, alone = sockets.peers, 0.0, "", time.monotonic(), False
     while True:
         now_s = time.monotonic()
-        lines.look()
-        if now_s - seen_s > HOLDING_S + LATE_S:
+        sockets.look()
+        if now_s - last_loop_s > HOLDING_S + LATE_S:
             peers.stood_still(now_s)
-        found = peers.judge(now_s)
-        if found is not None and bool(found) != bool(verdict):
-            report(found)
-            verdict = found
+        reason = peers.judge(now_s)
+        if reason is not None and bool(reason) != bool(reported_reason):
+            report(reason)
+            reported_reason = reason
         if alone != (now_s - peers.gateway.alone_s > GAP_S):
             report_alone(alone := not alone)
         if now_s - asked_s >= peers.pause_s(now_s):
-            lines.ask()
+            sockets.ask()
             asked_s = now_s
-        seen_s = now_s
-        lines.hear(min(LOOK_S if peers.situation is Situation.HEARS else HOLDING_S, peers.pause_s(now_s)))
+        last_loop_s = now_s
+        sockets.hear(min(LOOK_S if peers.situation is Situation.HEARS else HOLDING_S, peers.pause_s(now_s)))

@@ -1,22 +1,22 @@
-"""Who may hold the address, by what the edge hosts know of one another. Pure."""
+"""Decide from the edge hosts' reports whether a host may hold the floating address. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from .gateway import Witness
 
-# Two holders that hear each other agree within milliseconds. On a slow line, what others tell of them is older.
+# Two holders that receive each other's adverts agree within milliseconds. On a slow link, reports of them lag.
 SETTLED_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class EdgeView:
-    """What one edge host knows at a moment.
+    """One edge host's current view of the others.
 
-    ``held_s``: for how long it has held the address, None: it does not. ``hears``: whether another's adverts arrive.
-    ``told``: what each host that answers says: whom it knows as a holder (itself, or by adverts), and for how long.
-    ``known``: how many edge hosts there were lately, this one included. ``witness``: what the gateway shows to a host
-    that nobody answers. ``better``: who reaches its gateway, while this host has lost its uplink.
+    ``held_s``: how long it has held the address; None on a standby. ``hears``: another host's adverts arrive.
+    ``told``: for each responding peer, the holders that it reports (itself, or senders of adverts) and their seconds
+    as holder. ``known``: the number of edge hosts seen recently, including this one. ``witness``: the result of the
+    gateway pings, if no peer responds. ``better``: peers with a working uplink, if this host has lost its own.
     """
 
     held_s: float | None
@@ -27,24 +27,24 @@ class EdgeView:
     better: tuple[str, ...] = ()
 
 
-def why_not(own: str, view: EdgeView) -> str:
-    """Return why a host may not hold the address now, "" when it may.
+def why_not(own_name: str, view: EdgeView) -> str:
+    """Return the reason why a host must not hold the address now, or "" if it may.
 
-    As long as adverts arrive, keepalived itself knows what to do, but for an uplink that is dead and has a carrier.
+    While adverts arrive, keepalived decides correctly by itself, unless the uplink is dead but still has a carrier.
     """
     if view.better:
         return f"the gateway does not answer this host, but it answers {view.better[0]}: visitors cannot get here"
     if view.held_s is None and view.hears:
         return ""
-    if why := _cut_off(view):
-        return why
-    for by, holders in sorted(view.told.items()):
+    if reason := _cut_off(view):
+        return reason
+    for reporter, holders in sorted(view.told.items()):
         for holder, held_s in sorted(holders.items()):
-            # Neighbours believe who spoke last, so the younger one of two holders stays.
-            younger = view.held_s is None or (held_s >= SETTLED_S and (held_s, holder) < (view.held_s, own))
-            if holder != own and younger:
-                heard = "it says so itself" if by == holder else f"{by} hears it"
-                return f"{holder} holds the address ({heard}), but its adverts do not arrive here"
+            # Neighbours follow the latest announcement, so the more recent of two holders stays.
+            younger = view.held_s is None or (held_s >= SETTLED_S and (held_s, holder) < (view.held_s, own_name))
+            if holder != own_name and younger:
+                source = "it says so itself" if reporter == holder else f"{reporter} hears it"
+                return f"{holder} holds the address ({source}), but its adverts do not arrive here"
     return ""
 
 
@@ -54,7 +54,7 @@ def _cut_off(view: EdgeView) -> str:
             Witness.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",
             Witness.ELSEWHERE: "this host reaches no other edge host, and the gateway finds the address elsewhere",
         }.get(view.witness, "")
-    # Without that witness the larger part serves. Of two, each is a half: both may serve, rather than nobody.
+    # Without a witness the majority serves. Half is enough: two holders are better than none.
     reached, others = len(view.told), view.known - 1
-    few = 2 * (1 + reached) < view.known
-    return f"this host reaches only {reached} of {others} other edge hosts: it is cut off" if few else ""
+    in_minority = 2 * (1 + reached) < view.known
+    return f"this host reaches only {reached} of {others} other edge hosts: it is cut off" if in_minority else ""

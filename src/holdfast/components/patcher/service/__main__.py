@@ -26,7 +26,7 @@ UNIT = "holdfast-patch.service"
 
 
 class Selection(NamedTuple):
-    """Which updates are asked for: those of some packages, all, a rollback, or else those for security."""
+    """The updates to list: for the packages ``names``, ``all``, or a rollback (``back``); by default, security."""
 
     names: Sequence[str] = ()
     all: bool = False
@@ -34,9 +34,9 @@ class Selection(NamedTuple):
 
 
 def begin(order: Order) -> None:
-    """Have systemd carry out an order. Raises Failed."""
+    """Save an order and start the unit that carries it out. Raises Failed."""
     _refuse_at_work()
-    # The unit of the last order may be just ending, and would not be started again.
+    # The previous order's unit may still be exiting, and then "start" would do nothing.
     commands.output(("systemctl", "stop", UNIT), COMMAND_TIMEOUT_S)
     LOG.write_text("")
     forget("result")
@@ -49,23 +49,23 @@ def _refuse_at_work() -> None:
         raise Failed("it is being patched already; holdfast patch follows that to its end")
 
 
-def follow(heard: int) -> None:
-    """Print the lines of the log after the first ``heard``, and at last the result."""
-    # Somebody may have stopped it. Without an order this does nothing.
+def follow(offset: int) -> None:
+    """Print the log's lines after the first ``offset`` as they appear, then the result."""
+    # In case the unit was stopped. Without an order this does nothing.
     commands.systemctl("start", "--no-block", UNIT)
     # The order has timeouts of its own.
     for _ in polls(FOREVER, interval_s=1.0):
-        over = not load(GivenOrder, "order")
-        for line in LOG.read_text(errors="replace").split("\n")[heard:-1]:
-            heard += 1
+        is_finished = not load(GivenOrder, "order")
+        for line in LOG.read_text(errors="replace").split("\n")[offset:-1]:
+            offset += 1
             _print({"text": line})
-        if over:
+        if is_finished:
             _print(load(Outcome, "result") or {})
             return
         if commands.systemctl("is-failed", UNIT).stdout.strip() == "failed":
             _print({"failure": "its patch program has crashed", "remedy": f"See journalctl -u {UNIT} there"})
             return
-        # This fails when the operator is gone.
+        # A heartbeat: the write fails once the operator has disconnected.
         _print({})
 
 
@@ -84,8 +84,8 @@ def _schedule() -> None:
 
 
 def _work() -> None:
-    if given := load(GivenOrder, "order"):
-        work(_facts(), given)
+    if given_order := load(GivenOrder, "order"):
+        work(_facts(), given_order)
 
 
 def _facts() -> Facts:
@@ -96,8 +96,8 @@ def _print(record: object) -> None:
     print(records.text(record), flush=True)
 
 
-def main(verb: str = "", heard: str = "0") -> None:
-    """Do what a verb says. Raises Failed."""
+def main(verb: str = "", offset: str = "0") -> None:
+    """Run a verb. ``offset`` is the argument of ``follow``. Raises Failed."""
     os.environ.update(apt.ENVIRONMENT)
     verbs: dict[str, Callable[[], object]] = {
         "order": lambda: _print(load(GivenOrder, "order") or {}),
@@ -105,7 +105,7 @@ def main(verb: str = "", heard: str = "0") -> None:
         "holes": lambda: save("holes", json.load(sys.stdin)),
         "pending": lambda: _print(_pending(records.parse(Selection, sys.stdin.read()))),
         "begin": lambda: begin(records.parse(Order, sys.stdin.read())),
-        "follow": lambda: follow(int(heard)),
+        "follow": lambda: follow(int(offset)),
         "look": lambda: _pending(Selection()),
         "schedule": _schedule,
         "work": _work,

@@ -1,4 +1,4 @@
-"""Packages: what apt would change, keeping the former versions, installing, and going back."""
+"""Run apt: list updates, save the former versions, install, and roll back."""
 
 import os
 import re
@@ -18,14 +18,14 @@ from holdfast.model.updates import Update, read_updates
 from .state import COMMAND_TIMEOUT_S, STATE, forget, load, save, say, unflushed
 
 KEPT, LISTS = STATE / "former", Path("/var/lib/apt/lists")
-# needrestart's hook would restart sshd after every step, until systemd gives it up.
+# needrestart's hook would restart sshd after every step, until systemd's start limit is hit.
 ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C.UTF-8"}
 LOCKED_S, DOWNLOAD_S = 300.0, 3600.0
 INSTALL = (
     *("apt-get", "install", "--quiet", "--yes", "--no-install-recommends"),
     *("-o", f"DPkg::Lock::Timeout={LOCKED_S:.0f}", "-o", "APT::Cmd::Pattern-Only=true"),
     *("-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"),
-    # With a terminal of its own, dpkg would leave the process group that is ended when it hangs.
+    # With its own terminal, dpkg would leave the process group that is killed when it hangs.
     *("-o", "Dpkg::Use-Pty=0"),
 )
 BOOT = Path("/boot")
@@ -51,34 +51,34 @@ def installed() -> list[Installed]:
 
 
 def fetch_lists() -> tuple[str, ...]:
-    """Fetch apt's lists; return the sources of others than Debian that have failed, which hold up no update.
+    """Update apt's lists; return the third-party sources that failed, which do not block patching.
 
-    Raises Failed for a mirror of Debian that is away: old lists would read as "no updates".
+    Raises Failed if a Debian mirror is unreachable: stale lists would look like "no updates".
     """
-    with unflushed("fetching") as cut:
-        # So would empty ones, and apt fetches none again while their index is the mirror's.
-        for path in LISTS.glob("*_*") if cut else ():
+    with unflushed("fetching") as was_interrupted:
+        # A power cut may leave empty lists, and apt does not refetch them while their index matches the mirror's.
+        for path in LISTS.glob("*_*") if was_interrupted else ():
             files.discard(path)
         # apt can wait for the lock of dpkg, but not for that of its lists.
         for _ in polls(LOCKED_S, interval_s=2.0):
-            done = commands.run(("apt-get", "update", "--quiet", "--error-on=any"), LOCKED_S)
-            if done.ok or "Could not get lock" not in done.failure:
+            result = commands.run(("apt-get", "update", "--quiet", "--error-on=any"), LOCKED_S)
+            if result.ok or "Could not get lock" not in result.failure:
                 break
-        known = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian")
-        debian = () if done.ok else commands.output(known, COMMAND_TIMEOUT_S).split()
-        if not (skipped := failed_vendors(done.stdout, debian)):
-            done.checked()
+        list_debian_argv = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian")
+        debian = () if result.ok else commands.output(list_debian_argv, COMMAND_TIMEOUT_S).split()
+        if not (skipped := failed_vendors(result.stdout, debian)):
+            result.checked()
         return skipped
 
 
-def failed_vendors(said: str, debian: Sequence[str]) -> tuple[str, ...]:
-    """Return the sources that ``apt-get update`` says have failed; none if one of them is, or may be, Debian's.
+def failed_vendors(stdout: str, debian: Sequence[str]) -> tuple[str, ...]:
+    """Return the failed sources in the output of ``apt-get update``; none if any of them is, or may be, Debian's.
 
-    ``debian``: the addresses from which lists of Debian have come.
+    ``debian``: the URIs from which Debian's lists were fetched before.
     """
-    failed = _FAILED_SOURCE.findall(said)
-    own = {each.rstrip("/") for each in debian}
-    if not own or any(uri.rstrip("/") in own or "-security" in suite for uri, suite in failed):
+    failed = _FAILED_SOURCE.findall(stdout)
+    debian_uris = {uri.rstrip("/") for uri in debian}
+    if not debian_uris or any(uri.rstrip("/") in debian_uris or "-security" in suite for uri, suite in failed):
         return ()
     return tuple(sorted({uri for uri, _ in failed}))
 
@@ -87,70 +87,84 @@ def upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
     """Return the newer versions of installed packages, and the names of those that apt keeps back. Raises Failed."""
     text = commands.output(("apt-get", "--simulate", "dist-upgrade", "--fix-broken", *options), COMMAND_TIMEOUT_S)
     held = re.search(r"kept back:\n((?: .*\n)+)", text)
-    newer = tuple(each for each in read_updates(text.splitlines()) if each.old and each.new)
+    newer = tuple(update for update in read_updates(text.splitlines()) if update.old and update.new)
     return newer, tuple(held[1].split()) if held else ()
 
 
 def resolve(pinned: Sequence[str]) -> tuple[Update, ...]:
-    """Return all that changes when these versions are installed. Raises Failed."""
+    """Return all package changes that installing the ``pinned`` versions would cause. Raises Failed."""
     text = commands.output((*INSTALL, "--simulate", "--", *pinned), COMMAND_TIMEOUT_S) if pinned else ""
     return read_updates(text.splitlines())
 
 
 def feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
-    """Return these updates, less those that would remove a package or bring a kernel without room. Raises Failed."""
+    """Drop the updates that would remove a package, or add a kernel that does not fit. Raises Failed."""
     with suppress(Failed):
         _require_feasible(updates)
         return updates
     pinned = []
-    for each in (each for each in updates if each.old and each.new):
+    for update in (update for update in updates if update.old and update.new):
         try:
-            _require_feasible(resolve([each.pinned]))
-            pinned.append(each.pinned)
+            _require_feasible(resolve([update.pinned]))
+            pinned.append(update.pinned)
         except Failed as error:
-            say(f"leaving out {each.name}: {error}")
+            say(f"leaving out {update.name}: {error}")
     return resolve(pinned)
 
 
 def _require_feasible(updates: Sequence[Update]) -> None:
-    if removed := [each.name for each in updates if not each.new]:
+    if removed := [update.name for update in updates if not update.new]:
         raise Failed(f"the updates would remove {', '.join(removed)}; apt-mark hold PACKAGE leaves an update out")
-    if any(_KERNEL.fullmatch(each.name) and not each.old for each in updates):
+    if any(_KERNEL.fullmatch(update.name) and not update.old for update in updates):
         recover()
         make_room_for_kernel()
 
 
 def prepare(updates: Sequence[Update]) -> None:
-    """Download the new versions and keep the present ones, while the host still serves. Raises Failed."""
+    """Download the new versions and save the installed ones, while the host still serves. Raises Failed."""
     _require_feasible(updates)
     recover()
     if updates:
         say("downloading the updates, and keeping the former versions")
-        commands.output((*INSTALL, "--download-only", "--", *(each.pinned for each in updates)), DOWNLOAD_S)
-    for each in updates:
-        if each.old and not _kept(each).exists():
-            _keep(each)
+        commands.output((*INSTALL, "--download-only", "--", *(update.pinned for update in updates)), DOWNLOAD_S)
+    for update in updates:
+        if update.old and not _kept(update).exists():
+            _keep(update)
 
 
 def make_room_for_kernel() -> None:
-    """Remove old kernels, as unattended-upgrades would. Raises Failed if another one does not fit even so."""
+    """Remove old kernels, as unattended-upgrades would. Raises Failed if a new kernel still does not fit."""
     automatic = commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
-    names = [each.name for each in installed()]
-    if old := [each for each in old_kernels(names, os.uname().release) if each in automatic]:
-        say(f"removing old kernels: {', '.join(old)}")
-        purge = ("apt-get", "purge", "--quiet", "--yes", "-o", f"DPkg::Lock::Timeout={LOCKED_S:.0f}", "--", *old)
-        # What depends on one, such as the package that brings new kernels, must not go with it.
-        if commands.output((*purge[:2], "--simulate", *purge[2:]), COMMAND_TIMEOUT_S).count("\nPurg ") == len(old):
+    names = [package.name for package in installed()]
+    if removable := [name for name in old_kernels(names, os.uname().release) if name in automatic]:
+        say(f"removing old kernels: {', '.join(removable)}")
+        purge = (
+            "apt-get",
+            "purge",
+            "--quiet",
+            "--yes",
+            "-o",
+            f"DPkg::Lock::Timeout={LOCKED_S:.0f}",
+            "--",
+            *removable,
+        )
+        # Purge only if no dependent package, such as the kernel metapackage, would be removed too.
+        if commands.output((*purge[:2], "--simulate", *purge[2:]), COMMAND_TIMEOUT_S).count("\nPurg ") == len(
+            removable
+        ):
             commands.output(purge, DOWNLOAD_S)
-    # The new initrd is there twice for a moment.
-    needed = 2 * sum(each.stat().st_size for each in BOOT.glob(f"*-{os.uname().release}"))
-    if (free := shutil.disk_usage(BOOT).free) < needed:
-        raise Failed(f"a new kernel needs {needed >> 20} MB in {BOOT}, and {free >> 20} MB are free: make room there")
+    # The new initrd briefly exists twice.
+    needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
+    if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:
+        raise Failed(
+            f"a new kernel needs {needed_bytes >> 20} MB in {BOOT}, and {free_bytes >> 20} MB are free: "
+            "make room there"
+        )
 
 
 def old_kernels(packages: Sequence[str], running: str) -> list[str]:
-    """Return the packages of all kernels but the running one and the newest other one."""
-    others = [each for each in packages if (found := _KERNEL.fullmatch(each)) and found[1] != running]
+    """Return the kernel packages, except the running kernel and the newest other one."""
+    others = [package for package in packages if (match := _KERNEL.fullmatch(package)) and match[1] != running]
     return sorted(others, key=lambda name: list(map(int, re.findall(r"\d+", name))))[:-1]
 
 
@@ -159,73 +173,73 @@ def _kept(update: Update) -> Path:
 
 
 def _keep(update: Update) -> None:
-    draft = STATE / "download"
-    shutil.rmtree(draft, ignore_errors=True)
-    draft.mkdir()
-    if not commands.run(("apt-get", "download", f"{update.name}={update.old}"), DOWNLOAD_S, cwd=draft).ok:
-        # Debian's archives drop a version when the next one comes. The tool needs Perl, so it comes only now.
+    download_dir = STATE / "download"
+    shutil.rmtree(download_dir, ignore_errors=True)
+    download_dir.mkdir()
+    if not commands.run(("apt-get", "download", f"{update.name}={update.old}"), DOWNLOAD_S, cwd=download_dir).ok:
+        # Debian's archives drop superseded versions. dpkg-repack needs Perl, so it is installed only on demand.
         if not shutil.which("dpkg-repack"):
             commands.output((*INSTALL, "--no-remove", "dpkg-repack"), DOWNLOAD_S)
-        commands.output(("nice", "dpkg-repack", "--tag=none", update.name), DOWNLOAD_S, cwd=draft)
-    (package,) = draft.glob("*.deb")
+        commands.output(("nice", "dpkg-repack", "--tag=none", update.name), DOWNLOAD_S, cwd=download_dir)
+    (package,) = download_dir.glob("*.deb")
     files.make_folder(KEPT)
     files.move(package, _kept(update))
 
 
 def keep_only(updates: Sequence[Update]) -> None:
-    """Remove the former versions of earlier runs, and downloads that newer ones have replaced."""
+    """Remove the saved packages that ``updates`` do not need for a rollback, and obsolete downloads."""
     commands.run(("apt-get", "autoclean"), COMMAND_TIMEOUT_S)
     for path in set(KEPT.glob("*.deb")) - set(map(_kept, updates)):
         path.unlink()
 
 
 def recover() -> None:
-    """Let dpkg take in the journal of a run that was cut off; until then apt refuses to work. Runs no script."""
+    """Make dpkg replay the journal of an interrupted run; until then apt refuses to work. Runs no package script."""
     commands.run(("dpkg", "--set-selections"), COMMAND_TIMEOUT_S)
 
 
 def install(updates: Sequence[Update], back: bool, silence_s: float) -> None:
-    """Bring packages to their new versions, or ``back`` to the former ones; safe to repeat. Raises Failed."""
+    """Install the new versions, or with ``back`` the former ones; safe to repeat. Raises Failed."""
     recover()
-    # apt takes each package that it is given by name for one that the administrator wants to stay.
+    # apt marks every package named on its command line as manually installed, so save the "automatic" marks.
     saved = load(dict[str, list[str]], "automatic") or {}
     automatic = saved.get("names") or commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
     save("automatic", {"names": automatic})
     if back:
-        there = {each.name for each in installed()}
-        former = [str(_kept(each)) for each in updates if each.old]
-        added = [f"{each.name}-" for each in updates if not each.old and each.name in there]
-        words = ("--allow-downgrades", "--allow-change-held-packages", "--", *former, *added)
+        installed_names = {package.name for package in installed()}
+        former = [str(_kept(update)) for update in updates if update.old]
+        added = [f"{update.name}-" for update in updates if not update.old and update.name in installed_names]
+        arguments = ("--allow-downgrades", "--allow-change-held-packages", "--", *former, *added)
     else:
-        words = ("--no-remove", "--", *(each.pinned for each in updates))
-    _install(words, silence_s)
-    if names := [each.name for each in updates if (each.name in automatic if each.old else not back)]:
+        arguments = ("--no-remove", "--", *(update.pinned for update in updates))
+    _install(arguments, silence_s)
+    if names := [update.name for update in updates if (update.name in automatic if update.old else not back)]:
         commands.output(("apt-mark", "auto", *names), COMMAND_TIMEOUT_S)
     forget("automatic")
 
 
-def _install(words: Sequence[str], silence_s: float) -> None:
-    """Have apt install. After a power cut a package may count as installed and have empty files. Raises Failed."""
-    with unflushed("installing") as cut:
-        if cut:
+def _install(arguments: Sequence[str], silence_s: float) -> None:
+    """Run ``apt-get install``. Reinstall after a power cut, which can leave empty files. Raises Failed."""
+    with unflushed("installing") as was_interrupted:
+        if was_interrupted:
             say("the installation was cut off: repeating it")
-            # apt reinstalls nothing that is only unpacked; and this fails for what is half installed.
+            # --reinstall skips packages that are only unpacked. This first pass fails for half-installed ones.
             with suppress(Failed):
-                _watch((*INSTALL, *words), silence_s)
-        _watch((*INSTALL, *(("--reinstall",) if cut else ()), *words), silence_s)
+                _watch((*INSTALL, *arguments), silence_s)
+        _watch((*INSTALL, *(("--reinstall",) if was_interrupted else ()), *arguments), silence_s)
 
 
 def _watch(argv: Sequence[str], silence_s: float) -> None:
-    """Run apt for as long as it makes progress: only silence times out. Raises Failed."""
-    output, why = b"", "the installation failed"
+    """Run apt, and kill it if it prints nothing for ``silence_s``. Raises Failed."""
+    output, reason = b"", "the installation failed"
     with commands.started(("nice", *argv), FOREVER, stderr=commands.STDOUT, process_group=0) as process:
         assert process.stdout
         while select.select([process.stdout], [], [], silence_s)[0]:
-            if not (more := os.read(process.stdout.fileno(), 65536)):
+            if not (chunk := os.read(process.stdout.fileno(), 65536)):
                 break
-            output += more
+            output += chunk
         else:
-            why = f"the installation was silent for {silence_s:g} s, and was ended"
+            reason = f"the installation was silent for {silence_s:g} s, and was ended"
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
         process.wait()
@@ -233,4 +247,4 @@ def _watch(argv: Sequence[str], silence_s: float) -> None:
     print(*lines, sep="\n", flush=True)
     if process.returncode:
         recover()
-        raise Failed("\n  ".join([why, *lines[-8:]]))
+        raise Failed("\n  ".join([reason, *lines[-8:]]))

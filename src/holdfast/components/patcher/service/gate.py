@@ -1,4 +1,4 @@
-"""Whether a host may leave, and whether it is back. Pure: each function returns its objections, none for yes."""
+"""Decide whether a host may leave service, and whether it is back. No I/O; an empty list of objections means yes."""
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -11,9 +11,10 @@ from holdfast.model.updates import Turn
 
 @dataclass(frozen=True, slots=True)
 class MemberHealth:
-    """How a member is; see `Reading`. ``standby``: its leader can rely on it.
+    """The health of a member; see `Reading`. ``standby``: its leader can rely on it.
 
-    ``application``: its name, if it is one. ``suspects``: the versions since whose installation that has fallen sick.
+    ``application``: the application's name, if the member is one. ``suspects``: the package versions after whose
+    installation that application became unhealthy.
     """
 
     component: str
@@ -37,32 +38,32 @@ class MemberHealth:
 
     @property
     def complaint(self) -> str:
-        """Its name, and what is wrong with it."""
-        way = f" (to go on regardless, add --despite {self.application} to holdfast patch)"
-        return f"{self.name}: {self.reason or self.state}{way if self.application else ''}"
+        """The member's name and its problem, as a message."""
+        hint = f" (to go on regardless, add --despite {self.application} to holdfast patch)"
+        return f"{self.name}: {self.reason or self.state}{hint if self.application else ''}"
 
     @property
     def works(self) -> bool:
-        """Whether it is known to serve."""
+        """Whether the member is known to be serving."""
         return self.state in (State.OK, State.DEGRADED)
 
     @property
     def faults(self) -> list[str]:
-        """What a turn has to excuse while it is sick: each of its ``minor`` units, or else the whole member."""
+        """The names that a turn must excuse if the member is unhealthy: its ``minor`` units, or else the member."""
         return [f"{self.name} {unit}" for unit in self.minor] or [self.name]
 
     def is_excused(self, turn: Turn) -> bool:
-        """Whether it is no worse than a turn allows."""
-        known = self.name in turn.excused or all(each in turn.excused for each in self.faults)
-        return known or (self.works and self.application in turn.ailing)
+        """Return whether the member is no less healthy than ``turn`` allows."""
+        is_listed = self.name in turn.excused or all(fault in turn.excused for fault in self.faults)
+        return is_listed or (self.works and self.application in turn.ailing)
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    """The cluster as ``host`` sees it. ``silent``: why hosts gave no answer.
+    """The cluster's health as seen from ``host``. ``silent``: an error message for each host that did not answer.
 
-    Other hosts that are being patched (``patching``), whose turn has ``failed``, and hosts ``locked`` by an operator.
-    ``rejected``: versions from which a host was rolled back.
+    ``patching``, ``failed``: other hosts whose turn is in progress, or has failed. ``locked``: hosts locked by an
+    operator. ``rejected``: package versions that some host has rolled back.
     """
 
     host: str
@@ -76,108 +77,129 @@ class ClusterHealth:
     @property
     def sick(self) -> list[MemberHealth]:
         """The members that are not healthy."""
-        return [each for each in self.members if each.state != State.OK]
+        return [member for member in self.members if member.state != State.OK]
 
     @property
     def ailing(self) -> tuple[str, ...]:
-        """The applications that are sick on some host."""
-        return tuple(sorted({each.application for each in self.sick if each.application}))
+        """The applications that are unhealthy on some host."""
+        return tuple(sorted({member.application for member in self.sick if member.application}))
 
     @property
     def standbys(self) -> Counter[str]:
-        """By component, how many members its leader can rely on."""
-        return Counter(each.component for each in self.members if each.standby)
+        """The number of standbys that the leader can rely on, by component."""
+        return Counter(member.component for member in self.members if member.standby)
 
 
 def against_beginning(
     view: ClusterHealth, scheduled: bool, despite: Collection[str] = (), versions: Collection[str] = ()
 ) -> list[str]:
-    """A turn begins only when all that applications depend on is healthy, and nobody else is at work.
+    """Return objections to beginning a turn: vital members must be healthy, and no other change in progress.
 
-    A sick application objects only if it has something to lose here: by the restart, or by the ``versions`` to come.
+    An unhealthy application objects only if the restart of this host, or the new ``versions``, would endanger it.
     """
     return [
         *_absent(view),
         *(f"patching has stopped at {host}" for host in view.failed),
         *(["an operator is changing the cluster"] if scheduled and view.locked else []),
-        *(each.complaint for each in view.sick if each.vital and not each.application),
+        *(member.complaint for member in view.sick if member.vital and not member.application),
         *_last_server(view, despite),
         *(
-            f"since the same update, {each.complaint}"
-            for each in _at_stake(view, despite)
-            if any(version in versions for version in each.suspects)
+            f"since the same update, {member.complaint}"
+            for member in _at_stake(view, despite)
+            if any(version in versions for version in member.suspects)
         ),
     ]
 
 
 def against_leaving(view: ClusterHealth, despite: Collection[str] = ()) -> list[str]:
-    """A host that may be broken itself can leave, unless it still does work that another host has stopped doing."""
-    # What is unknown here may be the last one that works.
-    own = [each for each in view.members if each.host == view.host and each.vital]
-    here = {each.component for each in own if each.works or each.state == State.UNKNOWN}
-    idle = (each for each in view.sick if each.host != view.host and not each.works and not each.application)
+    """Return objections to draining this host. It may be broken itself, but must not cover for a failed member."""
+    # A local member in an unknown state may be the last one that works.
+    local_members = [member for member in view.members if member.host == view.host and member.vital]
+    local_components = {member.component for member in local_members if member.works or member.state == State.UNKNOWN}
+    not_serving = (
+        member for member in view.sick if member.host != view.host and not member.works and not member.application
+    )
     return [
         *_absent(view),
-        *(each.complaint for each in idle if each.component in here),
+        *(member.complaint for member in not_serving if member.component in local_components),
         *_last_server(view, despite),
     ]
 
 
 def _at_stake(view: ClusterHealth, despite: Collection[str]) -> list[MemberHealth]:
     """Return the other hosts' members of the applications that work on this host."""
-    here = {each.application for each in view.members if each.host == view.host and each.works} - {"", *despite}
-    return [each for each in view.members if each.host != view.host and each.application in here]
+    local_applications = {
+        member.application for member in view.members if member.host == view.host and member.works
+    } - {"", *despite}
+    return [
+        member for member in view.members if member.host != view.host and member.application in local_applications
+    ]
 
 
 def _last_server(view: ClusterHealth, despite: Collection[str]) -> list[str]:
     others = _at_stake(view, despite)
-    served = {each.application for each in others if each.works}
-    idle = (each for each in others if each.application not in served)
-    return [f"only {view.host} still serves {each.application}; {each.complaint}" for each in idle]
+    served = {member.application for member in others if member.works}
+    unserved = (member for member in others if member.application not in served)
+    return [f"only {view.host} still serves {member.application}; {member.complaint}" for member in unserved]
 
 
 def against_ending(view: ClusterHealth, turn: Turn) -> list[str]:
-    """A turn ends when its host and all that customers depend on are as healthy as before, with as many standbys."""
-    sick = (each for each in view.sick if (each.vital or each.host == view.host) and not each.is_excused(turn))
-    return [*view.silent, *(each.complaint for each in sick), *missing_standbys(view, turn.standbys)]
+    """Return objections to ending a turn: local and vital members, and the standbys, must be as healthy as before."""
+    sick = (
+        member for member in view.sick if (member.vital or member.host == view.host) and not member.is_excused(turn)
+    )
+    return [*view.silent, *(member.complaint for member in sick), *missing_standbys(view, turn.standbys)]
 
 
-def missing_standbys(view: ClusterHealth, wanted: Mapping[str, int]) -> list[str]:
-    """A replica is healthy before commits may wait for it: taking another one away then would stop writes."""
-    have = view.standbys
-    return [f"{name} has {have[name]} of {count} standbys" for name, count in wanted.items() if have[name] < count]
+def missing_standbys(view: ClusterHealth, required: Mapping[str, int]) -> list[str]:
+    """Report missing standbys. A replica is healthy before it is synchronous; losing another then stops writes."""
+    current = view.standbys
+    return [
+        f"{name} has {current[name]} of {count} standbys" for name, count in required.items() if current[name] < count
+    ]
 
 
 def running_jobs(view: ClusterHealth, waited_s: float) -> list[str]:
-    """What a restart of this host would cut off, for as long as each may take."""
-    own = (each for each in view.members if each.host == view.host)
-    return [f"{what} is running" for each in own for what, timeout_s in each.busy.items() if timeout_s > waited_s]
+    """Report the local jobs that a restart would interrupt, each until ``waited_s`` reaches its timeout."""
+    local_members = (member for member in view.members if member.host == view.host)
+    return [
+        f"{job} is running"
+        for member in local_members
+        for job, timeout_s in member.busy.items()
+        if timeout_s > waited_s
+    ]
 
 
-def excused(view: ClusterHealth, last: Turn, back: bool = False, despite: Collection[str] = ()) -> tuple[str, ...]:
-    """Return the members and units whose sickness is not the fault of this host's updates, or does not count."""
+def excused(
+    view: ClusterHealth, last_turn: Turn, back: bool = False, despite: Collection[str] = ()
+) -> tuple[str, ...]:
+    """Return the members and units whose bad health is not caused by this host's updates, or is to be ignored."""
 
-    def blameless(each: MemberHealth) -> bool:
-        own = each.host == view.host
-        if last.unfinished:
-            return not own and each.state == State.DOWN
-        # In a rollback, what is down or hangs here is what has to come back.
-        if each.application:
-            return not each.works and (not (back and own) or each.name in last.excused)
-        return not (own and each.vital and each.state in (State.DOWN, State.UNKNOWN))
+    def is_blameless(member: MemberHealth) -> bool:
+        is_local = member.host == view.host
+        if last_turn.unfinished:
+            return not is_local and member.state == State.DOWN
+        # A rollback must bring back the local members that are down or hung.
+        if member.application:
+            return not member.works and (not (back and is_local) or member.name in last_turn.excused)
+        return not (is_local and member.vital and member.state in (State.DOWN, State.UNKNOWN))
 
     return (
-        *(last.excused if last.unfinished else ()),
-        *(fault for each in view.sick if blameless(each) for fault in each.faults),
-        *(each.name for each in view.members if each.application in despite),
+        *(last_turn.excused if last_turn.unfinished else ()),
+        *(fault for member in view.sick if is_blameless(member) for fault in member.faults),
+        *(member.name for member in view.members if member.application in despite),
     )
 
 
-def with_suspects(members: Sequence[MemberHealth], last: Turn) -> list[MemberHealth]:
-    """Return a host's members with their ``suspects``: an update may do its harm after the turn has ended."""
-    versions = () if last.back else tuple(each.pinned for each in last.updates)
-    worse = [each for each in members if each.application and each.state != State.OK and not each.is_excused(last)]
-    return [replace(each, suspects=versions) if each in worse else each for each in members]
+def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[MemberHealth]:
+    """Fill in the ``suspects`` of a host's members: an update may cause harm after its turn has ended."""
+    versions = () if last_turn.back else tuple(member.pinned for member in last_turn.updates)
+    newly_sick = [
+        member
+        for member in members
+        if member.application and member.state != State.OK and not member.is_excused(last_turn)
+    ]
+    return [replace(member, suspects=versions) if member in newly_sick else member for member in members]
 
 
 def _absent(view: ClusterHealth) -> list[str]:

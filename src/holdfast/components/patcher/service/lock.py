@@ -1,7 +1,7 @@
-"""The lock in the dcs by which hosts take turns on a schedule: a key with the name of its holder.
+"""The dcs lock that serialises scheduled patching: a key whose value is the holder's name.
 
 It has no lease, or the next host would begin while the holder hangs in its firmware. Hosts of the dcs take and
-release it for all others: whoever can write to the dcs can take over the databases.
+release it on behalf of the others, because write access to the dcs allows a takeover of the databases.
 """
 
 from holdfast.host.dcs import Data, Gateway, decoded, encoded
@@ -11,7 +11,7 @@ from .state import SETTINGS, Facts
 
 
 def take(facts: Facts, host: str) -> str:
-    """Take the lock for a host if it is free; return who holds it now. Raises DcsError."""
+    """Take the lock for ``host`` if it is free; return the current holder. Raises DcsError."""
     key = {"key": encoded(facts.key)}
     answer = _transaction(
         facts,
@@ -24,13 +24,13 @@ def take(facts: Facts, host: str) -> str:
     holder = decoded(answer["responses"][0]["response_range"]["kvs"][0]["value"])
     if holder in facts.addresses:
         return holder
-    # It has left the cluster.
+    # The holder has left the cluster.
     release(facts, holder)
     return take(facts, host)
 
 
 def release(facts: Facts, host: str) -> None:
-    """Release the lock if a host holds it. Raises DcsError."""
+    """Release the lock if ``host`` holds it. Raises DcsError."""
     key = {"key": encoded(facts.key)}
     _transaction(
         facts, compare=[key | {"target": "VALUE", "value": encoded(host)}], success=[{"request_delete_range": key}]

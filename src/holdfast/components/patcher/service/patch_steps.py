@@ -1,6 +1,6 @@
-"""One host's turn: prepare, leave, install, restart or reboot, return.
+"""One host's turn at patching: prepare, leave service, install, restart or reboot, return to service.
 
-Each phase is written down before it begins and is safe to repeat, so the turn goes on after a reboot or a power cut.
+Each phase is recorded before it begins and is safe to repeat, so the turn resumes after a reboot or a power cut.
 """
 
 import signal
@@ -27,30 +27,30 @@ from .state import CLAIM, COMMAND_TIMEOUT_S, Drain, Facts, GivenOrder, Outcome, 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # A service that starts and then crashes is healthy for a moment.
 STEADY_S = 5.0
-# An application that is sick for a moment, as while its workers move, must not be excused for a whole turn.
+# An application that is briefly unhealthy, as while its workers move, must not be excused for a whole turn.
 RECOVERY_S = 20.0
-# The pace of a member that catches up is reported this often.
+# The interval of progress reports while a member catches up.
 REPORT_S = 30.0
-# No scheduled turn begins later than this: the quiet hours are over.
+# A scheduled turn must begin within this time of its order, or the maintenance window is over.
 WINDOW_S = 4 * 3600.0
-# systemd ends a service that does not stop in its own time; workers may have hours.
+# systemd enforces each service's own stop timeout, which for workers may be hours.
 STOP_S = 86400.0
 TOUCHED = "holdfast patch --rollback brings the former versions back; holdfast patch tries again"
 UNTOUCHED = "No update was installed on this host"
 
 
-def work(facts: Facts, given: GivenOrder) -> None:
-    """Carry out an order, and write down how it ended."""
-    order, failure = given.order, ""
+def work(facts: Facts, given_order: GivenOrder) -> None:
+    """Carry out an order, and record its outcome."""
+    order, failure = given_order.order, ""
     try:
-        _carry_out(facts, given)
+        _carry_out(facts, given_order)
     except Exception as error:
-        # Whatever went wrong, the host must not stay out of use.
+        # After any error the host must return to service.
         traceback.print_exc()
         failure = str(error) if isinstance(error, Failed) else repr(error)
     turn = last_turn()
     if turn.unfinished:
-        # The lock stays, so no other host gets the update. What still works here counts for the quorums again.
+        # The lock stays, so no other host gets the update. Members that still work rejoin their quorums.
         _enter(turn, Phase.FAILED)
         _resume(facts)
     CLAIM.unlink(missing_ok=True)
@@ -63,10 +63,10 @@ def work(facts: Facts, given: GivenOrder) -> None:
     forget("order")
 
 
-def _carry_out(facts: Facts, given: GivenOrder) -> None:
-    order, turn = given.order, last_turn()
+def _carry_out(facts: Facts, given_order: GivenOrder) -> None:
+    order, turn = given_order.order, last_turn()
     if turn.phase in (Phase.DONE, Phase.FAILED):
-        turn = _begin(facts, given, turn)
+        turn = _begin(facts, given_order, turn)
     if not turn.unfinished:
         say("nothing to do")
         return
@@ -74,7 +74,9 @@ def _carry_out(facts: Facts, given: GivenOrder) -> None:
     if has_left := turn.phase is Phase.INSTALLING:
         _leave(facts, order)
         if turn.updates:
-            say(f"{'rolling back' if turn.back else 'installing'} {', '.join(each.name for each in turn.updates)}")
+            say(
+                f"{'rolling back' if turn.back else 'installing'} {', '.join(update.name for update in turn.updates)}"
+            )
             apt.install(turn.updates, turn.back, order.timeout_s)
         turn = _enter(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:
@@ -89,60 +91,69 @@ def _carry_out(facts: Facts, given: GivenOrder) -> None:
 
 def _enter(turn: Turn, phase: Phase) -> Turn:
     entered = replace(turn, phase=phase)
-    # Downloads and what the scripts of packages wrote: nobody else flushes them, and the next phase counts on them.
+    # The next phase relies on downloads and on files written by package scripts, which nothing else flushes.
     files.flush(*files.SYSTEM)
     save("turn", entered)
     return entered
 
 
-def _begin(facts: Facts, given: GivenOrder, last: Turn) -> Turn:
-    """Do all that interrupts nobody, and return the new turn; the last one when there is nothing to do."""
-    order = given.order
-    earlier = last.updates if order.back or last.unfinished else ()
-    fresh = () if order.back else apt.feasible(pending().updates) if order.scheduled else apt.resolve(order.pinned)
-    if not (earlier or fresh or last.unfinished or restarts.outdated() or restarts.reboot_reason()):
-        return last
-    updates = merged(earlier, fresh)
+def _begin(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> Turn:
+    """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
+    order = given_order.order
+    earlier_updates = previous_turn.updates if order.back or previous_turn.unfinished else ()
+    new_updates = (
+        () if order.back else apt.feasible(pending().updates) if order.scheduled else apt.resolve(order.pinned)
+    )
+    if not (
+        earlier_updates or new_updates or previous_turn.unfinished or restarts.outdated() or restarts.reboot_reason()
+    ):
+        return previous_turn
+    updates = merged(earlier_updates, new_updates)
     if not order.back:
         apt.prepare(updates)
     if order.scheduled:
-        _lock(facts, given.given_s)
-    # Claim first, then look: of two hosts that begin at once, at least one sees the other.
+        _lock(facts, given_order.given_s)
+    # Claim first, then check: of two hosts that begin at once, at least one sees the other.
     CLAIM.touch()
-    versions = {each.pinned for each in updates}
+    versions = {update.pinned for update in updates}
 
-    def objections(now: ClusterHealth) -> list[str]:
-        if order.back or last.unfinished:
-            return gate.against_leaving(now, order.despite)
-        return gate.against_beginning(now, order.scheduled, order.despite, versions)
+    def objections(health: ClusterHealth) -> list[str]:
+        if order.back or previous_turn.unfinished:
+            return gate.against_leaving(health, order.despite)
+        return gate.against_beginning(health, order.scheduled, order.despite, versions)
 
     view = _wait(facts, order.timeout_s, objections)
-    if view.ailing and not (order.back or last.unfinished):
+    if view.ailing and not (order.back or previous_turn.unfinished):
         time.sleep(RECOVERY_S)
         view = _wait(facts, order.timeout_s, objections)
-    if order.scheduled and (again := view.rejected & versions):
-        raise Failed(f"{', '.join(sorted(again))} was rolled back, so only holdfast patch installs it again")
-    base = last if order.back or last.unfinished else Turn(order.run, time.time())
-    standbys = last.standbys if last.unfinished else dict(view.standbys)
-    ailing = last.ailing if last.unfinished else view.ailing
-    excused = gate.excused(view, last, order.back, order.despite)
+    if order.scheduled and (rolled_back := view.rejected & versions):
+        raise Failed(f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast patch installs it again")
+    base = previous_turn if order.back or previous_turn.unfinished else Turn(order.run, time.time())
+    standbys = previous_turn.standbys if previous_turn.unfinished else dict(view.standbys)
+    ailing = previous_turn.ailing if previous_turn.unfinished else view.ailing
+    excused = gate.excused(view, previous_turn, order.back, order.despite)
     turn = replace(base, updates=updates, back=order.back, excused=excused, standbys=standbys, ailing=ailing)
-    for each in view.sick:
-        if each.application and each.is_excused(turn):
-            say(f"going on although {each.name} is sick: {each.reason or each.state}")
+    for member in view.sick:
+        if member.application and member.is_excused(turn):
+            say(f"going on although {member.name} is sick: {member.reason or member.state}")
     return _enter(turn, Phase.INSTALLING)
 
 
-def merged(earlier: Iterable[Update], fresh: Iterable[Update]) -> tuple[Update, ...]:
-    """Return the updates of a failed turn and of its next try as one: the way back leads to before both."""
-    found = {each.name: each for each in earlier}
-    return tuple((found | {each.name: replace(each, old=found.get(each.name, each).old) for each in fresh}).values())
+def merged(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
+    """Merge the updates of a failed turn and of its retry, so that a rollback restores the versions before both."""
+    by_name = {update.name: update for update in earlier_updates}
+    return tuple(
+        (
+            by_name
+            | {update.name: replace(update, old=by_name.get(update.name, update).old) for update in new_updates}
+        ).values()
+    )
 
 
 def _lock(facts: Facts, given_s: float) -> None:
-    """Wait for the lock. Raises Failed when its holder has failed, or the window is over."""
-    told = ""
-    # The window goes by the wall clock: the host may have been off since the order.
+    """Wait for the dcs lock. Raises Failed if the holder's turn has failed, or the maintenance window is over."""
+    logged_reason = ""
+    # Wall-clock time, because the host may have been off since the order.
     for _ in polls(FOREVER, LOCK_PAUSE_S):
         if time.time() >= given_s + WINDOW_S:
             break
@@ -150,19 +161,22 @@ def _lock(facts: Facts, given_s: float) -> None:
             holder = queries.ask_dcs(facts, "lock")["holder"]
             if holder == facts.host:
                 return
-            why, stopped = f"{holder} has the lock", queries.ask(queries.Progress, facts, holder, "progress").failed
+            reason, holder_failed = (
+                f"{holder} has the lock",
+                queries.ask(queries.Progress, facts, holder, "progress").failed,
+            )
         except Failed as error:
-            why, stopped = str(error), False
-        if stopped:
+            reason, holder_failed = str(error), False
+        if holder_failed:
             raise Failed(f"patching has stopped at {holder}")
-        if why != told:
-            say(f"waiting: {why}")
-            told = why
-    raise Failed(f"its turn did not come within {WINDOW_S / 3600:g} hours: {told or 'the host was off'}")
+        if reason != logged_reason:
+            say(f"waiting: {reason}")
+            logged_reason = reason
+    raise Failed(f"its turn did not come within {WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}")
 
 
 def _unlock(facts: Facts, order: Order) -> None:
-    """Release the lock if this host has it. When the dcs stays away, the next order does it."""
+    """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next order releases it."""
     for _ in polls(order.timeout_s, LOCK_PAUSE_S):
         with suppress(Failed):
             queries.ask_dcs(facts, "unlock")
@@ -170,13 +184,13 @@ def _unlock(facts: Facts, order: Order) -> None:
 
 
 def _leave(facts: Facts, order: Order, settled: bool = False) -> None:
-    """Move roles and customers to the other hosts. ``settled``: the drains have had their time already."""
-    begun_s = time.monotonic()
-    view = _wait(facts, FOREVER, lambda now: gate.running_jobs(now, time.monotonic() - begun_s))
+    """Switch over this host's leaders and drain its traffic. ``settled``: skip the wait after each drain."""
+    started_s = time.monotonic()
+    view = _wait(facts, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s))
     against_leaving = partial(gate.against_leaving, despite=order.despite)
     if against_leaving(view):
         view = _wait(facts, order.timeout_s, against_leaving)
-    leading = {each.component for each in view.members if each.host == facts.host and each.leads}
+    leading = {member.component for member in view.members if member.host == facts.host and member.leads}
     for member in facts.members:
         if member.switchover and member.name in leading:
             say(member.switchover.what)
@@ -185,7 +199,7 @@ def _leave(facts: Facts, order: Order, settled: bool = False) -> None:
             _wait(
                 facts,
                 order.timeout_s,
-                lambda now: against_leaving(now) + gate.missing_standbys(now, view.standbys),
+                lambda health: against_leaving(health) + gate.missing_standbys(health, view.standbys),
             )
     for member in facts.members:
         if member.drain:
@@ -199,27 +213,27 @@ def _drain(drain: Drain, settled: bool) -> None:
 
 
 def _restart(facts: Facts, turn: Turn) -> Turn:
-    """End all that may run old code. Does not return when that takes a reboot.
+    """Stop or restart everything that may run old code. Does not return if that takes a reboot.
 
-    All members stop, not only those with a replaced library: scripts and unit files leave no such trace, and an
-    update that keeps a service from starting must show now, at the first host.
+    All members stop, not only those with a replaced library: changed scripts and unit files cannot be detected that
+    way, and an update that keeps a service from starting must show up at the first host.
     """
     say("stopping the cluster's services on this host")
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(facts.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_S)
-    why = "the update took a reboot, too" if turn.back and turn.rebooted else ""
-    why = why or restarts.reboot_reason() or restarts.restart_outdated()
-    turn = _enter(replace(turn, rebooted=turn.rebooted or bool(why)), Phase.RETURNING)
-    if why:
-        say(f"rebooting: {why}")
+    reason = "the update took a reboot, too" if turn.back and turn.rebooted else ""
+    reason = reason or restarts.reboot_reason() or restarts.restart_outdated()
+    turn = _enter(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)
+    if reason:
+        say(f"rebooting: {reason}")
         commands.output(("systemctl", "reboot", "--check-inhibitors=no"), COMMAND_TIMEOUT_S)
         signal.pause()
     return turn
 
 
 def _resume(facts: Facts) -> None:
-    """Start all members as a boot does, and end the drains; the gate tells what did not work."""
+    """Start all members as at boot, and undo the drains. Errors are left for the health gate to report."""
     if facts.services:
         commands.systemctl("reset-failed", "--", *facts.services)
         commands.systemctl("start", "--no-block", "--", *facts.services)
@@ -229,17 +243,21 @@ def _resume(facts: Facts) -> None:
 
 
 def _return(facts: Facts, order: Order, turn: Turn) -> None:
-    """Put the host back into use, and wait until it counts again. Raises Failed with the last journal lines."""
+    """Return the host to service, and wait until it is healthy. Raises Failed with the last journal lines."""
 
     def objections(view: ClusterHealth) -> list[str]:
-        wanted = [
+        required_services = [
             name
-            for each in facts.members
-            if f"{each.name}@{facts.host}" not in turn.excused and each.application not in turn.ailing
-            for name in each.services
-            if f"{each.name}@{facts.host} {name}" not in turn.excused
+            for member in facts.members
+            if f"{member.name}@{facts.host}" not in turn.excused and member.application not in turn.ailing
+            for name in member.services
+            if f"{member.name}@{facts.host} {name}" not in turn.excused
         ]
-        return [*(f"{name} does not run" for name in _idle(wanted)), *_sshd(facts), *gate.against_ending(view, turn)]
+        return [
+            *(f"{name} does not run" for name in _idle(required_services)),
+            *_sshd(facts),
+            *gate.against_ending(view, turn),
+        ]
 
     say("starting the cluster's services")
     _resume(facts)
@@ -259,27 +277,27 @@ def _idle(services: Sequence[str]) -> list[str]:
 
 
 def _sshd(facts: Facts) -> list[str]:
-    """An update that locks operators out must not reach a second host."""
+    """Object if sshd is unreachable: an update that locks operators out must not reach a second host."""
     with suppress(OSError), socket.create_connection((facts.addresses[facts.host], facts.ssh_port), 10):
         return []
     return ["sshd does not answer"]
 
 
 def _wait(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]) -> ClusterHealth:
-    """Return the first view without objections. Raises Failed. The timeout restarts while a member makes progress."""
-    gate_clock, told, told_s = GateClock(timeout_s, time.monotonic()), "", 0.0
+    """Poll the cluster's health until no objection is left. Progress restarts the timeout. Raises Failed."""
+    gate_clock, logged, logged_s = GateClock(timeout_s, time.monotonic()), "", 0.0
 
-    def passes() -> ClusterHealth | None:
-        nonlocal told, told_s
-        if not (found := objections(view := queries.health(facts))):
+    def poll() -> ClusterHealth | None:
+        nonlocal logged, logged_s
+        if not (reasons := objections(view := queries.health(facts))):
             return view
-        work, now_s = {member.name: member.work for member in view.sick if member.work}, time.monotonic()
-        gate_clock.update(work.items(), any(member.lasting for member in view.members), now_s)
+        progress, now_s = {member.name: member.work for member in view.sick if member.work}, time.monotonic()
+        gate_clock.update(progress.items(), any(member.lasting for member in view.members), now_s)
         if gate_clock.is_over:
-            raise Failed(f"{gate_clock.failure}: {'; '.join(found)}")
-        if found[0] != told or (work and now_s - told_s >= REPORT_S):
-            told, told_s = found[0], now_s
-            say(f"waiting: {told}" + (f"  {gate_clock.describe(work)}" if timeout_s < FOREVER else ""))
+            raise Failed(f"{gate_clock.failure}: {'; '.join(reasons)}")
+        if reasons[0] != logged or (progress and now_s - logged_s >= REPORT_S):
+            logged, logged_s = reasons[0], now_s
+            say(f"waiting: {logged}" + (f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else ""))
         return None
 
-    return wait_until("the cluster's health", passes, FOREVER, PAUSE_S)
+    return wait_until("the cluster's health", poll, FOREVER, PAUSE_S)

@@ -1,4 +1,4 @@
-"""Which updates are open on this host, and since when."""
+"""Find this host's pending updates, and record since when they are pending."""
 
 import os
 import platform
@@ -13,14 +13,14 @@ from holdfast.model.updates import Pending, Update
 from . import apt, restarts
 from .state import last_turn, load, save
 
-# By source package, as an operator's computer has told them (`audit/exposure.py`).
+# By source package, as uploaded from an operator's computer (`audit/exposure.py`).
 Vulnerabilities = Mapping[str, Mapping[str, Any]]
 
 
 class OpenUpdates(NamedTuple):
     """For `holdfast status`: when apt's lists were fetched, and since when each package lacks a security update.
 
-    ``unknown``: which updates the last look could not find out.
+    ``unknown``: a message about updates that the last check could not determine.
     """
 
     fetched_s: float
@@ -34,8 +34,8 @@ def _recorded() -> OpenUpdates:
 
 
 def pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
-    """Return what patching would do: for some packages, for all, or else for security. Raises Failed."""
-    # Lists that were never fetched get old from the first try on.
+    """Return what patching would do for ``names``, for ``everything``, or by default for security. Raises Failed."""
+    # If the lists were never fetched, their age counts from the first attempt.
     save("open", _recorded())
     try:
         skipped = apt.fetch_lists()
@@ -45,32 +45,32 @@ def pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
     unknown = f"updates from {', '.join(skipped)} are left out, as its lists could not be fetched" if skipped else ""
     save("open", _recorded()._replace(fetched_s=time.time(), unknown=unknown))
     newer, held, security = note_open()
-    wanted = [each.pinned for each in newer if everything or each.name in (names or security)]
+    selected = [update.pinned for update in newer if everything or update.name in (names or security)]
     return Pending(
-        updates=apt.resolve(wanted),
+        updates=apt.resolve(selected),
         held=held,
         outdated=() if names else restarts.outdated(),
-        reboot="" if names and not wanted else restarts.reboot_reason(),
+        reboot="" if names and not selected else restarts.reboot_reason(),
         last=last_turn(),
-        absent=tuple(sorted(set(names) - {each.name for each in apt.installed()})),
+        absent=tuple(sorted(set(names) - {package.name for package in apt.installed()})),
     )
 
 
 def note_open() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
-    """Write down what `holdfast status` shows; return all updates, those kept back, and those for security."""
+    """Record the data for `holdfast status`; return all updates, and the names of held and of security updates."""
     packages = apt.installed()
     vulnerable = still_open(load(dict[str, Any], "holes") or {}, packages, os.uname().release)
     newer, held = apt.upgrades()
-    # A package that somebody holds is vulnerable all the same.
+    # A held package is still vulnerable.
     possible = apt.upgrades("--ignore-hold")[0] if held else newer
     # Some vulnerabilities are fixed by a point release only.
-    affected = {each.name for each in packages if each.source.partition("-signed")[0] in vulnerable}
-    security = {each.name for each in possible if each.security or each.name in affected}
+    affected = {package.name for package in packages if package.source.partition("-signed")[0] in vulnerable}
+    security = {update.name for update in possible if update.security or update.name in affected}
     if len(security) < len(possible):
         security |= _superseded()
-    known = _recorded()
-    since_s = {name: known.since_s.get(name, time.time()) for name in sorted(security)}
-    save("open", known._replace(since_s=since_s, holes=vulnerable))
+    recorded = _recorded()
+    since_s = {name: recorded.since_s.get(name, time.time()) for name in sorted(security)}
+    save("open", recorded._replace(since_s=since_s, holes=vulnerable))
     return newer, held, security
 
 
@@ -79,11 +79,11 @@ def _superseded() -> set[str]:
     archive = f"{platform.freedesktop_os_release()['VERSION_CODENAME']}-security"
     # apt refuses the name of an archive that is not among its sources.
     with suppress(Failed):
-        return {each.name for each in apt.upgrades("--target-release", archive)[0] if each.security}
+        return {update.name for update in apt.upgrades("--target-release", archive)[0] if update.security}
     return set()
 
 
 def still_open(known: Vulnerabilities, packages: Sequence[apt.Installed], kernel: str) -> Vulnerabilities:
-    """Return the known vulnerabilities whose version is still installed; of kernels: still runs."""
-    present = {("linux", kernel), *((each.source, each.source_version) for each in packages)}
-    return {source: each for source, each in known.items() if (source, each["version"]) in present}
+    """Return the known vulnerabilities whose version is still installed or, for the kernel, still running."""
+    present = {("linux", kernel), *((package.source, package.source_version) for package in packages)}
+    return {source: details for source, details in known.items() if (source, details["version"]) in present}

@@ -1,4 +1,4 @@
-"""What hosts ask each other: one word, answered by a line of JSON. No question makes a host change itself."""
+"""Queries between hosts: one word, answered by a line of JSON. No query changes the host that answers it."""
 
 import json
 import socket
@@ -31,7 +31,7 @@ CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
 
 class Progress(NamedTuple):
-    """How far a host is with patching; see `ClusterHealth`. ``members``: only when it was asked for their health."""
+    """A host's patching state; see `ClusterHealth`. ``members`` is filled only for the query ``health``."""
 
     patching: bool
     failed: bool
@@ -41,24 +41,24 @@ class Progress(NamedTuple):
 
 
 def health(facts: Facts) -> ClusterHealth:
-    """Ask all hosts how they are."""
+    """Query the health of all hosts."""
     answers, silent = peers.ask_all(facts.addresses, lambda host: ask(Progress, facts, host, "health"))
-    others = {host: each for host, each in answers.items() if host != facts.host}
+    others = {host: answer for host, answer in answers.items() if host != facts.host}
     return ClusterHealth(
         host=facts.host,
-        members=[replace(member, host=host) for host, each in answers.items() for member in each.members],
+        members=[replace(member, host=host) for host, answer in answers.items() for member in answer.members],
         silent=list(silent.values()),
-        patching=[host for host, each in others.items() if each.patching],
-        failed=[host for host, each in others.items() if each.failed],
-        locked=[host for host, each in answers.items() if each.locked],
-        rejected=frozenset(version for each in answers.values() for version in each.rejected),
+        patching=[host for host, answer in others.items() if answer.patching],
+        failed=[host for host, answer in others.items() if answer.failed],
+        locked=[host for host, answer in answers.items() if answer.locked],
+        rejected=frozenset(version for answer in answers.values() for version in answer.rejected),
     )
 
 
 def ask_dcs(facts: Facts, question: str) -> dict[str, str]:
-    """Return the answer of the first host of the dcs that has one. Raises Failed."""
+    """Query the hosts of the dcs, this one first, and return the first answer. Raises Failed."""
     reasons = []
-    for host in sorted(facts.dcs, key=lambda each: each != facts.host):
+    for host in sorted(facts.dcs, key=lambda name: name != facts.host):
         try:
             return ask(dict[str, str], facts, host, question)
         except Failed as error:
@@ -66,46 +66,48 @@ def ask_dcs(facts: Facts, question: str) -> dict[str, str]:
     raise Failed("; ".join(reasons))
 
 
-def ask(kind: type[T], facts: Facts, host: str, question: str) -> T:
-    """Return the answer of a host. Raises Failed."""
+def ask(record_type: type[T], facts: Facts, host: str, question: str) -> T:
+    """Query a host, and return its answer as ``record_type``. Raises Failed."""
     try:
-        found = records.dump(_answer(facts, host, question)) if host == facts.host else _call(facts, host, question)
+        response = (
+            records.dump(_answer(facts, host, question)) if host == facts.host else _call(facts, host, question)
+        )
     except peers.TROUBLE as error:
         raise Failed(f"{host} does not answer: {error}") from error
-    if isinstance(found.get("error"), str):
-        raise Failed(f"{host}: {found['error']}")
-    return records.load(kind, found)
+    if isinstance(response.get("error"), str):
+        raise Failed(f"{host}: {response['error']}")
+    return records.load(record_type, response)
 
 
 def _call(facts: Facts, host: str, question: str) -> dict[str, Any]:
     address = facts.addresses[host]
-    with peers.dial((address, facts.port), address, peers.credentials(TLS), CONNECT_TIMEOUT_S) as link:
-        link.sendall(question.encode())
-        return next(peers.receive(dict[str, Any], link, ANSWER_TIMEOUT_S))
+    with peers.dial((address, facts.port), address, peers.credentials(TLS), CONNECT_TIMEOUT_S) as connection:
+        connection.sendall(question.encode())
+        return next(peers.receive(dict[str, Any], connection, ANSWER_TIMEOUT_S))
 
 
 def serve(facts: Facts) -> None:
-    """Answer the connection on standard input, if a host of the cluster has made it. Runs without privileges."""
+    """Serve the connection on standard input if it comes from a host of the cluster. Runs unprivileged."""
     peers.Server(TLS, partial(_reply, facts), CONNECT_TIMEOUT_S).answer(socket.socket(fileno=0))
 
 
-def _reply(facts: Facts, link: ssl.SSLSocket) -> None:
-    certificate: Any = link.getpeercert()
+def _reply(facts: Facts, connection: ssl.SSLSocket) -> None:
+    certificate: Any = connection.getpeercert()
     for host, address in facts.addresses.items():
         if ("IP Address", address) in certificate["subjectAltName"]:
-            question = link.recv(64)
-            with socket.socket(socket.AF_UNIX) as local:
-                local.connect(ANSWERS)
-                local.sendall(host.encode() + b" " + question)
-                peers.send(link, next(peers.receive(dict[str, Any], local, ANSWER_TIMEOUT_S)))
+            question = connection.recv(64)
+            with socket.socket(socket.AF_UNIX) as local_socket:
+                local_socket.connect(ANSWERS)
+                local_socket.sendall(host.encode() + b" " + question)
+                peers.send(connection, next(peers.receive(dict[str, Any], local_socket, ANSWER_TIMEOUT_S)))
 
 
-def look_up(facts: Facts, local: socket.socket) -> None:
-    """Answer the question that `serve` passes on as ``HOST WORD``, and close the connection. Runs as root."""
-    with local:
-        asker, _, question = local.recv(256).decode(errors="replace").partition(" ")
+def look_up(facts: Facts, local_socket: socket.socket) -> None:
+    """Answer the query that `serve` forwards as ``HOST WORD``, and close the connection. Runs as root."""
+    with local_socket:
+        asker, _, question = local_socket.recv(256).decode(errors="replace").partition(" ")
         if asker in facts.addresses:
-            peers.send(local, _answer(facts, asker, question))
+            peers.send(local_socket, _answer(facts, asker, question))
 
 
 def _answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str] | dict[str, LiveRelease]:
@@ -133,14 +135,14 @@ def _progress(members: Sequence[MemberHealth] = ()) -> Progress:
         patching=CLAIM.exists() or turn.phase not in (Phase.DONE, Phase.FAILED),
         failed=turn.phase is Phase.FAILED,
         locked=OPERATORS_LOCK.exists() and bool(OPERATORS_LOCK.read_text()),
-        rejected=[each.pinned for each in turn.updates if turn.back],
+        rejected=[update.pinned for update in turn.updates if turn.back],
         members=members,
     )
 
 
 def _members(facts: Facts) -> list[MemberHealth]:
     probes = json.loads(Path(facts.probes).read_text())
-    found = readings(probes, stretch=True)
+    by_member = readings(probes, stretch=True)
     members = [
         MemberHealth(
             component=member.name,
@@ -157,7 +159,7 @@ def _members(facts: Facts) -> list[MemberHealth]:
             work=_measured(reading.work, [probe for probe in probes if probe["member"] == member.name]),
         )
         for member in facts.members
-        for reading in [found.get(member.name, Reading(State.OK))]
+        for reading in [by_member.get(member.name, Reading(State.OK))]
     ]
     return with_suspects(members, last_turn())
 

@@ -1,6 +1,6 @@
 """At boot: keep an application off if this host has missed a release, or was reverted to an old snapshot.
 
-Without an answer the application starts, because a host that is left alone must serve. The check then goes on.
+If no host answers, the application starts, because a sole survivor must serve. The check then keeps retrying.
 """
 
 from contextlib import suppress
@@ -16,13 +16,13 @@ from .releases import LiveRelease, is_outvoted, read_live_releases
 from .state import Facts, LocalMember
 
 RETRY_S = 30.0
-# Workers may finish what they have begun.
+# Lets workers finish their current jobs.
 STOP_TIMEOUT_S = 3600.0
 
 
 def check_releases(facts: Facts) -> None:
     """Compare releases until each one is confirmed or disabled. Raises Failed."""
-    # The other hosts may stay away for any time.
+    # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
         is_settled = _compare(facts)
         notify("READY=1")
@@ -31,19 +31,19 @@ def check_releases(facts: Facts) -> None:
 
 
 def _compare(facts: Facts) -> bool:
-    """Disable outdated releases. Returns False if a later answer could show another one."""
+    """Disable outdated releases. Returns False if a later answer could reveal another outdated one."""
     answers, silent = peers.ask_all(
         facts.addresses.keys() - {facts.host},
         lambda host: queries.ask(dict[str, LiveRelease], facts, host, "releases"),
     )
     live, is_settled = read_live_releases(), True
     for member in (member for member in facts.members if member.name in live):
-        own = live[member.name]
+        local_release = live[member.name]
         others = {host: releases[member.name] for host, releases in answers.items() if member.name in releases}
-        if is_outvoted(own, others, others):
+        if is_outvoted(local_release, others, others):
             is_settled = False
-            if is_outvoted(own, others, _find_serving(facts, member, list(others))):
-                _disable(member, own)
+            if is_outvoted(local_release, others, _find_serving(facts, member, list(others))):
+                _disable(member, local_release)
         elif silent and not others:
             is_settled = False
     return is_settled
@@ -59,9 +59,9 @@ def _find_serving(facts: Facts, member: LocalMember, hosts: list[str]) -> set[st
 
 
 def _disable(member: LocalMember, release: LiveRelease) -> None:
-    """Mask the link, as systemd masks a unit. That outlasts a reboot, and the next apply sets it right."""
+    """Stop the application and point its link to /dev/null. That survives a reboot; the next apply repairs it."""
     with suppress(locks.Busy), locks.locked(APPLY_LOCK, 0):
-        # An apply may have come in between.
+        # An apply may have changed the release meanwhile.
         if read_live_releases().get(member.name) == release:
             commands.output(("systemctl", "stop", *member.services), STOP_TIMEOUT_S)
             files.link(Path(release.link), "/dev/null")

@@ -1,4 +1,4 @@
-"""Which releases are live on this host, and whether the other hosts have moved on."""
+"""Read this host's live releases, and decide whether other hosts have superseded them."""
 
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -24,11 +24,11 @@ def read_live_releases() -> dict[str, LiveRelease]:
     }
 
 
-def is_outvoted(own: LiveRelease, others: Mapping[str, LiveRelease], serving: Collection[str]) -> bool:
-    """Tell whether more of the other hosts serve a release that went live later than have this one.
+def is_outvoted(local: LiveRelease, others: Mapping[str, LiveRelease], serving: Collection[str]) -> bool:
+    """Return whether, of the other hosts, more serve a later release than have the ``local`` one.
 
     ``serving``: hosts where the application works. A broken release must not displace the last good one.
     """
-    agreeing = [host for host, release in others.items() if release.folder == own.folder]
-    later = [host for host, release in others.items() if host not in agreeing and release.since_s > own.since_s]
+    agreeing = [host for host, release in others.items() if release.folder == local.folder]
+    later = [host for host, release in others.items() if host not in agreeing and release.since_s > local.since_s]
     return sum(host in serving for host in later) > len(agreeing)

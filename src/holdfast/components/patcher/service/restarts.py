@@ -1,7 +1,7 @@
-"""What still runs old code after an update, and whether only a reboot helps.
+"""Find the services that still run old code after an update, and decide whether the host must reboot.
 
-Not `needrestart -b`: its package brings Perl and hooks into apt, where one changed setting would restart a database
-outside any gate. It also judges kernels by version and skips services by its own list, so little of this would go.
+`needrestart -b` is not used: it needs Perl and hooks into apt, where one changed setting would restart a database
+outside any gate. It also compares kernels by version and has its own exclusions, so it would save little code.
 """
 
 import re
@@ -15,24 +15,24 @@ from .state import COMMAND_TIMEOUT_S, say
 RESTART_TIMEOUT_S = 600.0
 _REPLACED = re.compile(r"^\S+ ..x. .* /usr/.* \(deleted\)$", re.MULTILINE)
 _SERVICE = re.compile(r"/system\.slice/(?:[^/\n]+\.slice/)*([^/\n]+\.service)")
-# A restart of these cuts off their clients or the network, or repeats the set-up of the machine.
+# Restarting these disconnects their clients or the network, or repeats the machine's initial setup.
 _FRAGILE = ("dbus", "systemd-logind", "networking", "ifup@", "NetworkManager", "cloud-", "rc-local")
 
 
 def outdated() -> tuple[str, ...]:
-    """Return the services of the whole host that run a program or library which is no longer on the disk."""
-    found = set()
+    """Return all services on the host that run a program or library which has been replaced or deleted."""
+    services = set()
     for process in Path("/proc").glob("[0-9]*"):
-        # It may have ended.
+        # The process may have exited.
         with suppress(OSError):
             service = _SERVICE.search((process / "cgroup").read_text())
             if service and _REPLACED.search((process / "maps").read_text(errors="replace")):
-                found.add(service[1])
-    return tuple(sorted(name for name in found if not name.startswith("holdfast-patch")))
+                services.add(service[1])
+    return tuple(sorted(name for name in services if not name.startswith("holdfast-patch")))
 
 
 def reboot_reason() -> str:
-    """Say why the host must reboot; "" when it need not."""
+    """Return the reason why the host must reboot; "" if it need not."""
     booted = commands.systemctl("show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp").checked()
     # By time, not by version: microcode comes in the initrd, and a host that is set to boot an older kernel would
     # otherwise reboot at every run.
@@ -45,7 +45,7 @@ def reboot_reason() -> str:
 
 
 def restart_outdated() -> str:
-    """Restart the services that run old files; say why a reboot is needed all the same, or "". Raises Failed."""
+    """Restart the services that run old files; return a reason to reboot nevertheless, or "". Raises Failed."""
     if _REPLACED.search(Path("/proc/1/maps").read_text(errors="replace")):
         commands.output(("systemctl", "daemon-reexec"), COMMAND_TIMEOUT_S)
     if names := outdated():

@@ -1,4 +1,4 @@
-"""What the patcher knows of its host: the facts that the design gives it, and its state on disk."""
+"""The patcher's settings, which come from the design, and its state files."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -13,7 +13,7 @@ from holdfast.model.updates import Order, Turn
 T = TypeVar("T")
 SETTINGS, STATE = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
 LOG = STATE / "log"
-# There from the last check before a turn until its end: operators and other hosts keep off meanwhile.
+# Exists from the last check before a turn until the turn ends; it blocks operators and other hosts.
 CLAIM = Path("/run/holdfast-patch/turn")
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 # For a command that neither downloads nor installs anything.
@@ -21,7 +21,7 @@ COMMAND_TIMEOUT_S = 120.0
 
 
 class Switchover(NamedTuple):
-    """The command that moves a member's lead to another host."""
+    """The command that moves a member's leadership to another host. ``what`` describes it for the log."""
 
     argv: Sequence[str]
     what: str
@@ -29,7 +29,7 @@ class Switchover(NamedTuple):
 
 
 class Drain(NamedTuple):
-    """The commands that take a member out of use and bring it back."""
+    """The commands that take a member out of service (``out``) and return it (``back``)."""
 
     out: Sequence[str]
     back: Sequence[str]
@@ -51,9 +51,9 @@ class LocalMember(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What the design says. ``members``: in start order. ``probes``: the file with their probes.
+    """The settings from the design. ``members``: in start order. ``probes``: the path of the file with their probes.
 
-    ``dcs``: its endpoints by host, none without a schedule. ``key``: that of the lock there.
+    ``dcs``: its endpoints by host; empty without a schedule. ``key``: the lock's key in the dcs.
     """
 
     host: str
@@ -87,10 +87,10 @@ class Outcome(NamedTuple):
     scheduled: bool
 
 
-def load(kind: type[T], name: str) -> T | None:
-    """Return a state file, None if there is none. Raises Malformed."""
+def load(record_type: type[T], name: str) -> T | None:
+    """Read a state file; None if it does not exist. Raises Malformed."""
     with suppress(FileNotFoundError):
-        return records.read(kind, STATE / f"{name}.json")
+        return records.read(record_type, STATE / f"{name}.json")
     return None
 
 
@@ -111,16 +111,16 @@ def last_turn() -> Turn:
 
 @contextmanager
 def unflushed(name: str) -> Iterator[bool]:
-    """Run a block whose programs flush nothing, and flush after it. Yields whether a power cut ended it last time."""
-    boot = BOOT_ID.read_text()
-    cut = (load(dict[str, str], name) or {}).get("boot", boot) != boot
-    if not cut:
-        save(name, {"boot": boot})
+    """Flush to disk after a block whose programs do not. Yields whether a power cut interrupted the last attempt."""
+    boot_id = BOOT_ID.read_text()
+    was_interrupted = (load(dict[str, str], name) or {}).get("boot", boot_id) != boot_id
+    if not was_interrupted:
+        save(name, {"boot": boot_id})
     try:
-        yield cut
+        yield was_interrupted
     except Failed:
-        # What a cut has left is not repaired yet.
-        if not cut:
+        # After a power cut the marker stays, because the damage is not repaired yet.
+        if not was_interrupted:
             _flushed(name)
         raise
     _flushed(name)
@@ -132,7 +132,7 @@ def _flushed(name: str) -> None:
 
 
 def say(text: str) -> None:
-    """Tell the journal, and an operator who follows."""
+    """Write a line to the journal, and to the log that `holdfast patch` follows."""
     print(text, flush=True)
     with LOG.open("a") as file:
         file.write(f"{text}\n")

@@ -1,1 +1,1 @@
-"""Programs for servers: what is done with backups on a host."""
+"""pgbackrest-tool, the program that makes, tests and restores backups on a server."""

@@ -37,86 +37,101 @@ from .restored_copy import databases, open_copy, partial_restore, print_dump
 from .restoring import archive_end, is_backed_up, restore, stanza_of, timelines_in
 from .wal import refill
 
-# They start and stop units. All others run as the user of the databases and repositories.
+# These verbs start and stop units. All others run as the owner of the databases and repositories.
 AS_ROOT = ("prove-now", "open", "give", "dump")
 
 
 def parse_arguments() -> argparse.Namespace:
-    """Return the arguments of the command line."""
+    """Parse the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    verbs = parser.add_subparsers(dest="verb", required=True)
+    subparsers = parser.add_subparsers(dest="verb", required=True)
     for name in ("run", "refill", "prove", "prove-now"):
-        verbs.add_parser(name)
-    verbs.add_parser("list").add_argument("--try", action="store_true", dest="thorough")
-    timed = verbs.add_parser("upkeep")
-    timed.add_argument("schedule")
-    timed.add_argument("term", nargs="?", default="")
-    restoring = verbs.add_parser("restore")
-    restoring.add_argument("data")
-    restoring.add_argument("what", choices=("latest", "immediate", "time", "xid", "lsn"))
-    restoring.add_argument("target", nargs="?", default="")
-    restoring.add_argument("--repo", type=int)
-    restoring.add_argument("--timeline", type=int)
-    restoring.add_argument("--database", default="", help="whose backup, when the folder is not its own")
+        subparsers.add_parser(name)
+    subparsers.add_parser("list").add_argument("--try", action="store_true", dest="thorough")
+    upkeep_parser = subparsers.add_parser("upkeep")
+    upkeep_parser.add_argument("schedule")
+    upkeep_parser.add_argument("term", nargs="?", default="")
+    restore_parser = subparsers.add_parser("restore")
+    restore_parser.add_argument("data")
+    restore_parser.add_argument("what", choices=("latest", "immediate", "time", "xid", "lsn"))
+    restore_parser.add_argument("target", nargs="?", default="")
+    restore_parser.add_argument("--repo", type=int)
+    restore_parser.add_argument("--timeline", type=int)
+    restore_parser.add_argument("--database", default="", help="whose backup, when the folder is not its own")
     for name in ("has-backup", "archive-end", "timelines"):
-        verbs.add_parser(name).add_argument("data")
-    opening, partial = verbs.add_parser("open"), verbs.add_parser("give", aliases=["dump"])
-    for verb in (opening, partial):
-        verb.add_argument("database")
-        verb.add_argument("wanted", nargs="+")
-        verb.add_argument("--timeline")
-    partial.add_argument("--part", nargs="+", required=True)
-    for verb in (restoring, opening, partial, verbs.choices["list"], verbs.choices["timelines"]):
-        verb.add_argument("--from", dest="folder", default="")
-    for verb in (restoring, opening, partial):
-        verb.add_argument("--lineage", default="", help="what the database's own program checks after the replay")
-    for verb in (restoring, verbs.choices["has-backup"]):
-        verb.add_argument("--require-all", action="store_true")
+        subparsers.add_parser(name).add_argument("data")
+    open_parser, partial_parser = subparsers.add_parser("open"), subparsers.add_parser("give", aliases=["dump"])
+    for subparser in (open_parser, partial_parser):
+        subparser.add_argument("database")
+        subparser.add_argument("wanted", nargs="+")
+        subparser.add_argument("--timeline")
+    partial_parser.add_argument("--part", nargs="+", required=True)
+    for subparser in (
+        restore_parser,
+        open_parser,
+        partial_parser,
+        subparsers.choices["list"],
+        subparsers.choices["timelines"],
+    ):
+        subparser.add_argument("--from", dest="folder", default="")
+    for subparser in (restore_parser, open_parser, partial_parser):
+        subparser.add_argument(
+            "--lineage", default="", help="what the database's own program checks after the replay"
+        )
+    for subparser in (restore_parser, subparsers.choices["has-backup"]):
+        subparser.add_argument("--require-all", action="store_true")
     return parser.parse_args()
 
 
 def main() -> None:
-    """Do what the words ask for; what fails is said in one sentence."""
-    given = parse_arguments()
-    if given.verb not in AS_ROOT:
+    """Run the verb on the command line; on failure, print the error and exit with a non-zero code."""
+    arguments = parse_arguments()
+    if arguments.verb not in AS_ROOT:
         commands.become((FOLDER / "tls").owner())
         os.chdir("/")
     try:
-        if given.verb == "restore":
-            target = (given.what, given.target, given.repo, given.database, given.timeline, given.folder)
-            restore(given.data, *target, require_all=given.require_all, lineage=given.lineage)
-        elif given.verb == "has-backup":
-            other_folder = databases()[stanza_of(given.data)].other_folder
-            print("yes" if is_backed_up(given.data, other_folder, require_all=given.require_all) else "no")
-        elif given.verb == "archive-end":
-            print(records.text(archive_end(given.data)))
-        elif given.verb == "timelines":
-            print(*timelines_in(given.data, given.folder))
-        elif given.verb == "prove":
-            run_restore_tests()
-        elif given.verb == "prove-now":
-            sys.exit(not restore_tests.run_now(UNIT, results))
-        elif given.verb in ("open", "give", "dump"):
-            wanted = (
-                *given.wanted,
-                f"--from={given.folder}",
-                f"--lineage={given.lineage}",
-                *(("--timeline", given.timeline) if given.timeline else ()),
+        if arguments.verb == "restore":
+            target = (
+                arguments.what,
+                arguments.target,
+                arguments.repo,
+                arguments.database,
+                arguments.timeline,
+                arguments.folder,
             )
-            if given.verb == "open":
-                open_copy(given.database, wanted)
-            elif given.verb == "dump":
-                print_dump(given.database, wanted, given.part[0])
+            restore(arguments.data, *target, require_all=arguments.require_all, lineage=arguments.lineage)
+        elif arguments.verb == "has-backup":
+            other_folder = databases()[stanza_of(arguments.data)].other_folder
+            print("yes" if is_backed_up(arguments.data, other_folder, require_all=arguments.require_all) else "no")
+        elif arguments.verb == "archive-end":
+            print(records.text(archive_end(arguments.data)))
+        elif arguments.verb == "timelines":
+            print(*timelines_in(arguments.data, arguments.folder))
+        elif arguments.verb == "prove":
+            run_restore_tests()
+        elif arguments.verb == "prove-now":
+            sys.exit(not restore_tests.run_now(UNIT, results))
+        elif arguments.verb in ("open", "give", "dump"):
+            recovery_arguments = (
+                *arguments.wanted,
+                f"--from={arguments.folder}",
+                f"--lineage={arguments.lineage}",
+                *(("--timeline", arguments.timeline) if arguments.timeline else ()),
+            )
+            if arguments.verb == "open":
+                open_copy(arguments.database, recovery_arguments)
+            elif arguments.verb == "dump":
+                print_dump(arguments.database, recovery_arguments, arguments.part[0])
             else:
-                partial_restore(given.database, wanted, tuple(given.part))
-        elif given.verb == "refill":
+                partial_restore(arguments.database, recovery_arguments, tuple(arguments.part))
+        elif arguments.verb == "refill":
             refill()
-        elif given.verb == "run":
+        elif arguments.verb == "run":
             back_up_now()
-        elif given.verb == "upkeep":
-            upkeep(given.schedule, given.term)
+        elif arguments.verb == "upkeep":
+            upkeep(arguments.schedule, arguments.term)
         else:
-            print(records.text(list_repositories(given.thorough, given.folder)))
+            print(records.text(list_repositories(arguments.thorough, arguments.folder)))
     except Failed as error:
         print(error, file=sys.stderr)
         sys.exit(error.EXIT_CODE if isinstance(error, OutdatedError) else 1)

@@ -1,4 +1,4 @@
-"""Backups into the repositories that this host serves: which kind is due, making it, and verifying it."""
+"""Schedule, make and verify backups in the repositories that this host serves."""
 
 import re
 import shutil
@@ -44,21 +44,21 @@ from .restoring import history_of
 from .sources import is_sound, mark_corrupt_sources, reachable_sources, write_settings
 from .wal import gaps, limit_archive, segments
 
-# One backup at a time; and the `Upkeep` that the probe reads.
+# The lock allows one backup at a time. The state file holds the `Upkeep` record that the probe reads.
 LOCK, UPKEEP = SPOOL / "upkeep.lock", SPOOL / "note.json"
-# WAL that is still missing after this time is lost: a repository that is back gets what it missed within a minute.
+# WAL that is still missing after this time is lost: a returning repository catches up within a minute.
 WAL_LOST_AFTER_S = 600.0
-# A backup that has been refused for so long may fill the disk as far as WAL may.
+# After this long without a backup, one may fill the disk up to the higher limit that applies to WAL.
 NEEDED_AFTER_S = 2 * DAY_S
-# A flagged backup is followed by a full one, but not day after day: nothing expires meanwhile.
+# A flagged backup is followed by a full one, but only this often in a row: nothing expires meanwhile.
 MAX_FLAGGED_FULLS = 3
 INVALID = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
-# A new leader's control file names the old timeline until its first checkpoint. The refused backup has forced one.
+# A new leader's control file names the old timeline until its first checkpoint, which the failed backup has forced.
 OLD_TIMELINE = "does not match pg_control timeline"
 NO_PRIMARY = "unable to find primary cluster"
-# A database that is down, or only just being made, is no fault of the backups, and reported by others. WAL that
-# arrives just now locks the repository for a moment.
+# A database that is down or still being created is no backup failure, and its own probes report it. Incoming WAL
+# briefly locks the repository.
 NOT_OURS = (
     NO_PRIMARY,
     "archive_mode must be enabled",
@@ -69,11 +69,12 @@ NOT_OURS = (
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """One database in one repository: when its ``newest`` clean backup ended; ``why`` the last one failed.
+    """The backup state of one database in one repository. Times are Unix times.
 
-    ``again``: when that may be retried. ``looked``: when the WAL was last searched for gaps. ``verified``: when all
-    files were last read; ``damaged``: the label of a backup that failed then; ``damaged_wal``: how many segments did.
-    ``flagged``: what is wrong with the very last backup.
+    ``newest``: the end of the newest clean backup. ``why``: the error of the last attempt; ``again``: the earliest
+    retry. ``looked``: the last search for WAL gaps. ``verified``: the last verification of all files; ``damaged``:
+    the label of a backup that failed it; ``damaged_wal``: the number of segments that did. ``flagged``: the fault of
+    the latest backup.
     """
 
     why: str = ""
@@ -88,47 +89,55 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Upkeep:
-    """What the last run found, and when. The keys are "STANZA NUMBER"."""
+    """The time and the results of the last run. ``kept`` is keyed by "STANZA NUMBER"."""
 
     at: float = 0
     kept: dict[str, Progress] = field(default_factory=dict)
 
 
 def back_up_now() -> None:
-    """Make a full backup of every database in every repository, after one that is under way. Raises Failed."""
+    """Wait for a running backup, then make a full backup of every database in every repository. Raises Failed."""
     with locks.locked(LOCK, DATA_TIMEOUT_S):
-        before = records.read_or(Upkeep, UPKEEP, Upkeep()).kept
-        # A new backup repairs no older one.
-        known = {name: Progress(damaged=each.damaged, damaged_wal=each.damaged_wal) for name, each in before.items()}
-        found = {name: try_backup(*each, "full", known.get(name, Progress())) for name, each in served().items()}
-        records.write(UPKEEP, Upkeep(time.time(), found))
+        previous = records.read_or(Upkeep, UPKEEP, Upkeep()).kept
+        # A new backup does not repair older ones, so their damage stays on record.
+        initial = {
+            name: Progress(damaged=progress.damaged, damaged_wal=progress.damaged_wal)
+            for name, progress in previous.items()
+        }
+        results = {
+            name: try_backup(*target, "full", initial.get(name, Progress())) for name, target in served().items()
+        }
+        records.write(UPKEEP, Upkeep(time.time(), results))
     if failures := [
-        f"{name}: {why}" for name, progress in found.items() if (why := progress.why or progress.flagged)
+        f"{name}: {reason}" for name, progress in results.items() if (reason := progress.why or progress.flagged)
     ]:
         raise Failed("; ".join(failures))
 
 
 def upkeep(schedule: str, term: str = "") -> None:
-    """Make the backups that are due, unless one is under way. ``term``: a file that changes at a switch of sites."""
+    """Make the backups that are due, unless one is running. ``term``: a file that changes at a site switch."""
     switched = Path(term).stat().st_mtime if Path(term).is_file() else 0.0
     limit_archives()
     with suppress(locks.Busy), locks.locked(LOCK, 0):
         upload_state()
-        before = in_term(records.read_or(Upkeep, UPKEEP, Upkeep()), switched)
-        found = {
-            name: back_up_if_due(*each, schedule, before.get(name, Progress()), switched)
-            for name, each in served().items()
+        previous = in_term(records.read_or(Upkeep, UPKEEP, Upkeep()), switched)
+        results = {
+            name: back_up_if_due(*target, schedule, previous.get(name, Progress()), switched)
+            for name, target in served().items()
         }
-        records.write(UPKEEP, Upkeep(time.time(), found))
+        records.write(UPKEEP, Upkeep(time.time(), results))
 
 
-def in_term(last: Upkeep, switched: float) -> dict[str, Progress]:
-    """Return the progress without the failures of an earlier term: its end may have cut a backup off."""
-    return {name: replace(each, why="", again=0) if last.at < switched else each for name, each in last.kept.items()}
+def in_term(last_run: Upkeep, switched: float) -> dict[str, Progress]:
+    """Return the progress without failures from before the site switch, which may have interrupted a backup."""
+    return {
+        name: replace(progress, why="", again=0) if last_run.at < switched else progress
+        for name, progress in last_run.kept.items()
+    }
 
 
 def served() -> dict[str, tuple[str, int]]:
-    """Return every stanza with every repository that this host makes backups for, by its key in `Upkeep`."""
+    """Return the (stanza, repository number) pairs that this host backs up, by their key in `Upkeep`."""
     return {f"{stanza} {number}": (stanza, number) for stanza in stanzas(OWN) for number in repositories(OWN)}
 
 
@@ -136,115 +145,121 @@ def local_folders() -> dict[int, Path]:
     """Return the repositories on this host's own disk, by their number."""
     options = settings(OWN)["global"]
     return {
-        each: Path(options[f"repo{each}-path"]) for each in repositories(OWN) if f"repo{each}-type" not in options
+        number: Path(options[f"repo{number}-path"])
+        for number in repositories(OWN)
+        if f"repo{number}-type" not in options
     }
 
 
 def limit_archives() -> None:
-    """Have those refuse WAL while the disk is nearly full: all of them get the same, and would stop the cluster."""
+    """Make local repositories refuse WAL while the disk is nearly full; the same WAL would fill all their hosts."""
     for folder in local_folders().values():
         limit_archive(folder, is_open=disks.used_percent(folder) < DISK_NEARLY_FULL_PERCENT)
 
 
-def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, switched: float = 0.0) -> Progress:
-    """Make the backup of a database that is due, if one is."""
+def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, switched: float = 0.0) -> Progress:
+    """Make a backup of a database if one is due, and return the updated progress."""
     now = time.time()
-    if now < known.again:
-        return known
+    if now < progress.again:
+        return progress
     try:
         answer = info(OWN, stanza, number)
-        made = current_backups(answer)
+        backups = current_backups(answer)
         # The WAL that the other site wrote is not in this archive.
-        kind = "full" if newest_end(made) < switched else due_kind(made, now, schedule)
-        if kind == "incr" and needs_new_base(made, read_test_results(OWN, stanza, number)):
+        kind = "full" if newest_end(backups) < switched else due_kind(backups, now, schedule)
+        if kind == "incr" and needs_new_base(backups, read_test_results(OWN, stanza, number)):
             kind = "full"
-        if known.damaged not in [each["label"] for each in made]:
-            known = replace(known, damaged="")
-        if not kind and now - known.looked > WAL_LOST_AFTER_S:
-            known = replace(known, looked=now)
-            # No WAL leads to the present from a backup that a restore has gone back behind.
-            is_abandoned = history_of(stanza, number, answer[0], None, OWN).has_abandoned(made[-1])
-            kind = "full" if is_abandoned or has_lost_wal(stanza, number, made[-1]["archive"]["start"], now) else ""
+        if progress.damaged not in [backup["label"] for backup in backups]:
+            progress = replace(progress, damaged="")
+        if not kind and now - progress.looked > WAL_LOST_AFTER_S:
+            progress = replace(progress, looked=now)
+            # After a restore to a point before the newest backup, no WAL leads from that backup to the present.
+            is_abandoned = history_of(stanza, number, answer[0], None, OWN).has_abandoned(backups[-1])
+            kind = (
+                "full" if is_abandoned or has_lost_wal(stanza, number, backups[-1]["archive"]["start"], now) else ""
+            )
     except Failed as error:
-        return replace(known, why=str(error))
+        return replace(progress, why=str(error))
     if not kind:
-        return with_newest(known, made)
-    found = try_backup(stanza, number, kind, known)
-    if any(words in found.why for words in NOT_OURS):
-        # No pause: the timer may have come just before the promotion that `site switch` waits for.
-        return replace(found, why="", again=0)
-    return found if found.why else verify_if_due(stanza, number, found)
+        return with_newest(progress, backups)
+    result = try_backup(stanza, number, kind, progress)
+    if any(message in result.why for message in NOT_OURS):
+        # No retry delay: the timer may have fired just before the promotion that `site switch` waits for.
+        return replace(result, why="", again=0)
+    return result if result.why else verify_if_due(stanza, number, result)
 
 
 def with_newest(progress: Progress, backups: list[Info]) -> Progress:
-    """Return the progress of a repository that has these backups, after a run without errors."""
+    """Return ``progress`` updated from a repository's ``backups``, after a run without errors."""
     faults = faults_of(backups, {})
     clean = [backup for backup in backups if backup["label"] not in faults]
     return replace(progress, why="", newest=newest_end(clean), flagged=newest_fault(backups, {}))
 
 
 def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
-    """Tell whether the next backup should be a full one, because an incremental one would inherit a fault."""
+    """Return whether the next backup should be a full one, because an incremental one would inherit a fault."""
     faults = faults_of(backups, tests)
     fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
     flagged_fulls = sum(label in faults for label in fulls[-MAX_FLAGGED_FULLS:])
     return backups[-1]["label"] in faults and flagged_fulls < MAX_FLAGGED_FULLS
 
 
-def due_kind(made: list[Info], now: float, schedule: str) -> str:
+def due_kind(backups: list[Info], now: float, schedule: str) -> str:
     """Return the kind of backup that is due: "full" once a week, "incr" on other days, or "" for none."""
-    if made and made[-1]["timestamp"]["start"] > now + SKEW_S:
-        # A clock was wrong. pgBackRest refuses and says so, which is better than no backups in silence.
+    if backups and backups[-1]["timestamp"]["start"] > now + SKEW_S:
+        # A clock was wrong. pgBackRest will fail with an error, which is better than silently making no backups.
         return "full"
-    if made and not is_backup_due(now, schedule, made[-1]["timestamp"]["start"]):
+    if backups and not is_backup_due(now, schedule, backups[-1]["timestamp"]["start"]):
         return ""
-    last_full = max((each["timestamp"]["start"] for each in made if each["type"] == "full"), default=0)
+    last_full = max((backup["timestamp"]["start"] for backup in backups if backup["type"] == "full"), default=0)
     return "full" if is_due(now, last_full, WEEK_S) else "incr"
 
 
 def has_lost_wal(stanza: str, number: int, since: str, now: float) -> bool:
-    """Tell whether WAL after a segment has been missing for so long that it will not arrive any more."""
-    there = segments(OWN, stanza, number, since)
-    return any(now - there[after] > WAL_LOST_AFTER_S for _, after in gaps(there))
+    """Return whether WAL after the segment ``since`` has been missing so long that it will not arrive."""
+    archived = segments(OWN, stanza, number, since)
+    return any(now - archived[after] > WAL_LOST_AFTER_S for _, after in gaps(archived))
 
 
-def verify_if_due(stanza: str, number: int, known: Progress) -> Progress:
-    """Once a week, read every file of a repository on this host's own disk. Reading another one may cost money."""
+def verify_if_due(stanza: str, number: int, progress: Progress) -> Progress:
+    """Verify every file of a local repository once a week. Reading a remote repository may cost money."""
     now = time.time()
-    # Only reading tells that damaged WAL has expired: after each backup, then.
-    is_watched = known.damaged_wal and not known.damaged
-    if number not in local_folders() or not (is_watched or is_due(now, known.verified, WEEK_S)):
-        return known
+    # Only verification shows that damaged WAL has expired, so repeat it after each backup.
+    is_watched = progress.damaged_wal and not progress.damaged
+    if number not in local_folders() or not (is_watched or is_due(now, progress.verified, WEEK_S)):
+        return progress
     try:
-        # It ends with 0 whatever it finds.
-        said = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL)
-        for label in INVALID.findall(said):
-            # One without a readable manifest takes no annotation, and cannot be restored either.
+        # verify exits with 0 even if it finds damage.
+        stdout = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL)
+        for label in INVALID.findall(stdout):
+            # A backup without a readable manifest cannot be annotated, but cannot be restored either.
             with suppress(Failed):
                 flag_backup(stanza, number, label, "has damaged files in the repository")
     except Failed as error:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
-        return known
-    known = replace(known, verified=now, damaged=next(iter(INVALID.findall(said)), ""), damaged_wal=invalid_wal(said))
-    # An incremental backup on top of a damaged one is worth nothing.
-    return try_backup(stanza, number, "full", known) if known.damaged else known
+        return progress
+    progress = replace(
+        progress, verified=now, damaged=next(iter(INVALID.findall(stdout)), ""), damaged_wal=invalid_wal(stdout)
+    )
+    # An incremental backup on top of a damaged one is useless.
+    return try_backup(stanza, number, "full", progress) if progress.damaged else progress
 
 
-def invalid_wal(said: str) -> int:
-    """Return how many WAL segments `verify` has found damaged."""
-    return sum(int(total) - int(valid) for total, valid in WAL_CHECKED.findall(said))
+def invalid_wal(stdout: str) -> int:
+    """Return the number of damaged WAL segments in the output of `verify`."""
+    return sum(int(total) - int(valid) for total, valid in WAL_CHECKED.findall(stdout))
 
 
-def try_backup(stanza: str, number: int, kind: str, known: Progress) -> Progress:
-    """Make a backup; a failure is returned, not raised."""
-    begun = time.time()
+def try_backup(stanza: str, number: int, kind: str, progress: Progress) -> Progress:
+    """Make a backup and expire old ones. A failure is recorded in the returned progress, not raised."""
+    started = time.time()
     try:
         back_up(stanza, number, kind)
         expire(stanza, number)
-        return with_newest(known, current_backups(info(OWN, stanza, number)))
+        return with_newest(progress, current_backups(info(OWN, stanza, number)))
     except Failed as error:
         print(f"{stanza}: {error}", flush=True)
-        return replace(known, why=str(error), again=retry_at(begun, time.time(), was_retry=bool(known.why)))
+        return replace(progress, why=str(error), again=retry_at(started, time.time(), was_retry=bool(progress.why)))
 
 
 def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
@@ -257,7 +272,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     clean_ends = {backup["label"]: backup["timestamp"]["stop"] for backup in backups if backup["label"] not in faults}
     option = f"repo{number}-retention-full"
     keep_s = settings(OWN).getint("global", option) * DAY_S
-    # On a full disk the pause in the backups must count: only expiry can end it.
+    # On a full disk the time without backups must count towards retention: only expiry lets them resume.
     start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
     fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
     base = max((index for index, label in enumerate(fulls) if clean_ends.get(label, start) < start), default=None)
@@ -267,77 +282,77 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     pgbackrest(OWN, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
 
 
-def within_room(path: Path, stanza: str, number: int, *words: str) -> str:
+def within_room(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
     """Run a backup, and return its warnings. One that would fill this host's disk is removed. Raises Failed."""
     folder = local_folders().get(number)
-    argv, limit = (PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words), BACKUPS_REFUSED_PERCENT
+    argv, limit = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments), BACKUPS_REFUSED_PERCENT
     if folder and disks.refuses_backups(folder):
         limit_archive(folder, is_open=True)
         try:
             expire(stanza, number, is_disk_full=True)
         finally:
             limit_archives()
-        # WAL goes on arriving, and expires only behind a newer backup.
+        # WAL keeps arriving, and can expire only after a newer backup.
         if time.time() - newest_end(current_backups(info(OWN, stanza, number))) > NEEDED_AFTER_S:
             limit = DISK_NEARLY_FULL_PERCENT
 
-    def refusal() -> str:
-        # The timer does not run while a backup does.
+    def check_disk() -> str:
+        # The timer, which normally does this, does not fire during a backup.
         limit_archives()
         return disks.refuses_backups(folder, limit) if folder else ""
 
     try:
-        return checked(disks.run_backup(argv, DATA_STALL, refusal))
+        return checked(disks.run_backup(argv, DATA_STALL, check_disk))
     except disks.NoRoom:
-        # A backup gets its manifest last. No other one runs: we hold the lock.
-        for each in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():
-            if not (each / "backup.manifest").exists():
-                shutil.rmtree(each, ignore_errors=True)
+        # The manifest is written last, and our lock excludes other backups: a folder without one is a leftover.
+        for backup_dir in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():
+            if not (backup_dir / "backup.manifest").exists():
+                shutil.rmtree(backup_dir, ignore_errors=True)
         raise
 
 
 def back_up(stanza: str, number: int, kind: str) -> None:
     """Make one backup, and first the stanza if the repository has none. Raises Failed."""
-    if not any(found["archive"] for found in info(OWN, stanza, number)):
+    if not any(answer["archive"] for answer in info(OWN, stanza, number)):
         pgbackrest(OWN, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
-    begun = time.monotonic()
+    started = time.monotonic()
     sources = reachable_sources(stanza)
     if not sources:
         raise Failed(NO_PRIMARY)
     sound = [source for source in sources if is_sound(stanza, source)]
     suspect = [source for source in sources if source not in sound]
-    # Pages that are kept from an aborted backup are not checked again, and may be a corrupt member's.
+    # Pages resumed from an aborted backup are not checked again, and may come from a corrupt member.
     argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect else ()), "backup")
     with NamedTemporaryFile("w", dir=SPOOL) as file:
-        path = Path(file.name)
-        write_settings(path, stanza, sound or suspect)
+        config_path = Path(file.name)
+        write_settings(config_path, stanza, sound or suspect)
         try:
-            output = run_backup(path, stanza, number, argv)
+            output = run_backup(config_path, stanza, number, argv)
         except Failed as error:
             if NO_PRIMARY not in str(error) or not (sound and suspect):
                 raise
             # The leader must take part even if it is corrupt. The tables are still read from a sound replica.
-            write_settings(path, stanza, [*sound, *suspect])
-            output = run_backup(path, stanza, number, argv)
+            write_settings(config_path, stanza, [*sound, *suspect])
+            output = run_backup(config_path, stanza, number, argv)
     if damage := mark_corrupt_sources(stanza, sources, output):
         label = current_backups(info(OWN, stanza, number))[-1]["label"]
         flag_backup(stanza, number, label, f"has {damage}")
         print(f"{stanza}: backup {label} has {damage}", flush=True)
     else:
-        print(f"{stanza}: {kind} backup made in {time.monotonic() - begun:.0f} s", flush=True)
+        print(f"{stanza}: {kind} backup made in {time.monotonic() - started:.0f} s", flush=True)
 
 
-def run_backup(path: Path, stanza: str, number: int, argv: tuple[str, ...]) -> str:
-    """Run a backup, a second time if its error has a remedy, and return its warnings. Raises Failed."""
+def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...]) -> str:
+    """Run a backup and return its warnings; retry once after errors that have a known remedy. Raises Failed."""
     try:
-        return within_room(path, stanza, number, *argv)
+        return within_room(config_path, stanza, number, *argv)
     except Failed as error:
         if "do not match stanza" in str(error):
             # The database was initialised again. The backups of the old one expire like any others.
             pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
         elif "timeout before standby" in str(error):
-            # `backup-standby=prefer` turns to the leader when no replica answers, but not when one lags.
+            # `backup-standby=prefer` falls back to the leader when no replica answers, but not when one lags.
             argv = ("--backup-standby=n", *argv)
         elif OLD_TIMELINE not in str(error):
             raise
-        return within_room(path, stanza, number, *argv)
+        return within_room(config_path, stanza, number, *argv)

@@ -1,4 +1,4 @@
-"""pgBackRest on this host: its settings, and how it is called."""
+"""Read pgBackRest's configuration on this host, and run its commands."""
 
 import configparser
 import json
@@ -13,15 +13,15 @@ from holdfast.host.restore_tests import RestoreTest
 
 PGBACKREST = "/usr/bin/pgbackrest"
 FOLDER = Path("/etc/pgbackrest")
-# The settings of this host as a database host, and as a repository host.
+# This host's configuration as a database host, and as a repository host.
 DATABASES, OWN = FOLDER / "pgbackrest.conf", FOLDER / "repository.conf"
 SPOOL = Path("/var/spool/pgbackrest")
 RESTORE_TESTS = SPOOL / "proofs.json"
 # For keys that must not stay on the disk of a cleared host.
 RUNTIME = Path("/run/pgbackrest")
-# For what only asks a repository, and for a TCP connection.
+# For commands that contact only a repository, and for a TCP connection.
 QUERY_TIMEOUT_S, CONNECT_TIMEOUT_S = 15, 3
-# For what also asks the database hosts, each of which may be off.
+# For commands that also contact the database hosts, any of which may be down.
 STANZA_TIMEOUT_S = 1800
 RETRIES = re.compile(r"raised from \S+ protocol: | \[\w+\] on \d+ retries .*")
 # A part of the JSON of `pgbackrest info`.
@@ -29,10 +29,10 @@ Info = dict[str, Any]
 
 
 def settings(path: Path) -> configparser.ConfigParser:
-    """Return the settings in a file; none if it is missing."""
-    found = configparser.ConfigParser(strict=False, interpolation=None, delimiters=("=",))
-    found.read(path)
-    return found
+    """Parse a configuration file. A missing file gives an empty configuration."""
+    config = configparser.ConfigParser(strict=False, interpolation=None, delimiters=("=",))
+    config.read(path)
+    return config
 
 
 def stanzas(path: Path) -> tuple[str, ...]:
@@ -47,29 +47,30 @@ def repositories(path: Path) -> tuple[int, ...]:
 
 
 def settings_from(folder: str, path: Path = DATABASES) -> Path:
-    """Return a file of settings whose repositories are another site's folder in each storage; ``path`` for none.
+    """Return a configuration file that points each off-site repository at another site's ``folder``.
 
-    It stays until the next boot: a recovery reads it for each segment. Nothing that writes is ever given it.
+    Returns ``path`` if ``folder`` is empty. The file stays until the next boot, because a recovery reads it for each
+    segment. It is never passed to a command that writes.
     """
     if not folder:
         return path
-    found, text, derived = settings(path), StringIO(), RUNTIME / f"from-{folder}.conf"
-    options = found["global"]
-    for name in [each for each in options if each.startswith("repo")]:
+    config, text, derived = settings(path), StringIO(), RUNTIME / f"from-{folder}.conf"
+    options = config["global"]
+    for name in [key for key in options if key.startswith("repo")]:
         repository, _, option = name.partition("-")
         if f"{repository}-type" not in options:
             del options[name]
         elif option == "path":
             options[name] = str(Path(options[name]).with_name(folder))
-    found.write(text, space_around_delimiters=False)
+    config.write(text, space_around_delimiters=False)
     files.replace(derived, text.getvalue(), 0o600)
     return derived
 
 
 def identity(path: Path, number: int) -> str:
-    """Return a name that stays with a repository. Its number passes to another one when the cluster file changes."""
-    found, options = settings(path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
-    return " ".join(filter(None, (found.get("global", f"repo{number}-{each}", fallback="") for each in options)))
+    """Return a stable name for a repository. Its number can be reassigned when the cluster file changes."""
+    config, options = settings(path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
+    return " ".join(filter(None, (config.get("global", f"repo{number}-{option}", fallback="") for option in options)))
 
 
 def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
@@ -78,19 +79,19 @@ def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
 
 
 def leads(stanza: str) -> bool:
-    """Tell whether the server of a database on this host runs, and follows no other."""
-    known = settings(DATABASES)
-    data = Path(known[stanza]["pg1-path"]) if stanza in known else Path("/nonexistent")
+    """Return whether a database's server runs on this host and is not a standby."""
+    config = settings(DATABASES)
+    data = Path(config[stanza]["pg1-path"]) if stanza in config else Path("/nonexistent")
     return (data / "postmaster.pid").exists() and not (data / "standby.signal").exists()
 
 
-def pgbackrest(path: Path, stanza: str, *words: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
-    """Run pgBackRest with a file of settings, and return what it prints. Raises Failed."""
-    return checked(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words), timeout_s))
+def pgbackrest(path: Path, stanza: str, *arguments: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
+    """Run pgBackRest with the configuration file ``path`` and return its stdout. Raises Failed."""
+    return checked(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *arguments), timeout_s))
 
 
 def checked(result: commands.Result) -> str:
-    """Return what pgBackRest has printed. Raises Failed with its own reason."""
+    """Return pgBackRest's stdout. Raises Failed with pgBackRest's error message, or TimedOut."""
     if result.timed_out:
         raise TimedOut(result.stderr)
     if not result.ok:
@@ -99,22 +100,27 @@ def checked(result: commands.Result) -> str:
 
 
 def reason(text: str) -> str:
-    """Return the first error that the engine names, on one line, without its number and the story of its retries."""
+    """Return the first error in pgBackRest's output as one line, without its code and the details of retries."""
     lines = RETRIES.sub("", text.partition("ERROR: ")[2]).splitlines()
     hints = [line.strip() for line in lines[1:] if line.startswith(" ")]
     return " ".join([lines[0].partition("]: ")[2] or lines[0], *hints[:2]]) if lines else ""
 
 
 def info(path: Path, stanza: str, number: int) -> list[Info]:
-    """Return what a repository says of a database. Raises Failed when it does not answer."""
-    found: list[Info] = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "info"))
-    return found
+    """Return a repository's `pgbackrest info` for a database. Raises Failed if the repository does not answer."""
+    stanza_infos: list[Info] = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "info"))
+    return stanza_infos
 
 
-def current_backups(answer: list[Info]) -> list[Info]:
+def current_backups(stanza_infos: list[Info]) -> list[Info]:
     """Return the backups in an `info`, oldest first, without those of a database that was since reinitialised."""
-    ids = ((found, found["db"][-1]["id"]) for found in answer if found["db"])
-    return [each for found, current in ids for each in found["backup"] if each["database"]["id"] == current]
+    current_ids = ((entry, entry["db"][-1]["id"]) for entry in stanza_infos if entry["db"])
+    return [
+        backup
+        for entry, current_id in current_ids
+        for backup in entry["backup"]
+        if backup["database"]["id"] == current_id
+    ]
 
 
 def newest_end(backups: list[Info]) -> float:

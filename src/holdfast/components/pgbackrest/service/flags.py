@@ -1,4 +1,4 @@
-"""Backups that are known to be bad. The repository records this, so that every host knows it, even a new one.
+"""Flag backups that are known to be bad. Flags are stored in the repository, so every host sees them, even a new one.
 
 Damaged pages and files are an annotation of the backup. Restore tests run on other hosts, perhaps while a backup has
 locked the annotations, so each result is an empty file: ``restore-tests/STANZA/FULL_BACKUP.failed`` or ``.passed``.
@@ -16,13 +16,13 @@ TESTS = "restore-tests"
 
 
 def flag_backup(stanza: str, number: int, label: str, fault: str) -> None:
-    """Record what is wrong with a backup. ``fault`` completes "backup LABEL …". Raises Failed."""
+    """Annotate a backup with its fault. ``fault`` completes the sentence "backup LABEL …". Raises Failed."""
     options = (f"--repo={number}", f"--set={label}", f"--annotation=fault={fault}")
     pgbackrest(OWN, stanza, *options, "annotate", timeout_s=STANZA_TIMEOUT_S)
 
 
 def faults_of(backups: Sequence[Info], tests: Mapping[str, bool]) -> dict[str, str]:
-    """Return what is wrong with each flagged backup, by label. ``tests``: see `read_test_results`."""
+    """Return the fault of each flagged backup, by label. ``tests`` is the result of `read_test_results`."""
     faults = dict[str, str]()
     for backup in backups:
         label = backup["label"]
@@ -50,7 +50,7 @@ def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
 
 
 def record_test_result(stanza: str, number: int, label: str, passed: bool) -> None:
-    """Record a restore test. It counts for a full backup and all that build on it. Raises Failed."""
+    """Record a restore test's result, which applies to a full backup and all backups based on it. Raises Failed."""
     name = f"{TESTS}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
     pgbackrest(DATABASES, stanza, f"--repo={number}", "--raw", "repo-put", name)
 

@@ -1,4 +1,4 @@
-"""The contents of all repositories that this host reaches."""
+"""List the contents of all repositories that this host can reach."""
 
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
@@ -31,17 +31,18 @@ from .engine import (
 from .flags import newest_fault, read_test_results
 from .wal import gaps, segments
 
-# The errors of a repository that answers, and has no backup.
+# The errors of a repository that is reachable but has no backup.
 EMPTY = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
-# Of two checks at once, one may have no WAL to switch. It then waits for a segment that a quiet database never ends.
+# Of two concurrent checks, one may have no WAL to switch, and then waits for a segment that an idle database never
+# completes.
 CHECK_LOCKS = defaultdict[str, Lock](Lock)
 
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """What one repository has of one database. ``proven``: when a restore test of it last passed on this host.
+    """One database's backups in one repository. ``proven``: when a restore test of them last passed on this host.
 
-    ``newest``: see `archived_until`; ``gaps``: see `unrestorable`; ``fault``: see `repository_fault`.
+    For ``newest`` see `archived_until`, for ``gaps`` see `unrestorable`, for ``fault`` see `repository_fault`.
     """
 
     stanza: str
@@ -55,62 +56,73 @@ class Listing:
 
 
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
-    """Return what every repository has, asked in parallel: a dead one takes its time."""
+    """List every repository, in parallel because an unreachable one is slow to fail."""
     path = settings_from(folder, DATABASES if DATABASES.exists() else OWN)
-    questions = [(stanza, number) for stanza in stanzas(path) for number in repositories(path)]
-    with ThreadPoolExecutor(max(len(questions), 1)) as pool:
-        return list(pool.map(lambda each: list_repository(path, each[0], each[1], thorough), questions))
+    pairs = [(stanza, number) for stanza in stanzas(path) for number in repositories(path)]
+    with ThreadPoolExecutor(max(len(pairs), 1)) as pool:
+        return list(pool.map(lambda pair: list_repository(path, pair[0], pair[1], thorough), pairs))
 
 
 def list_repository(path: Path, stanza: str, number: int, thorough: bool = False) -> Listing:
-    """Return what one repository has of one database. ``thorough``: a leader also checks that new WAL arrives."""
+    """List one database's backups in one repository. With ``thorough``, a leader also checks that new WAL arrives."""
     tests = read_restore_tests().get(stanza, {}) if path in (DATABASES, OWN) else {}
     listing = Listing(stanza, number, tests.get(identity(path, number), RestoreTest()).proven)
     try:
-        found = info(path, stanza, number)
-        made = current_backups(found)
-        if not made:
-            return replace(listing, error=why_none(found))
-        there = segments(path, stanza, number)
-        newest = archived_until(path, stanza, made, there)
-        fault = newest_fault(made, read_test_results(path, stanza, number))
-        listing = replace(listing, backups=made, newest=newest, gaps=unrestorable(made, there), fault=fault)
+        stanza_infos = info(path, stanza, number)
+        backups = current_backups(stanza_infos)
+        if not backups:
+            return replace(listing, error=why_none(stanza_infos))
+        arrival_times = segments(path, stanza, number)
+        newest = archived_until(path, stanza, backups, arrival_times)
+        fault = newest_fault(backups, read_test_results(path, stanza, number))
+        listing = replace(
+            listing, backups=backups, newest=newest, gaps=unrestorable(backups, arrival_times), fault=fault
+        )
         if thorough and leads(stanza):
-            check = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
+            check_arguments = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
             with CHECK_LOCKS[stanza]:
-                pgbackrest(FOLDER / f"push-{number}.conf", stanza, *check, timeout_s=STANZA_TIMEOUT_S)
+                pgbackrest(FOLDER / f"push-{number}.conf", stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S)
     except Failed as error:
         return replace(listing, error=str(error))
     return listing
 
 
-def why_none(found: list[Info]) -> str:
-    """Return why a repository has no backup. Its own status says more than that of the stanza."""
-    if not found:
+def why_none(stanza_infos: list[Info]) -> str:
+    """Return why a repository has no backup. Its own status is preferred, being more specific than the stanza's."""
+    if not stanza_infos:
         return EMPTY[0]
-    own = [each["status"]["message"] for each in found[0].get("repo", ()) if each["status"]["code"]]
-    return str(next(iter(own), found[0]["status"]["message"])).partition("\n")[0]
+    repository_errors = [
+        repository["status"]["message"]
+        for repository in stanza_infos[0].get("repo", ())
+        if repository["status"]["code"]
+    ]
+    return str(next(iter(repository_errors), stanza_infos[0]["status"]["message"])).partition("\n")[0]
 
 
-def archived_until(path: Path, stanza: str, made: list[Info], there: dict[str, float]) -> float:
+def archived_until(path: Path, stanza: str, backups: list[Info], arrival_times: dict[str, float]) -> float:
     """Return the time up to which a repository has every commit. Raises Failed if it has no WAL at all.
 
-    That is when its last segment was closed, which the database's own copy of the segment tells. On a host without
-    the database, or at the other site, it is when the segment arrived: a second later.
+    That is when its last segment was closed, which is the mtime of the database's own copy. On a host without the
+    database, or at the other site, the segment's arrival time is used, which is a second later.
     """
-    if not there:
+    if not arrival_times:
         raise Failed("its WAL is missing, so its backups cannot be restored")
-    last = max(there)
-    copy = Path(settings(path)[stanza]["pg1-path"], "pg_wal", last)
-    return max(newest_end(made), copy.stat().st_mtime if path in (DATABASES, OWN) and copy.exists() else there[last])
+    last_segment = max(arrival_times)
+    local_segment = Path(settings(path)[stanza]["pg1-path"], "pg_wal", last_segment)
+    return max(
+        newest_end(backups),
+        local_segment.stat().st_mtime
+        if path in (DATABASES, OWN) and local_segment.exists()
+        else arrival_times[last_segment],
+    )
 
 
-def unrestorable(made: list[Info], there: dict[str, float]) -> list[tuple[float, float]]:
-    """Return the periods for which WAL is missing. One that ends at 0 is open: no backup was made since."""
-    found = []
-    for before, after in gaps(name for name in there if name >= made[0]["archive"]["start"]):
-        ends = [each["timestamp"]["stop"] for each in made if each["archive"]["start"] >= after]
+def unrestorable(backups: list[Info], arrival_times: dict[str, float]) -> list[tuple[float, float]]:
+    """Return the periods for which WAL is missing. An end of 0 means that no backup was made since the gap."""
+    periods = []
+    for before, after in gaps(name for name in arrival_times if name >= backups[0]["archive"]["start"]):
+        later_ends = [backup["timestamp"]["stop"] for backup in backups if backup["archive"]["start"] >= after]
         # A backup can be restored up to its end, which comes a moment after the last WAL that it needs.
-        whole = [each["timestamp"]["stop"] for each in made if each["archive"]["stop"] <= before]
-        found.append((max([there[before], *whole]), min(ends, default=0.0)))
-    return found
+        earlier_ends = [backup["timestamp"]["stop"] for backup in backups if backup["archive"]["stop"] <= before]
+        periods.append((max([arrival_times[before], *earlier_ends]), min(later_ends, default=0.0)))
+    return periods

@@ -1,4 +1,4 @@
-"""A copy of a database beside production: for people to look into, or for a partial restore."""
+"""Restore a copy of a database beside production, for inspection or for a partial restore."""
 
 import os
 from dataclasses import dataclass
@@ -16,9 +16,9 @@ TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """``program`` runs and reads a copy of it. It is on so many ``hosts``. ``questions``: the user's checks.
+    """A database on this host. ``program`` runs and reads its copies; ``hosts`` is the number of its hosts.
 
-    ``other_folder``: where the other site has its off-site backups.
+    ``questions`` are the user's check queries. ``other_folder`` holds the other site's off-site backups.
     """
 
     program: str
@@ -33,7 +33,7 @@ def databases() -> dict[str, Database]:
 
 
 def copy_of(stanza: str, purpose: str) -> RestoredCopy:
-    """Return the copy of a database for a purpose, which is on the disk of the database itself."""
+    """Return the copy of a database for ``purpose``. Its folder lies beside the data directory, on the same disk."""
 
     def stop(folder: Path) -> None:
         if (folder / "PG_VERSION").exists():
@@ -43,32 +43,34 @@ def copy_of(stanza: str, purpose: str) -> RestoredCopy:
 
 
 def as_owner(*argv: str) -> str:
-    """Run a command as the user of the databases. Raises Failed."""
+    """Run a command as the databases' system user. Raises Failed."""
     return run(*(() if os.getuid() else ("runuser", "-u", (FOLDER / "tls").owner(), "--")), *argv)
 
 
 def restore_into(folder: Path, stanza: str, *target: str) -> None:
-    """Restore a backup, in a process that becomes the user of the databases. Raises Failed."""
+    """Restore a backup into ``folder``, in a process that switches to the databases' user. Raises Failed."""
     run(TOOL, "restore", str(folder), *target, "--database", stanza)
 
 
 def backup_bytes(stanza: str) -> int:
-    """Return the largest size that the newest backup of a database has in any repository that answers."""
-    newest = (each.backups[-1] for each in list_repositories() if each.stanza == stanza and each.backups)
-    return max((int(each["info"]["size"]) for each in newest), default=0)
+    """Return the size of a database's newest backup, as the maximum over all reachable repositories."""
+    newest_backups = (
+        listing.backups[-1] for listing in list_repositories() if listing.stanza == stanza and listing.backups
+    )
+    return max((int(backup["info"]["size"]) for backup in newest_backups), default=0)
 
 
 def open_copy(stanza: str, target: tuple[str, ...]) -> None:
     """Restore a copy, and leave it running. Raises Failed."""
     copy = copy_of(stanza, "copy")
-    server = (databases()[stanza].program, "start", str(copy.folder))
+    server_argv = (databases()[stanza].program, "start", str(copy.folder))
     properties = ("Type=forking", "TimeoutStartSec=infinity", "KillSignal=SIGINT")
-    with copy.opening(backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server, *properties) as folder:
+    with copy.opening(backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server_argv, *properties) as folder:
         restore_into(folder, stanza, *target)
 
 
 def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...]) -> None:
-    """Load a part of a copy into the running database. ``part``: as its program takes it. Raises Failed."""
+    """Load part of a copy into the running database. ``part`` is passed to `Database.program`. Raises Failed."""
     with copy_of(stanza, "part").temporary(backup_bytes(stanza)) as folder:
         restore_into(folder, stanza, *target)
         print(run(databases()[stanza].program, "give", str(folder), *part))
@@ -76,7 +78,7 @@ def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...])
 
 
 def print_dump(stanza: str, target: tuple[str, ...], name: str) -> None:
-    """Print one database of a copy. Raises Failed."""
+    """Restore a copy and write a dump of its database ``name`` to stdout. Raises Failed."""
     copy, size_bytes = copy_of(stanza, "dump"), backup_bytes(stanza)
     begin_dump(copy.folder, size_bytes)
     with copy.temporary(size_bytes) as folder:

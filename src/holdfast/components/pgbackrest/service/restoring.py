@@ -1,4 +1,4 @@
-"""Restoring a data directory from the repositories."""
+"""Restore a data directory from the repositories."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -32,20 +32,20 @@ from .flags import faults_of, read_test_results
 from .listing import why_none
 from .wal import LAST_SEGMENT, STORED, WAL_FOLDER, gaps, list_folders, segments
 
-# What a repository says that is well, but has no backup of a database: it does not know it, or has only its WAL.
+# The status codes of a healthy repository without a backup of a database: no such stanza, or only WAL.
 NO_BACKUP = (1, 2)
-# Left in the data directory: by it the database's own program tells a gap from the end of the WAL.
+# Written into the data directory, so that the database's own program can distinguish a gap from the end of the WAL.
 ARCHIVE_END = "archive_end.json"
-# The name of a timeline's history file, and a line of it: an ancestor, and the LSN at which that was left.
+# The name of a timeline's history file, and one of its lines: an ancestor timeline and the LSN of the fork.
 HISTORY, FORK = re.compile(r"[0-9A-F]{8}\.history"), re.compile(r"^(\d+)\t([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What led to a ``timeline``, as the ``text`` of its history file.
+    """The ancestry of a ``timeline``, as the ``text`` of its history file.
 
-    It judges only backups begun ``until`` then. One that was made on another timeline after the newest had forked
-    shows that the newest is the abandoned one: the engine must refuse that, not follow it from an older backup.
+    It applies only to backups started by the time ``until``. A backup made on another timeline after the newest one
+    forked shows that the newest was abandoned. pgBackRest must refuse that case, not follow it from an older backup.
     """
 
     timeline: int = 0
@@ -53,11 +53,13 @@ class History:
     until: float = inf
 
     def has_abandoned(self, backup: Info) -> bool:
-        """Tell whether a backup has changes that the timeline lacks, so that no WAL leads there from it."""
-        own = int(backup["archive"]["stop"][:8], 16)
-        if own >= self.timeline or backup["timestamp"]["start"] > self.until:
+        """Return whether a backup has changes that the timeline lacks, so that recovery from it cannot get there."""
+        backup_timeline = int(backup["archive"]["stop"][:8], 16)
+        if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.until:
             return False
-        return position(backup["lsn"]["stop"]) > position(dict(FORK.findall(self.text)).get(str(own), "0/0"))
+        return position(backup["lsn"]["stop"]) > position(
+            dict(FORK.findall(self.text)).get(str(backup_timeline), "0/0")
+        )
 
 
 def restore(
@@ -74,31 +76,40 @@ def restore(
 ) -> None:
     """Restore a data directory. A server that starts there replays the WAL up to the target, and is then promoted.
 
-    ``timeline``: where the target is, when it is not on the one that led to the present. ``folder``: another site's.
-    ``repository``: use only that one, and its newest backup even if that is flagged, as a restore test must.
-    ``require_all``: fail unless every repository answers. ``lineage``: passed on to the database's own program.
+    ``what`` is the type of the target. ``timeline`` is the target's, if that did not lead to the present. ``folder``
+    selects another site's backups. With ``repository``, only that one is used, and its newest backup even if flagged,
+    as a restore test requires. ``require_all`` fails unless every repository answers. ``lineage`` is passed on to the
+    database's own program.
     """
     if bool(target) != (what in ("time", "xid", "lsn")):
         raise Failed(f"restore to {what} takes {'no' if target else 'a'} target")
     stanza, path = database or stanza_of(data), settings_from(folder)
-    answered, reasons = ask_repositories(stanza, [repository] if repository else repositories(path), path)
-    if require_all and (unknown := reasons + unreadable(answered)):
+    infos, reasons = ask_repositories(stanza, [repository] if repository else repositories(path), path)
+    if require_all and (unknown := reasons + unreadable(infos)):
         raise Failed("; ".join(unknown))
-    reasons += [f"{location_of(n)}: {why_none([each])}" for n, each in answered.items() if not each["db"]]
-    histories = {number: history_of(stanza, number, each, timeline, path) for number, each in answered.items()}
+    reasons += [
+        f"{location_of(number)}: {why_none([stanza_info])}"
+        for number, stanza_info in infos.items()
+        if not stanza_info["db"]
+    ]
+    histories = {
+        number: history_of(stanza, number, stanza_info, timeline, path) for number, stanza_info in infos.items()
+    }
     choose = partial(candidates, what=what, target=target, timeline=timeline, histories=histories)
-    if not (backups := choose(answered)):
+    if not (backups := choose(infos)):
         raise Failed("; ".join(("no repository has a backup from before the recovery target", *reasons)))
     for reason in reasons:
         print(f"restoring without a repository that may have newer data: {reason}")
-    # One that was away while the database was created again has the WAL of another one.
-    system = system_of(answered[next(iter(backups))])
-    usable = {number: each for number, each in answered.items() if system_of(each) == system}
-    segment = max(newest_segment(stanza, number, each, timeline, path) for number, each in usable.items())
+    # A repository that was unreachable while the database was recreated holds the WAL of the former database.
+    system = system_of(infos[next(iter(backups))])
+    usable = {number: stanza_info for number, stanza_info in infos.items() if system_of(stanza_info) == system}
+    segment = max(
+        newest_segment(stanza, number, stanza_info, timeline, path) for number, stanza_info in usable.items()
+    )
     if folder and what == "time":
         # The end of another site's WAL does not mean that nothing was written later.
         segment = LAST_SEGMENT
-    # The end of the WAL is the engine's default, and needs no word on what to do there.
+    # Recovery to the end of the WAL is pgBackRest's default, and needs no target action.
     recovery = [] if what == "latest" else [f"--type={what}", "--target-action=promote"]
     recovery += [f"--target={target}"] if target else []
     recovery.append(f"--recovery-option=restore_command={restore_command(data, stanza, usable, path)}")
@@ -109,22 +120,22 @@ def restore(
 
 
 def clean_first(
-    stanza: str, answered: Mapping[int, Info], choose: Callable[[Mapping[int, Info]], dict[int, Info]], path: Path
+    stanza: str, infos: Mapping[int, Info], choose: Callable[[Mapping[int, Info]], dict[int, Info]], path: Path
 ) -> list[tuple[int, Info]]:
-    """Return the backups to try, each with its repository. ``choose``: `candidates` for the target. Raises Failed.
+    """Return (repository, backup) in the order to try. ``choose`` is `candidates` for the target. Raises Failed.
 
     An older clean backup comes before a flagged one, unless WAL is missing between them: that would lose commits.
     """
     faults, unflagged = {}, {}
-    for number, answer in answered.items():
-        faults[number] = faults_of(answer["backup"], read_test_results(path, stanza, number))
-        kept = [backup for backup in answer["backup"] if backup["label"] not in faults[number]]
-        unflagged[number] = answer | {"backup": kept}
-    newest, clean = list(choose(answered).items()), list(choose(unflagged).items())
+    for number, stanza_info in infos.items():
+        faults[number] = faults_of(stanza_info["backup"], read_test_results(path, stanza, number))
+        clean_backups = [backup for backup in stanza_info["backup"] if backup["label"] not in faults[number]]
+        unflagged[number] = stanza_info | {"backup": clean_backups}
+    newest, clean = list(choose(infos).items()), list(choose(unflagged).items())
     number, first = newest[0]
     if fault := faults[number].get(first["label"]):
         print(f"backup {first['label']} on {location_of(number)} {fault}: it is used only if no clean one will do")
-        archived = {name for number in answered for name in segments(path, stanza, number)}
+        archived = {name for number in infos for name in segments(path, stanza, number)}
         missing = gaps(name for name in archived if name <= first["archive"]["start"])
         unbroken_from = max((after for _, after in missing), default="")
         clean = [(number, backup) for number, backup in clean if backup["archive"]["start"] >= unbroken_from]
@@ -139,10 +150,10 @@ def restore_first(
     timeline: int | None,
     path: Path,
 ) -> Info:
-    """Restore the first of these backups that can be, and return it. Raises Failed with the reasons of all."""
+    """Try the backups in order and return the first one that restores. Raises Failed with the errors of all."""
     reasons = []
     for number, backup in backups:
-        words: tuple[str, ...] = (
+        arguments: tuple[str, ...] = (
             f"--pg1-path={data}",
             "--delta",
             f"--repo={number}",
@@ -150,199 +161,224 @@ def restore_first(
             *recovery,
         )
         if timeline:
-            # A number needs its history file, which a repository lacks that was added during that timeline.
+            # A numeric timeline needs its history file, which is missing in a repository added during that timeline.
             is_current = int(backup["archive"]["stop"][:8], 16) == timeline
-            words += (f"--target-timeline={'current' if is_current else timeline}",)
-        which = f"backup {backup['label']} on {location_of(number)}"
+            arguments += (f"--target-timeline={'current' if is_current else timeline}",)
+        description = f"backup {backup['label']} on {location_of(number)}"
         try:
-            pgbackrest(path, stanza, *words, "restore", timeout_s=DATA_STALL)
+            pgbackrest(path, stanza, *arguments, "restore", timeout_s=DATA_STALL)
         except Failed as error:
-            reasons.append(f"{error} ({which})")
+            reasons.append(f"{error} ({description})")
         else:
-            print("\n".join((*reasons, f"restored {which}")))
+            print("\n".join((*reasons, f"restored {description}")))
             return backup
     raise Failed("; ".join(reasons))
 
 
 def candidates(
-    answered: Mapping[int, Info], what: str, target: str, timeline: int | None, histories: Mapping[int, History]
+    infos: Mapping[int, Info], what: str, target: str, timeline: int | None, histories: Mapping[int, History]
 ) -> dict[int, Info]:
-    """Return each repository's last backup before a target, the newest first: that one needs the least WAL.
+    """Return each repository's last backup before a target, newest first, because the newest needs the least WAL.
 
-    The engine would take the first repository's, however old.
+    pgBackRest itself would take the first repository's backup, however old.
     """
 
-    def leads_there(backup: Info, answer: Info) -> bool:
+    def can_reach_target(backup: Info, stanza_info: Info) -> bool:
         # A repository may have missed a timeline that another one of the same database has.
-        known = (
-            histories.get(n, History()) for n, other in answered.items() if system_of(other) == system_of(answer)
+        known_histories = (
+            histories.get(number, History())
+            for number, other in infos.items()
+            if system_of(other) == system_of(stanza_info)
         )
-        history = max(known, key=lambda each: (each.timeline, -each.until), default=History())
+        history = max(known_histories, key=lambda entry: (entry.timeline, -entry.until), default=History())
         return precedes(backup, what, target, timeline) and not history.has_abandoned(backup)
 
-    found = [
+    last_backups = [
         (number, backup)
-        for number, each in answered.items()
-        for backup in [one for one in current_backups([each]) if leads_there(one, each)][-1:]
+        for number, stanza_info in infos.items()
+        for backup in [
+            candidate for candidate in current_backups([stanza_info]) if can_reach_target(candidate, stanza_info)
+        ][-1:]
     ]
-    return dict(sorted(found, key=lambda pair: -restorable_from(pair[1])))
+    return dict(sorted(last_backups, key=lambda pair: -restorable_from(pair[1])))
 
 
-def precedes(backup: Info, what: str, target: str, timeline: int | None) -> bool:
-    """Tell whether a backup had ended before a recovery target, as far as that can be known."""
+def precedes(backup: Info, target_type: str, target: str, timeline: int | None) -> bool:
+    """Return whether a backup ended before a recovery target, as far as that can be determined."""
     if timeline and int(backup["archive"]["stop"][:8], 16) > timeline:
         return False
-    if what == "time":
+    if target_type == "time":
         return restorable_from(backup) <= datetime.fromisoformat(target).timestamp()
-    return what != "lsn" or position(backup["lsn"]["stop"]) <= position(target)
+    return target_type != "lsn" or position(backup["lsn"]["stop"]) <= position(target)
 
 
 def restorable_from(backup: Info) -> float:
-    """Return the Unix time by which a backup had ended: the engine cuts off parts of a second."""
+    """Return the Unix time by which a backup had ended. pgBackRest truncates its timestamps to seconds."""
     return float(backup["timestamp"]["stop"] + 1)
 
 
 def position(lsn: str) -> list[int]:
-    """Return what LSNs are compared by."""
+    """Parse an LSN into a comparable value."""
     return [int(half, 16) for half in lsn.split("/")]
 
 
-def system_of(answer: Info) -> int | None:
-    """Return the system identifier of the database that a repository takes WAL of; None if it knows none."""
-    return answer["db"][-1]["system-id"] if answer["db"] else None
+def system_of(stanza_info: Info) -> int | None:
+    """Return the system identifier of a repository's current database; None if it has none."""
+    return stanza_info["db"][-1]["system-id"] if stanza_info["db"] else None
 
 
-def archive_of(answer: Info) -> Info | None:
-    """Return what a repository says of the present database's WAL."""
-    return next((each for each in answer["archive"] if each["database"]["id"] == answer["db"][-1]["id"]), None)
+def archive_of(stanza_info: Info) -> Info | None:
+    """Return the entry for the current database's WAL archive in a repository's `info`."""
+    return next(
+        (archive for archive in stanza_info["archive"] if archive["database"]["id"] == stanza_info["db"][-1]["id"]),
+        None,
+    )
 
 
-def history_of(stanza: str, number: int, answer: Info, timeline: int | None, path: Path) -> History:
-    """Return a repository's history of a timeline (None: its latest); an empty one if it gives none."""
-    if answer["db"] and (archive := archive_of(answer)):
-        top = f"archive/{stanza}/{archive['id']}"
-        # Without it a wrong backup may be tried, which the engine refuses.
+def history_of(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path) -> History:
+    """Return a repository's history of a timeline (None: its latest), or an empty history if none can be read."""
+    if stanza_info["db"] and (archive := archive_of(stanza_info)):
+        archive_folder = f"archive/{stanza}/{archive['id']}"
+        # Without the history a wrong backup may be tried, which pgBackRest then refuses.
         with suppress(Failed):
-            there = list_folders(path, stanza, number, [top])
-            name = f"{timeline:08X}.history" if timeline else max(filter(HISTORY.fullmatch, there), default="")
-            if name in there:
-                text = pgbackrest(path, stanza, f"--repo={number}", "repo-get", f"{top}/{name}")
-                return History(int(name[:8], 16), text, inf if timeline else there[name])
+            write_times = list_folders(path, stanza, number, [archive_folder])
+            name = f"{timeline:08X}.history" if timeline else max(filter(HISTORY.fullmatch, write_times), default="")
+            if name in write_times:
+                text = pgbackrest(path, stanza, f"--repo={number}", "repo-get", f"{archive_folder}/{name}")
+                return History(int(name[:8], 16), text, inf if timeline else write_times[name])
     return History()
 
 
-def newest_segment(stanza: str, number: int, answer: Info, timeline: int | None, path: Path = DATABASES) -> str:
+def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | None, path: Path = DATABASES) -> str:
     """Return a repository's newest segment on a timeline (None: the latest); "" if it has none. Raises Failed."""
-    archive = archive_of(answer)
+    archive = archive_of(stanza_info)
     if not archive or not archive["max"]:
         return ""
     if not timeline or int(archive["max"][:8], 16) == timeline:
         return str(archive["max"])
-    top, read = f"archive/{stanza}/{archive['id']}", partial(list_folders, path, stanza, number)
-    folders = (name for name in read([top]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline)
+    archive_folder, read = f"archive/{stanza}/{archive['id']}", partial(list_folders, path, stanza, number)
+    folders = (
+        name for name in read([archive_folder]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline
+    )
     for folder in sorted(folders, reverse=True):
-        if found := [stored[1] for name in read([f"{top}/{folder}"]) if (stored := STORED.fullmatch(name))]:
-            return max(found)
+        if segment_names := [
+            stored[1] for name in read([f"{archive_folder}/{folder}"]) if (stored := STORED.fullmatch(name))
+        ]:
+            return max(segment_names)
     return ""
 
 
 def restore_command(data: str, stanza: str, numbers: Iterable[int], path: Path = DATABASES) -> str:
-    """Return the command line by which a server gets a WAL file, from the first repository that has it.
+    """Return a `restore_command` that fetches a WAL file from the first repository that has it.
 
-    The engine's own asks all of them, and waits for a dead one half a minute, for each file again. It ends with 1 for
-    a file that is not there. Any other error is tried again, and then aborts the recovery by a status above 125: the
-    server would take a lower one for the end of the WAL.
+    pgBackRest's own command queries all repositories, and waits half a minute per file for an unreachable one. This
+    one exits with 1 if the file does not exist. Other errors are retried, and then abort the recovery with a status
+    above 125, because the server would take a lower one for the end of the WAL.
     """
-    get = f'{PGBACKREST} --config={path} --pg1-path={data} --stanza={stanza} --repo=$repo archive-get %f "%p"'
-    ask = f"for repo in {' '.join(map(str, numbers))}; do {get} && exit; [ $? = 1 ] || failed=yes; done"
-    return f'for pause in 2 8 20 0; do failed=; {ask}; [ "$failed" ] || exit 1; sleep $pause; done; exit 200'
+    archive_get = f'{PGBACKREST} --config={path} --pg1-path={data} --stanza={stanza} --repo=$repo archive-get %f "%p"'
+    try_all = f"for repo in {' '.join(map(str, numbers))}; do {archive_get} && exit; [ $? = 1 ] || failed=yes; done"
+    return f'for pause in 2 8 20 0; do failed=; {try_all}; [ "$failed" ] || exit 1; sleep $pause; done; exit 200'
 
 
 def ask_repositories(
     stanza: str, numbers: Sequence[int], path: Path = DATABASES
 ) -> tuple[dict[int, Info], list[str]]:
-    """Return what each repository that answers says of a database, by its number, and why the others do not."""
+    """Return a database's `info` from each reachable repository, by number, and the errors of the others."""
 
-    def ask(number: int) -> Info | str:
+    def query(number: int) -> Info | str:
         try:
             return info(path, stanza, number)[0]
         except Failed as error:
             return f"{location_of(number)}: {error}"
 
     with ThreadPoolExecutor(len(numbers)) as pool:
-        answers = dict(zip(numbers, pool.map(ask, numbers), strict=True))
-    answered = {number: each for number, each in answers.items() if not isinstance(each, str)}
-    return answered, [each for each in answers.values() if isinstance(each, str)]
+        answers = dict(zip(numbers, pool.map(query, numbers), strict=True))
+    infos = {number: answer for number, answer in answers.items() if not isinstance(answer, str)}
+    return infos, [answer for answer in answers.values() if isinstance(answer, str)]
 
 
 def is_backed_up(data: str, other_folder: str = "", *, require_all: bool = False) -> bool:
-    """Tell whether any repository has a backup of the database that belongs into a folder.
+    """Return whether any repository has a backup of the database whose data directory is ``data``.
 
-    Raises Failed when some did not answer, and none has one or ``require_all``: they may have the newest. Raises
-    OutdatedError when the other site may have a newer one, in ``other_folder``.
+    Raises Failed if some repositories did not answer, and either no other has a backup or ``require_all`` is set:
+    they may have the newest. Raises OutdatedError if the other site may have a newer backup in ``other_folder``.
     """
-    found, reasons = with_backups(stanza_of(data), DATABASES)
-    is_unknown = reasons and (require_all or not found)
+    infos, reasons = with_backups(stanza_of(data), DATABASES)
+    is_unknown = reasons and (require_all or not infos)
     if other_folder:
-        theirs, unanswered = with_backups(stanza_of(data), settings_from(other_folder))
-        refuse_outdated(last_backup_s(found), last_backup_s(theirs), other_folder, () if is_unknown else unanswered)
+        other_infos, other_reasons = with_backups(stanza_of(data), settings_from(other_folder))
+        refuse_outdated(
+            last_backup_s(infos), last_backup_s(other_infos), other_folder, () if is_unknown else other_reasons
+        )
     if is_unknown:
         raise Failed("; ".join(reasons))
-    return bool(found)
+    return bool(infos)
 
 
 def with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
-    """Return the answers of the repositories that have a backup, and why it is unknown of others."""
-    answered, reasons = ask_repositories(stanza, repositories(path), path)
-    reasons += unreadable(answered)
-    return {number: each for number, each in answered.items() if each["status"]["code"] == 0}, reasons
+    """Return the `info` of the repositories that have a backup, and the errors of those whose state is unknown."""
+    infos, reasons = ask_repositories(stanza, repositories(path), path)
+    reasons += unreadable(infos)
+    return {
+        number: stanza_info for number, stanza_info in infos.items() if stanza_info["status"]["code"] == 0
+    }, reasons
 
 
-def unreadable(answered: Mapping[int, Info]) -> list[str]:
-    """Return the errors of the repositories whose answer does not say whether they have backups."""
+def unreadable(infos: Mapping[int, Info]) -> list[str]:
+    """Return the errors of the repositories whose `info` does not show whether they have backups."""
     return [
-        f"{location_of(number)}: {why_none([answer])}"
-        for number, answer in answered.items()
-        if answer["status"]["code"] not in (0, *NO_BACKUP)
+        f"{location_of(number)}: {why_none([stanza_info])}"
+        for number, stanza_info in infos.items()
+        if stanza_info["status"]["code"] not in (0, *NO_BACKUP)
     ]
 
 
 def archive_end(data: str) -> dict[str, object]:
-    """Return the newest segment of the repositories that answer, their restore_command, and why others are silent."""
+    """Return the newest segment in the reachable repositories, their restore_command, and the others' errors."""
     stanza = stanza_of(data)
-    answers, reasons = with_backups(stanza, DATABASES)
-    segment = max((newest_segment(stanza, number, answer, None) for number, answer in answers.items()), default="")
-    return {"segment": segment, "restore_command": restore_command(data, stanza, answers), "silent": reasons}
+    infos, reasons = with_backups(stanza, DATABASES)
+    segment = max(
+        (newest_segment(stanza, number, stanza_info, None) for number, stanza_info in infos.items()), default=""
+    )
+    return {"segment": segment, "restore_command": restore_command(data, stanza, infos), "silent": reasons}
 
 
 def timelines_in(data: str, folder: str) -> list[int]:
-    """Return the timelines of which another site's folder has WAL. Raises Failed when no storage tells."""
+    """Return the timelines that have WAL in another site's folder. Raises Failed if no storage can be read."""
     stanza, path = stanza_of(data), settings_from(folder)
-    found, reasons = with_backups(stanza, path)
-    if reasons and not found:
+    infos, reasons = with_backups(stanza, path)
+    if reasons and not infos:
         raise Failed("; ".join(reasons))
-    tops = {n: f"archive/{stanza}/{archive['id']}" for n, each in found.items() if (archive := archive_of(each))}
-    names = (name for number, top in tops.items() for name in list_folders(path, stanza, number, [top]))
+    archive_folders = {
+        number: f"archive/{stanza}/{archive['id']}"
+        for number, stanza_info in infos.items()
+        if (archive := archive_of(stanza_info))
+    }
+    names = (
+        name
+        for number, archive_folder in archive_folders.items()
+        for name in list_folders(path, stanza, number, [archive_folder])
+    )
     return sorted({int(name[:8], 16) for name in names if WAL_FOLDER.fullmatch(name)})
 
 
-def last_backup_s(answered: Mapping[int, Info]) -> float:
-    """Return when the newest backup of some repositories ended; 0 for none."""
-    return max((newest_end(current_backups([each])) for each in answered.values()), default=0.0)
+def last_backup_s(infos: Mapping[int, Info]) -> float:
+    """Return the Unix time at which the newest backup in these repositories ended; 0 if there is none."""
+    return max((newest_end(current_backups([stanza_info])) for stanza_info in infos.values()), default=0.0)
 
 
 def location_of(number: int) -> str:
-    """Return where a repository is."""
+    """Return a repository's host or bucket, for messages."""
     options = settings(DATABASES)["global"]
-    words = (options.get(f"repo{number}-{name}") for name in ("host", "s3-bucket", "sftp-host"))
-    return next((each for each in words if each), "this host")
+    locations = (options.get(f"repo{number}-{name}") for name in ("host", "s3-bucket", "sftp-host"))
+    return next((location for location in locations if location), "this host")
 
 
 def stanza_of(data: str) -> str:
-    """Return what the database is called whose files are in a folder; of any other folder, the only one."""
-    found = settings(DATABASES)
+    """Return the stanza whose data directory is ``data``, or else the only stanza. Raises Failed."""
+    config = settings(DATABASES)
     names = stanzas(DATABASES)
-    own = [name for name in names if found[name]["pg1-path"] == data.rstrip("/")]
-    if not own and len(names) != 1:
+    matching = [name for name in names if config[name]["pg1-path"] == data.rstrip("/")]
+    if not matching and len(names) != 1:
         raise Failed(f"{data} belongs to no database that is backed up")
-    return (*own, *names)[0]
+    return (*matching, *names)[0]

@@ -1,7 +1,7 @@
-"""Directory listings of an SFTP repository, through ssh.
+"""List the directories of an SFTP repository through ssh.
 
-pgBackRest's `repo-ls` asks the server about each file, with any options: a round trip for every WAL segment. The
-`sftp` command does not, but rounds times to minutes. So this speaks the little of SFTP version 3 that it takes.
+Whatever its options, pgBackRest's `repo-ls` queries each file: one round trip per WAL segment. The `sftp` command
+does not, but rounds times to minutes. So this module implements the small part of SFTP version 3 that is needed.
 """
 
 import struct
@@ -16,29 +16,29 @@ from holdfast.host.errors import Failed
 INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
 OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
 VERSION = 3
-# The flags of a file's attributes: those before its times, each with its size in bytes; the times; the extensions.
+# Attribute flags: the fields that precede the times (with their sizes in bytes), the times, and the extensions.
 SKIPPED, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
-# What a shell prints at the login would be taken for the length of a huge packet.
+# A shell's output at login would be misread as the length of a huge packet.
 MAX_PACKET_BYTES = 1 << 24
 SSH_OPTIONS = (
     "BatchMode=yes",
     "IdentitiesOnly=yes",
     "StrictHostKeyChecking=yes",
     "UpdateHostKeys=no",
-    # A dead server is given up long before the timeout of a large listing.
+    # Detect a dead server long before the timeout of a large listing.
     "ConnectTimeout=10",
     "ServerAliveInterval=5",
 )
 
 
 def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: float) -> dict[str, float]:
-    """Return the names in folders of a repository, each with when it was written. Raises Failed.
+    """Return the modification time of every entry in folders of a repository, by name. Raises Failed.
 
-    ``options``: the repository's settings, without "repoN-". A folder that is not there is empty.
+    ``options`` are the repository's settings without the "repoN-" prefix. A missing folder counts as empty.
     """
     known_hosts = f"UserKnownHostsFile={options['sftp-known-host']}"
     login = ("-p", options["sftp-host-port"], "-l", options["sftp-host-user"], "-i", options["sftp-private-key-file"])
-    argv = ("ssh", "-F/dev/null", *(f"-o{each}" for each in (*SSH_OPTIONS, known_hosts)), *login)
+    argv = ("ssh", "-F/dev/null", *(f"-o{option}" for option in (*SSH_OPTIONS, known_hosts)), *login)
     with commands.started((*argv, "-s", "--", options["sftp-host"], "sftp"), timeout_s, stdin=commands.PIPE) as ssh:
         assert ssh.stdin
         assert ssh.stdout
@@ -46,21 +46,21 @@ def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: 
         session = Session(ssh.stdin, ssh.stdout)
         try:
             session.ask(INIT, number=VERSION)
-            return dict(each for folder in folders for each in session.entries(f"{options['path']}/{folder}"))
+            return dict(entry for folder in folders for entry in session.entries(f"{options['path']}/{folder}"))
         except (OSError, struct.error) as error:
             ssh.terminate()
-            said = ssh.stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
-            raise Failed(said or f"{options['sftp-host']} gives no answer in SFTP") from error
+            error_line = ssh.stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
+            raise Failed(error_line or f"{options['sftp-host']} gives no answer in SFTP") from error
 
 
 class Session:
-    """One request after the other. Raises OSError or struct.error when the connection is lost."""
+    """An SFTP session with one request at a time. Raises OSError or struct.error when the connection is lost."""
 
     def __init__(self, requests: IO[bytes], answers: IO[bytes]) -> None:
         self._requests, self._answers = requests, answers
 
     def ask(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
-        """Return the body of the answer; None if it says that there is nothing. Raises Failed for a refusal."""
+        """Send a request; return the reply's body, or None for OK, EOF or no such file. Raises Failed if refused."""
         packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _framed(argument))
         self._requests.write(_framed(packet))
         self._requests.flush()
@@ -72,7 +72,7 @@ class Session:
         return None
 
     def entries(self, folder: str) -> Iterator[tuple[str, float]]:
-        """Yield the names in a folder, each with when it was written."""
+        """Yield the name and modification time of each entry in a folder."""
         if opened := self.ask(OPENDIR, folder.encode()):
             handle = _string(opened)
             while answer := self.ask(READDIR, handle):
@@ -83,10 +83,10 @@ class Session:
 def _entry(answer: IO[bytes]) -> tuple[str, float]:
     name, _long_name, flags = _string(answer), _string(answer), _number(answer)
     answer.read(sum(size_bytes for flag, size_bytes in SKIPPED.items() if flags & flag))
-    _accessed, written = (_number(answer), _number(answer)) if flags & TIMES else (0, 0)
+    _atime, mtime = (_number(answer), _number(answer)) if flags & TIMES else (0, 0)
     for _ in range(2 * _number(answer) if flags & EXTENDED else 0):
         _string(answer)
-    return name.decode(errors="replace"), float(written)
+    return name.decode(errors="replace"), float(mtime)
 
 
 def _framed(data: bytes) -> bytes:

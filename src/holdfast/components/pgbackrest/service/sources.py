@@ -1,4 +1,4 @@
-"""Which member a backup reads from: one that is marked as corrupt is the last choice.
+"""Choose the member that a backup reads from. A member that is marked as corrupt is the last choice.
 
 The marker is the file DATA.corrupt beside a member's data directory. A repository host reaches it over pgBackRest's
 own connection, by treating the folder around the data directory as a repository.
@@ -52,7 +52,7 @@ def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
 
 
 def is_sound(stanza: str, source: Source) -> bool:
-    """Tell whether a member is known not to be marked as corrupt."""
+    """Return whether a member has no corruption marker; False if that cannot be checked."""
     try:
         return _marker_name(source) not in _run_beside_data(stanza, source, "repo-ls").splitlines()
     except Failed:

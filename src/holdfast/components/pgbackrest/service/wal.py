@@ -1,4 +1,4 @@
-"""The WAL in a repository: which segments are there, which are missing, and how the leader archives those again."""
+"""List the WAL segments in a repository, find the missing ones, and have the leader archive them again."""
 
 import json
 import re
@@ -29,9 +29,9 @@ REFILL_INTERVAL_S = 10
 
 
 def limit_archive(repository: Path, *, is_open: bool) -> None:
-    """Let the archives in a local repository take WAL, or make them read-only: pgBackRest has no switch for that."""
+    """Make the WAL archives of a local repository writable or read-only. pgBackRest has no option for that."""
     mode = 0o750 if is_open else 0o550
-    # Backups expire meanwhile. The outer folder comes last: it tells whether all is done.
+    # Backups may expire meanwhile. The outer folder is changed last, so its mode shows that all are done.
     with suppress(FileNotFoundError):
         for archive in repository.glob("archive/*/[0-9]*-*"):
             if stat.S_IMODE(archive.stat().st_mode) != mode:
@@ -40,65 +40,69 @@ def limit_archive(repository: Path, *, is_open: bool) -> None:
 
 
 def refill() -> None:
-    """Give every repository the WAL that it has missed."""
-    # A repository may be away for any length of time; `holdfast status` shows that meanwhile.
+    """Resend missed WAL until every repository has caught up."""
+    # A repository may be unreachable for any length of time; `holdfast status` reports that meanwhile.
     for _ in polls(FOREVER, REFILL_INTERVAL_S):
-        for mark in sorted(MISSED.iterdir()):
+        for marker in sorted(MISSED.iterdir()):
             try:
-                archive_again(mark, mark.stem, int(mark.suffix[1:]))
+                archive_again(marker, marker.stem, int(marker.suffix[1:]))
             except Failed as error:
-                print(f"{mark.name}: {error}", flush=True)
+                print(f"{marker.name}: {error}", flush=True)
         if not any(MISSED.iterdir()):
             return
 
 
-def archive_again(mark: Path, stanza: str, number: int) -> None:
-    """Have the server archive again what a repository lacks. Raises Failed while that accepts nothing."""
+def archive_again(marker: Path, stanza: str, number: int) -> None:
+    """Queue the WAL that a repository lacks for archiving again. Raises Failed while the repository rejects WAL."""
     if not leads(stanza):
-        # That is the leader's business now.
-        mark.unlink()
+        # Only the leader archives.
+        marker.unlink()
         return
-    wal = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
+    wal_folder = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
     # Try one segment first: a repository that answers may still have a full disk.
-    if first := missing(wal, stanza, number) or sorted(wal.glob("archive_status/*.ready")):
+    if pending := missing(wal_folder, stanza, number) or sorted(wal_folder.glob("archive_status/*.ready")):
         path = FOLDER / f"push-{number}.conf"
-        pgbackrest(path, stanza, "--no-archive-async", "archive-push", str(wal / first[0].stem))
-    # Before the second look: what is archived from now on goes there, too.
-    mark.unlink()
-    for done in missing(wal, stanza, number):
-        # The probe takes the file's time for how long the segment has waited.
-        done.touch()
-        files.move(done, done.with_suffix(".ready"))
+        pgbackrest(path, stanza, "--no-archive-async", "archive-push", str(wal_folder / pending[0].stem))
+    # Remove the marker before listing again, so that WAL archived from now on also goes to this repository.
+    marker.unlink()
+    for status_file in missing(wal_folder, stanza, number):
+        # The probe reads the file's mtime as the start of the segment's wait.
+        status_file.touch()
+        files.move(status_file, status_file.with_suffix(".ready"))
 
 
-def missing(wal: Path, stanza: str, number: int) -> list[Path]:
+def missing(wal_folder: Path, stanza: str, number: int) -> list[Path]:
     """Return the status files of segments and history files that count as archived, but are not in a repository."""
-    done = sorted(each for each in wal.glob("archive_status/*.done") if SEGMENT.fullmatch(each.stem))
-    # Also when there are none: the repository must answer.
-    there = segments(DATABASES, stanza, number, since=done[0].stem if done else LAST_SEGMENT)
-    there |= list_folders(DATABASES, stanza, number, current_archive(DATABASES, stanza, number))
-    return [each for each in (*histories(wal), *done) if each.stem not in there]
+    done_files = sorted(
+        status_file for status_file in wal_folder.glob("archive_status/*.done") if SEGMENT.fullmatch(status_file.stem)
+    )
+    # Query even without any such files, to verify that the repository answers.
+    stored_names = segments(DATABASES, stanza, number, since=done_files[0].stem if done_files else LAST_SEGMENT)
+    stored_names |= list_folders(DATABASES, stanza, number, current_archive(DATABASES, stanza, number))
+    return [
+        status_file for status_file in (*histories(wal_folder), *done_files) if status_file.stem not in stored_names
+    ]
 
 
-def histories(wal: Path) -> list[Path]:
-    """Return the status files of the archived history files that lead through the segments in ``pg_wal``."""
-    oldest = min((each.name[:8] for each in wal.iterdir() if SEGMENT.fullmatch(each.name)), default="")
-    # An empty one only keeps its number from being used again.
-    names = sorted(each.name for each in wal.glob("*.history") if each.name >= oldest and each.stat().st_size)
-    return [status for name in names if (status := wal / f"archive_status/{name}.done").exists()]
+def histories(wal_folder: Path) -> list[Path]:
+    """Return the status files of the archived history files for the timelines of the segments in ``pg_wal``."""
+    oldest = min((path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name)), default="")
+    # An empty history file only reserves its timeline number.
+    names = sorted(path.name for path in wal_folder.glob("*.history") if path.name >= oldest and path.stat().st_size)
+    return [status for name in names if (status := wal_folder / f"archive_status/{name}.done").exists()]
 
 
 def current_archive(path: Path, stanza: str, number: int) -> list[str]:
-    """Return the one folder that has the WAL of a database in a repository, or none. Raises Failed."""
+    """Return the folder of a database's current WAL archive, as a list of at most one. Raises Failed."""
     names = filter(ARCHIVE_ID.fullmatch, list_folders(path, stanza, number, [f"archive/{stanza}"]))
-    # A database that was recreated begins a folder of its own: 17-2 after 17-1.
+    # A recreated database starts a new folder: 17-2 after 17-1.
     return [f"archive/{stanza}/{name}" for name in sorted(names, key=age_of)[-1:]]
 
 
 def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str, float]:
-    """Return the segments of a database in a repository, in their order, with the time when each arrived.
+    """Return the arrival time of each of a database's segments in a repository, by name and in WAL order.
 
-    ``since``: the first one of interest; folders of older ones are not read. Raises Failed.
+    ``since`` is the first segment of interest; folders of older segments are not read. Raises Failed.
     """
     read = partial(list_folders, path, stanza, number)
     folders = [
@@ -107,49 +111,53 @@ def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str,
         for name in read([archive])
         if WAL_FOLDER.fullmatch(name) and name >= since[:16]
     ]
-    found = {stored[1]: at for name, at in read(folders).items() if (stored := STORED.fullmatch(name))}
-    return {name: found[name] for name in sorted(found) if name >= since}
+    arrival_times = {
+        stored[1]: written_at for name, written_at in read(folders).items() if (stored := STORED.fullmatch(name))
+    }
+    return {name: arrival_times[name] for name in sorted(arrival_times) if name >= since}
 
 
 def list_folders(path: Path, stanza: str, number: int, folders: Sequence[str]) -> dict[str, float]:
-    """Return the names in folders of a repository, each with when it was written. Raises Failed.
+    """Return the modification time of every entry in folders of a repository, by name. Raises Failed.
 
-    Each folder has a timeout of its own: an archive grows with the retention, a folder to 4 GB of WAL only.
+    The timeout applies per folder: an archive grows with the retention, but a folder holds at most 4 GB of WAL.
     """
 
     def read(folder: str) -> dict[str, float]:
         answer = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "repo-ls", folder))
-        return {name: float(each.get("time", 0)) for name, each in answer.items()}
+        return {name: float(entry.get("time", 0)) for name, entry in answer.items()}
 
     options, prefix = settings(path)["global"], f"repo{number}-"
     if folders and options.get(f"{prefix}type") == "sftp":
-        own = {name.removeprefix(prefix): each for name, each in options.items() if name.startswith(prefix)}
-        return sftp.list_folders(own, folders, QUERY_TIMEOUT_S * len(folders))
+        repository_options = {
+            name.removeprefix(prefix): value for name, value in options.items() if name.startswith(prefix)
+        }
+        return sftp.list_folders(repository_options, folders, QUERY_TIMEOUT_S * len(folders))
     with ThreadPoolExecutor(PARALLEL_LISTINGS) as pool:
-        return {name: at for found in pool.map(read, folders) for name, at in found.items()}
+        return {name: written_at for listing in pool.map(read, folders) for name, written_at in listing.items()}
 
 
 def age_of(folder: str) -> tuple[int, ...]:
-    """Return what folders of WAL are sorted by."""
+    """Return the key that sorts archive folders from oldest to newest."""
     return tuple(int(part) for part in folder.split("-") if part.isdigit())
 
 
 def gaps(names: Iterable[str]) -> list[tuple[str, str]]:
-    """Return the segments between which others are missing: the last one before each gap, and the first after it."""
-    return [(one, other) for one, other in pairwise(sorted(names)) if not follows(one, other)]
+    """Return the gaps in a set of segments, each as the last segment before it and the first after it."""
+    return [(earlier, later) for earlier, later in pairwise(sorted(names)) if not follows(earlier, later)]
 
 
-def follows(one: str, other: str) -> bool:
-    """Tell whether nothing is missing between two segments. A new timeline begins anywhere on the one before."""
-    timeline, log, segment = parts(one)
-    new, *position = parts(other)
-    after = [[log, segment + 1]]
-    # How many segments a logical WAL file has depends on their size, and is a power of two.
+def follows(earlier: str, later: str) -> bool:
+    """Return whether no segment is missing between two. A new timeline may fork anywhere on the previous one."""
+    timeline, log, segment = parts(earlier)
+    later_timeline, *position = parts(later)
+    successors = [[log, segment + 1]]
+    # The number of segments per logical WAL file depends on their size, and is a power of two.
     if segment > 2 and segment & (segment + 1) == 0:
-        after.append([log + 1, 0])
-    return position in after or (new != timeline and position <= max(after))
+        successors.append([log + 1, 0])
+    return position in successors or (later_timeline != timeline and position <= max(successors))
 
 
 def parts(name: str) -> tuple[int, int, int]:
-    """Return the timeline, the logical file and the number that a segment's name consists of."""
+    """Split a segment's name into timeline, logical file and segment number."""
     return int(name[:8], 16), int(name[8:16], 16), int(name[16:], 16)

@@ -1,1 +1,1 @@
-"""Programs for servers: how a host renews its certificates."""
+"""The program by which a host renews its certificates."""

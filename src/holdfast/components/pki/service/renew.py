@@ -1,8 +1,8 @@
 #!/usr/bin/python3 -Es
-"""pki-renew: renew the certificates of this host, without its operator.
+"""pki-renew: renew this host's certificates without an operator.
 
-Each has an issuer beside it that can sign for the same names only. A certificate that expires soon is renewed and
-copied to where it is used (the ledger says where); the units that use it are reloaded, as after an apply.
+Each certificate has an issuer beside it that can sign only for the same names. One that expires soon is renewed and
+copied into the files that use it, as listed in the ledger. Their units are then reloaded, as after an apply.
 """
 
 import grp
@@ -24,7 +24,7 @@ FAILURE = certificates.FOLDER / "failure"
 AUTHORITIES = Path("/etc/holdfast/authorities.crt")
 # For each call of openssl and systemctl.
 TIMEOUT_S = 90.0
-# The names are those of the certificate before; only its key and who signed it are new.
+# The names are copied from the previous certificate; only the key and the signer are new.
 SETTINGS = """
 [ca]
 default_ca = issuer
@@ -46,13 +46,13 @@ authorityKeyIdentifier = keyid:always
 Part = dict[str, Any]
 
 
-def openssl(*words: str | Path) -> None:
+def openssl(*arguments: str | Path) -> None:
     """Run openssl. Raises Failed."""
-    commands.run(("openssl", *words), TIMEOUT_S)._replace(program=f"openssl {words[0]}").checked()
+    commands.run(("openssl", *arguments), TIMEOUT_S)._replace(program=f"openssl {arguments[0]}").checked()
 
 
 def replace(path: Path, text: str, owner: str = "root", group: str = "root", mode: int = 0o600) -> None:
-    """Put a file in place atomically and durably."""
+    """Write a file atomically and durably."""
     files.replace(path, text, mode, pwd.getpwnam(owner).pw_uid, grp.getgrnam(group).gr_gid)
 
 
@@ -63,24 +63,24 @@ def expires_soon(certificate: Path) -> bool:
 
 
 def renew(certificate: Path) -> None:
-    """Renew a certificate, for the same names and a new key. Raises Failed; the old one stays then."""
+    """Renew a certificate with the same names and a new key. Raises Failed, leaving the old one in place."""
     issuer, now = certificate.with_suffix(".issuer.pem"), datetime.now(UTC)
     with files.scratch(certificates.FOLDER) as folder:
-        settings, key, request, fresh = (folder / each for each in ("settings", "key", "request", "certificate"))
+        settings, key, request, renewed = (folder / name for name in ("settings", "key", "request", "certificate"))
         settings.write_text(SETTINGS.format(folder=folder))
         (folder / "index").touch()
         openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", key)
-        copied = ("-x509toreq", "-copy_extensions", "copy", "-in", certificate, "-key", key)
-        openssl("x509", *copied, "-out", request)
-        life = ("-startdate", f"{now - BACKDATE:%Y%m%d%H%M%SZ}", "-enddate", f"{now + LIFETIME:%Y%m%d%H%M%SZ}")
+        request_options = ("-x509toreq", "-copy_extensions", "copy", "-in", certificate, "-key", key)
+        openssl("x509", *request_options, "-out", request)
+        validity = ("-startdate", f"{now - BACKDATE:%Y%m%d%H%M%SZ}", "-enddate", f"{now + LIFETIME:%Y%m%d%H%M%SZ}")
         signer = ("-config", settings, "-cert", issuer, "-keyfile", issuer, "-notext", "-batch")
-        openssl("ca", *signer, *life, "-in", request, "-out", fresh)
-        openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, fresh)
-        replace(certificate, key.read_text() + fresh.read_text() + certificates.pem_blocks(issuer, keys=False))
+        openssl("ca", *signer, *validity, "-in", request, "-out", renewed)
+        openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, renewed)
+        replace(certificate, key.read_text() + renewed.read_text() + certificates.pem_blocks(issuer, keys=False))
 
 
 def filled(part: Part) -> str:
-    """Return what a file that holds certificates has to be now. Raises Failed."""
+    """Return a file's content with the current certificates filled in. Raises Failed."""
     text = str(part["content"])
     for name in part["certificates"]:
         text = text.replace(f"@@{name}@@", certificates.value_of(name))
@@ -88,31 +88,31 @@ def filled(part: Part) -> str:
 
 
 def copies(ledger: Ledger) -> list[Part]:
-    """Return all files that hold certificates, as an apply wrote them down."""
+    """Return all files that hold certificates, as recorded in the ledger by an apply."""
     return [entry["part"] for entry in ledger["files"].values() if "part" in entry]
 
 
 def outdated(ledger: Ledger) -> list[Part]:
-    """Return the files that hold an older certificate. What somebody else changed is left to an apply."""
+    """Return the files that hold an older certificate. Files changed by someone else are left to an apply."""
     return [part for part in copies(ledger) if is_outdated(part, ledger["files"][part["path"]]["sha256"])]
 
 
-def is_outdated(part: Part, written: str) -> bool:
-    """Return whether a file has to be written, or the ledger did not hear of it; ``written``: what it knows."""
+def is_outdated(part: Part, recorded_digest: str) -> bool:
+    """Return whether a file needs rewriting, or was rewritten without an update of the ledger's digest."""
     path = Path(part["path"])
-    if not (present := files.digest_of(path)):
+    if not (actual_digest := files.digest_of(path)):
         return False
-    return (present == written) != (present == text_digest(filled(part)))
+    return (actual_digest == recorded_digest) != (actual_digest == text_digest(filled(part)))
 
 
 def owed(ledger: Ledger) -> list[str]:
-    """Return the units that have yet to read a certificate again."""
-    users = sorted({part["unit"] for part in copies(ledger)})
-    return [unit for unit in users if ledger["owed"].get(unit) == "reload"]
+    """Return the units that still have to reload a certificate."""
+    units = sorted({part["unit"] for part in copies(ledger)})
+    return [unit for unit in units if ledger["owed"].get(unit) == "reload"]
 
 
 def copy(ledger: Ledger, part: Part) -> None:
-    """Rewrite one file. The reload is owed before: whatever ends us in between, the next run makes up for it."""
+    """Rewrite one file. The pending reload is recorded first, so the next run completes it after an interruption."""
     if part["unit"] and part["effect"] == "reload":
         ledger["owed"].setdefault(part["unit"], "reload")
         write_ledger(ledger)
@@ -122,41 +122,43 @@ def copy(ledger: Ledger, part: Part) -> None:
 
 
 def reload(ledger: Ledger, unit: str) -> None:
-    """Let a unit read its files again. One that is not there yet, as in a boot, does so by itself. Raises Failed."""
+    """Reload a unit if it is active; otherwise, as during boot, it reads its files at startup. Raises Failed."""
     state = commands.systemctl("show", "--property=ActiveState", "--value", "--", unit, timeout_s=TIMEOUT_S)
     if state.checked().strip() in ("active", "reloading"):
-        done = commands.systemctl("reload-or-restart", "--", unit, timeout_s=TIMEOUT_S)
-        if not done.ok:
-            raise Failed(f"cannot reload {unit}: {done.failure}")
+        result = commands.systemctl("reload-or-restart", "--", unit, timeout_s=TIMEOUT_S)
+        if not result.ok:
+            raise Failed(f"cannot reload {unit}: {result.failure}")
     ledger["owed"].pop(unit)
     write_ledger(ledger)
 
 
 def renew_all(due: list[Path]) -> list[str]:
-    """Renew certificates and do all that follows from it; return what failed. One failure does not stop the rest."""
+    """Renew certificates, update their files and reload units. Continue after failures, and return the errors."""
     ledger, problems = read_ledger(), []
 
-    def trying(work: Callable[..., None], *words: object) -> None:
+    def attempt(action: Callable[..., None], *arguments: object) -> None:
         try:
-            work(*words)
+            action(*arguments)
         except (Failed, OSError, LookupError) as error:
             problems.append(str(error) if isinstance(error, Failed) else f"{type(error).__name__}: {error}")
 
     for certificate in due:
-        trying(renew, certificate)
+        attempt(renew, certificate)
         ledger["files"][str(certificate)]["sha256"] = text_digest(certificate.read_text())
     for part in outdated(ledger):
-        trying(copy, ledger, part)
+        attempt(copy, ledger, part)
     for unit in owed(ledger):
-        trying(reload, ledger, unit)
+        attempt(reload, ledger, unit)
     write_ledger(ledger)
     return problems
 
 
 def main() -> int:
-    """Look after all certificates; on most days there is nothing to do."""
-    own = sorted(path for path in certificates.FOLDER.rglob("*.pem") if not path.name.endswith(".issuer.pem"))
-    due = [certificate for certificate in own if expires_soon(certificate)]
+    """Renew the certificates that are due, and return the exit code. On most days there is nothing to do."""
+    host_certificates = sorted(
+        path for path in certificates.FOLDER.rglob("*.pem") if not path.name.endswith(".issuer.pem")
+    )
+    due = [certificate for certificate in host_certificates if expires_soon(certificate)]
     ledger = read_ledger()
     problems: list[str] = []
     if due or outdated(ledger) or owed(ledger):

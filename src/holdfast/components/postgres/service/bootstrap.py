@@ -1,8 +1,8 @@
-"""The bootstrap of a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
+"""Bootstrap a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
 
-Patroni runs it on one member when there is no database yet. If there is a backup under this name, all servers were
-lost, and the latest state is restored. An empty database is created only if every repository says that it has no
-backup. Until all have answered this program waits, and says for what: a guess could open an empty or outdated shop.
+Patroni runs this on one member when there is no database yet. If a backup exists under this name, all servers were
+lost, and the latest state is restored. An empty database is created only if every repository reports no backup.
+Until all have answered, this program waits and reports why: a guess could put an empty or outdated database online.
 """
 
 import sys
@@ -19,12 +19,12 @@ from .recovery import Recovery
 from .sessions import run
 
 RETRY_S = 10.0
-# For initdb, and for the question to the repositories, which has shorter timeouts of its own.
+# For initdb, and for the query to the repositories, which has shorter timeouts of its own.
 TIMEOUT_S = 3600.0
 
 
 def main(path: str, *options: str) -> None:
-    """Try until the data is there: there is no other way for the cluster to begin."""
+    """Retry the bootstrap until it succeeds, since the cluster cannot start any other way."""
     facts = read_facts(path)
     for _ in polls(FOREVER, RETRY_S):
         try:
@@ -36,7 +36,7 @@ def main(path: str, *options: str) -> None:
 
 
 def empty_marker(facts: Facts) -> Path:
-    """Return the file by which an operator says that there never was a backup, when a repository is gone for good."""
+    """Return the file by which an operator declares that there never was a backup, if a repository is lost."""
     return Path(f"{facts.data}.empty")
 
 
@@ -47,8 +47,8 @@ def partial_marker(facts: Facts) -> Path:
 
 def bootstrap(facts: Facts, options: Sequence[str]) -> None:
     """Restore the data directory, or create it. Raises Failed."""
-    scope = () if partial_marker(facts).exists() else ("--require-all",)
-    has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *scope)
+    require_all = () if partial_marker(facts).exists() else ("--require-all",)
+    has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *require_all)
     # `start.py` finds this after a power cut.
     unfinished, data = Path(facts.unfinished), Path(facts.data)
     files.replace(unfinished, "")
@@ -56,38 +56,40 @@ def bootstrap(facts: Facts, options: Sequence[str]) -> None:
     if has_backup:
         print("this database has backups: restoring its latest state", flush=True)
         write_note(facts, restored_to="")
-        # Nothing better is left than what comes before a gap, and nobody may be there to choose.
-        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run("latest", *scope, up_to_gap=True)
+        # Nothing after a gap in the WAL can be recovered, and no operator may be present to decide.
+        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run(
+            "latest", *require_all, up_to_gap=True
+        )
         print(reached)
         write_note(facts, restored_to=reached.rpartition("at log time ")[2])
     else:
         run(f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S).checked()
         Path(facts.bootstrap_note).unlink(missing_ok=True)
         files.remove(empty_marker(facts))
-    # A marker that came back after a power cut would have the data removed, with all that was committed since.
+    # If the marker reappeared after a power cut, the data would be removed with everything committed since.
     files.flush(data)
     files.remove(unfinished)
     files.remove(partial_marker(facts))
 
 
 def is_backed_up(facts: Facts, *options: str) -> bool:
-    """Tell whether there is a backup. Raises Failed while that is unknown."""
-    done = commands.run((facts.archive, "has-backup", facts.data, *options), TIMEOUT_S)
-    if not done.ok:
-        why = (done.stderr or done.stdout).strip()
-        if done.exit_code == OutdatedError.EXIT_CODE:
-            raise OutdatedError(why)
-        way = (
+    """Return whether there is a backup. Raises Failed while that is unknown."""
+    result = commands.run((facts.archive, "has-backup", facts.data, *options), TIMEOUT_S)
+    if not result.ok:
+        reason = (result.stderr or result.stdout).strip()
+        if result.exit_code == OutdatedError.EXIT_CODE:
+            raise OutdatedError(reason)
+        remedy = (
             f"to use the other repositories, which may be older, run this on {facts.name}: "
             f"touch {partial_marker(facts)}; if it never had any backups: touch {empty_marker(facts)}"
         )
-        raise Failed(f"nobody knows whether there are backups: {why}; {way}")
-    return done.stdout.strip() == "yes"
+        raise Failed(f"nobody knows whether there are backups: {reason}; {remedy}")
+    return result.stdout.strip() == "yes"
 
 
-def write_note(facts: Facts, **note: str) -> None:
-    """Tell the probe how far the bootstrap is. The note lasts until Patroni stops."""
-    files.replace(Path(facts.bootstrap_note), records.text(note) + "\n")
+def write_note(facts: Facts, **progress: str) -> None:
+    """Record the bootstrap's progress for the probe. The file lasts until Patroni stops."""
+    files.replace(Path(facts.bootstrap_note), records.text(progress) + "\n")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
-"""How the superuser runs the script of an extension, out of the application's reach.
+"""Run an extension's script as the superuser, out of the application's reach.
 
-A script calls whatever fits best in its schema, and the owner of a database may put anything into public. So for one
-transaction an empty schema takes that name. Then the extension moves into the real one. No other session sees this.
+A script calls the best-matching function in its schema, and a database's owner may put anything into public. So an
+empty schema takes that name for one transaction, and the extension then moves into the real one. No other session
+sees this.
 """
 
 from .roles import literal
@@ -72,5 +73,5 @@ COMMIT;
 
 
 def in_clean_schema(extension: str, statement: str) -> str:
-    """Return the transaction around a statement that creates or updates an extension."""
+    """Wrap a statement that creates or updates an extension in that transaction."""
     return f"{_BEFORE}CALL pg_temp.prepare({literal(extension)}); SET LOCAL search_path = public; {statement}{_AFTER}"

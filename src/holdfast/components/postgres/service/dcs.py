@@ -1,4 +1,4 @@
-"""The database's keys in the dcs: Patroni's, and ours for restores."""
+"""Access to the database's keys in the dcs: Patroni's, and Holdfast's keys for restores."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -13,49 +13,49 @@ from .restore_note import RestoreNote
 
 REQUEST_TIMEOUT_S = 2.0
 CONFIG, LEADER, INITIALIZE = "config", "leader", "initialize"
-# The restore in progress, and all finished ones, which say when each timeline was abandoned. Patroni ignores both.
+# The restore in progress, and all finished ones, which record when each timeline was abandoned. Patroni ignores both.
 RESTORE, RESTORES = "restore", "restores"
 
 
 class Dcs:
-    """The keys of a member's database. The dcs members are asked in the order of the facts, the nearest first."""
+    """A client for one database's keys. It tries the dcs members in the order of ``facts.dcs``, the nearest first."""
 
     def __init__(self, facts: Facts) -> None:
         self.facts, self.context = facts, credentials(f"{facts.tls}/dcs")
-        # One for all questions: a member that gave no answer is asked last from then on.
+        # Shared by all requests, so that a member that did not answer is tried last from then on.
         self._members = Gateway(facts.dcs, facts.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
 
     def texts(self, *names: str) -> dict[str, str]:
-        """Return the values of those keys that exist, all from one revision. Raises DcsError."""
-        answer = self._txn([{"request_range": {"key": self._key(name)}} for name in names])
-        found = [each["response_range"].get("kvs", []) for each in answer["responses"]]
-        return {name: decoded(kvs[0].get("value", "")) for name, kvs in zip(names, found, strict=True) if kvs}
+        """Return the values of the named keys that exist, all from one revision. Raises DcsError."""
+        result = self._txn([{"request_range": {"key": self._key(name)}} for name in names])
+        ranges = [response["response_range"].get("kvs", []) for response in result["responses"]]
+        return {name: decoded(kvs[0].get("value", "")) for name, kvs in zip(names, ranges, strict=True) if kvs}
 
     def change(self, put: Mapping[str, str], delete: Iterable[str] = ()) -> None:
-        """Write and delete keys, all at once or none. Raises DcsError."""
-        gone = [{"request_delete_range": {"key": self._key(name)}} for name in delete]
-        new = [
+        """Write and delete keys in one transaction. Raises DcsError."""
+        deletes = [{"request_delete_range": {"key": self._key(name)}} for name in delete]
+        puts = [
             {"request_put": {"key": self._key(name), "value": encoded(text)}} for name, text in sorted(put.items())
         ]
-        self._txn([*gone, *new])
+        self._txn([*deletes, *puts])
 
     def swap(self, name: str, before: str, after: str) -> bool:
-        """Write a key if it still has a value ("": if it is not there); return whether it had. Raises DcsError."""
+        """Compare and swap a key; return whether it held ``before`` ("" means absent). Raises DcsError."""
         key = self._key(name)
-        same = (
+        comparison = (
             {"target": "VALUE", "value": encoded(before)} if before else {"target": "CREATE", "create_revision": "0"}
         )
         put = {"request_put": {"key": key, "value": encoded(after)}}
-        return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **same}]).get("succeeded"))
+        return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **comparison}]).get("succeeded"))
 
     def remove_if(self, name: str, value: str) -> None:
-        """Delete a key if it still has a value. Raises DcsError."""
+        """Delete a key if it still holds ``value``. Raises DcsError."""
         key = self._key(name)
-        same = {"key": key, "result": "EQUAL", "target": "VALUE", "value": encoded(value)}
-        self._txn([{"request_delete_range": {"key": key}}], compare=[same])
+        comparison = {"key": key, "result": "EQUAL", "target": "VALUE", "value": encoded(value)}
+        self._txn([{"request_delete_range": {"key": key}}], compare=[comparison])
 
     def pending_restore(self) -> RestoreNote | None:
-        """Return the restore that has not ended, if there is one. Raises DcsError, Malformed."""
+        """Return the restore in progress, if there is one. Raises DcsError, Malformed."""
         text = self.texts(RESTORE).get(RESTORE)
         return records.parse(RestoreNote, text) if text else None
 
@@ -70,11 +70,11 @@ class Dcs:
         abandoned timeline.
         """
         name = self.texts(LEADER).get(LEADER, "")
-        told = json.loads(self.texts(f"members/{name}").get(f"members/{name}", "{}")) if name else {}
-        return name if (told.get("role"), told.get("state")) == ("primary", "running") else ""
+        member_status = json.loads(self.texts(f"members/{name}").get(f"members/{name}", "{}")) if name else {}
+        return name if (member_status.get("role"), member_status.get("state")) == ("primary", "running") else ""
 
     def _key(self, name: str) -> str:
         return encoded(self.facts.prefix + name)
 
-    def _txn(self, requests: list[dict[str, Any]], **more: object) -> dict[str, Any]:
-        return self._members.post("/kv/txn", {"success": requests, **more})
+    def _txn(self, requests: list[dict[str, Any]], **extra_fields: object) -> dict[str, Any]:
+        return self._members.post("/kv/txn", {"success": requests, **extra_fields})

@@ -23,9 +23,9 @@ from .postmaster import fatal_errors
 
 # Keys that are not in the files: an operator's pause, and the previous configuration, which Patroni ignores.
 PAUSE, FORMER = "pause", "former"
-# And whom a standby site follows, which `site.py` sets. Without it Patroni would promote.
+# Also not in the files: a standby site's upstream, which `site.py` sets. Without it Patroni would promote.
 STANDBY = "standby_cluster"
-# For all of `configure`.
+# The total time for `configure`.
 CONFIGURE_TIMEOUT_S = 170.0
 # After this time a member that is still being cloned or restored is left to the caller, who shows its progress.
 DEFER_AFTER_S = 20.0
@@ -34,28 +34,30 @@ REPOSITORY_TIMEOUT_S = 60.0
 # Every member reads a change within one loop of 1 s.
 READ_S = 3
 POLL_S = 0.25
-# The keys of the note that `bootstrap.py` writes.
+# The keys of the state file that `bootstrap.py` writes.
 WAITS, RESTORED = "waits_for_backups", "restored_to"
 Config = dict[str, Any]
 
 
-def merged(one: Config, other: Config) -> Config:
-    """Return two configurations as one; where both have a value, the other's."""
-    both = {key: merged(one[key], other[key]) for key in one.keys() & other.keys() if isinstance(one[key], dict)}
-    return one | other | both
+def merged(base: Config, override: Config) -> Config:
+    """Merge two configurations recursively; ``override`` wins where both have a value."""
+    nested = {
+        key: merged(base[key], override[key]) for key in base.keys() & override.keys() if isinstance(base[key], dict)
+    }
+    return base | override | nested
 
 
 def read(paths: Iterable[str]) -> Config:
-    """Return the configuration in files, merged."""
-    wanted: Config = {}
+    """Read JSON configuration files and merge them in order."""
+    config: Config = {}
     for path in paths:
-        wanted = merged(wanted, json.loads(Path(path).read_text()))
-    return wanted
+        config = merged(config, json.loads(Path(path).read_text()))
+    return config
 
 
 def without(config: Config, *keys: str) -> Config:
     """Return a configuration without some of its keys."""
-    return {key: each for key, each in config.items() if key not in keys}
+    return {key: value for key, value in config.items() if key not in keys}
 
 
 def configure(facts: Facts, api: Api, *paths: str) -> None:
@@ -63,32 +65,37 @@ def configure(facts: Facts, api: Api, *paths: str) -> None:
 
     Storing needs only the dcs: a wrong configuration may keep every member from starting.
     """
-    wanted, begun = read(paths), time.time()
-    until = time.monotonic() + CONFIGURE_TIMEOUT_S
+    config, started_at = read(paths), time.time()
+    deadline = time.monotonic() + CONFIGURE_TIMEOUT_S
 
-    def wait(what: str, condition: Callable[[], bool]) -> None:
-        wait_until(what, lambda: condition() or defer(facts, api, begun), round(until - time.monotonic()), POLL_S)
+    def wait(description: str, condition: Callable[[], bool]) -> None:
+        wait_until(
+            description,
+            lambda: condition() or defer(facts, api, started_at),
+            round(deadline - time.monotonic()),
+            POLL_S,
+        )
 
     try:
         # On the first apply there is no configuration to change until the bootstrap has ended.
-        wait("the dcs to accept the configuration", lambda: is_taken(api, wanted))
+        wait("the dcs to accept the configuration", lambda: is_taken(api, config))
         wait("PostgreSQL to run here, and the cluster to have a leader", lambda: is_up(api))
     except Failed as error:
-        sys.exit(f"{error}: {start_errors(facts, begun)}")
-    if until_when := bootstrap_note(facts, RESTORED):
-        print(f"the database comes from its backups: it has all writes until {until_when}, and none after that")
+        sys.exit(f"{error}: {start_errors(facts, started_at)}")
+    if restored_to := bootstrap_note(facts, RESTORED):
+        print(f"the database comes from its backups: it has all writes until {restored_to}, and none after that")
         Path(facts.bootstrap_note).unlink()
-    # Only then is it known which parameters need a restart.
+    # Patroni reports which parameters need a restart only after it has read the change.
     time.sleep(READ_S)
 
 
-def defer(facts: Facts, api: Api, begun: float) -> bool:
+def defer(facts: Facts, api: Api, started_at: float) -> bool:
     """Exit with EX_TEMPFAIL while data is cloned or restored, which may take hours; otherwise return False."""
-    waited_s, why = time.time() - begun, bootstrap_note(facts, WAITS)
-    if why and waited_s > REPOSITORY_TIMEOUT_S:
-        sys.exit(f"the database has no data yet: {why}")
-    if waited_s > DEFER_AFTER_S and not why:
-        restoring = any(each["state"] == "running custom bootstrap script" for each in members(api))
+    waited_s, wait_reason = time.time() - started_at, bootstrap_note(facts, WAITS)
+    if wait_reason and waited_s > REPOSITORY_TIMEOUT_S:
+        sys.exit(f"the database has no data yet: {wait_reason}")
+    if waited_s > DEFER_AFTER_S and not wait_reason:
+        restoring = any(member["state"] == "running custom bootstrap script" for member in members(api))
         if restoring or api.try_to_ask("/patroni").get("state") == "creating replica":
             print("this step continues when all data has arrived")
             sys.exit(os.EX_TEMPFAIL)
@@ -96,19 +103,19 @@ def defer(facts: Facts, api: Api, begun: float) -> bool:
 
 
 def bootstrap_note(facts: Facts, key: str) -> str:
-    """Return a value from the note of `bootstrap.py` on this member; "" if there is none."""
+    """Return a value from this member's bootstrap state file; "" if there is none."""
     return records.read_or(dict[str, str], Path(facts.bootstrap_note), {}).get(key, "")
 
 
-def is_taken(api: Api, wanted: Config) -> bool:
-    """Set the configuration. False while Patroni's API is not open yet, or the dcs does not take it (50x)."""
+def is_taken(api: Api, desired: Config) -> bool:
+    """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
         current = api.ask("/config")
-        if wanted != without(current, PAUSE, STANDBY, FORMER):
-            # Only what a server runs with is worth going back to.
+        if desired != without(current, PAUSE, STANDBY, FORMER):
+            # Only a configuration that a server runs with is a safe rollback target.
             in_use = is_running(api) and is_current(api)
             former = without(current, PAUSE, STANDBY, FORMER) if in_use else current.get(FORMER)
-            api.ask("/config", "PUT", with_pause(wanted, current) | ({FORMER: former} if former else {}))
+            api.ask("/config", "PUT", with_pause(desired, current) | ({FORMER: former} if former else {}))
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
             raise
@@ -117,42 +124,44 @@ def is_taken(api: Api, wanted: Config) -> bool:
 
 
 def with_pause(config: Config, current: Config) -> Config:
-    """Return a configuration with an operator's pause and a standby site's source, if there are any."""
+    """Return ``config`` plus the operator's pause and the standby site's upstream from ``current``, if set."""
     return config | {key: current[key] for key in (PAUSE, STANDBY) if key in current}
 
 
 def is_current(api: Api) -> bool:
-    """Tell whether no parameter waits for a restart."""
+    """Return whether no parameter change is waiting for a restart."""
     return not api.ask("/patroni").get("pending_restart")
 
 
 def restart(facts: Facts, api: Api, path: str) -> None:
     """Restart PostgreSQL here. If it does not come up, roll the configuration back for all members."""
-    begun = time.time()
+    started_at = time.time()
     try:
         restart_in_order(api)
     except (Failed, OSError):
-        why = start_errors(facts, begun)
-        if is_running(api) or not why:
-            # It is only slow: the parameters are not to blame.
+        errors = start_errors(facts, started_at)
+        if is_running(api) or not errors:
+            # The start is only slow; the parameters are not the cause.
             raise
         former = roll_back(api)
         if not former:
-            sys.exit(f"PostgreSQL does not come up after its restart: {why}")
-        print(f"{why}; rolled back to the previous configuration")
-        wait_until(f"PostgreSQL to start with the previous configuration, after: {why}", lambda: is_up(api), 60)
-        wrong = ", ".join(changed(read([path]), former)) or "its new parameters"
-        sys.exit(f"PostgreSQL does not start with {wrong}; all members have the previous values again: {why}")
+            sys.exit(f"PostgreSQL does not come up after its restart: {errors}")
+        print(f"{errors}; rolled back to the previous configuration")
+        wait_until(f"PostgreSQL to start with the previous configuration, after: {errors}", lambda: is_up(api), 60)
+        changes = ", ".join(changed(read([path]), former)) or "its new parameters"
+        sys.exit(f"PostgreSQL does not start with {changes}; all members have the previous values again: {errors}")
 
 
-def changed(wanted: Config, former: Config) -> list[str]:
+def changed(desired: Config, former: Config) -> list[str]:
     """Return the parameters that differ from the previous configuration."""
     old = former["postgresql"]["parameters"]
-    return [f"{name} = {each}" for name, each in wanted["postgresql"]["parameters"].items() if old.get(name) != each]
+    return [
+        f"{name} = {value}" for name, value in desired["postgresql"]["parameters"].items() if old.get(name) != value
+    ]
 
 
 def restart_in_order(api: Api) -> None:
-    """Restart this member, after its leader where that has to come first. Raises Failed and OSError."""
+    """Restart this member, and the leader before it if necessary. Raises Failed, OSError."""
     restart_one(api)
     if not is_current(api):
         # A replica cannot have less of a resource (max_connections, …) than its leader: when a value went down,
@@ -170,27 +179,27 @@ def restart_in_order(api: Api) -> None:
 
 
 def restart_one(api: Api) -> None:
-    """Restart a member if it has to, and wait until it runs. Raises Failed and OSError."""
+    """Restart a member if a restart is pending, and wait until it runs. Raises Failed, OSError."""
     try:
         api.ask("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
-        # A long recovery is no failure.
+        # A long recovery is not a failure.
         if "still starting" not in (text := explained(error)):
             raise Failed(text) from None
     wait_until(f"{api.url} to run again", lambda: is_up(api), 60)
 
 
 def leader_api(api: Api) -> Api | None:
-    """Return the leader's API, if it is another member."""
-    for each in api.ask("/cluster")["members"]:
-        url = each["api_url"].removesuffix("/patroni")
-        if each["role"] == "leader" and url != api.url:
+    """Return the leader's API client; None if this member is the leader or there is no leader."""
+    for member in api.ask("/cluster")["members"]:
+        url = member["api_url"].removesuffix("/patroni")
+        if member["role"] == "leader" and url != api.url:
             return Api(url, api.tls)
     return None
 
 
 def roll_back(api: Api) -> Config | None:
-    """Give all members the configuration from before the last change, and return it; None when there was none."""
+    """Restore the previous configuration for all members and return it; None if none was saved."""
     current = api.ask("/config")
     former: Config | None = current.get(FORMER)
     if former:
@@ -204,9 +213,9 @@ def start_errors(facts: Facts, since: float) -> str:
     return fatal_errors(commands.run(argv, 20).stdout)
 
 
-def main(path: str, verb: str, *files: str) -> None:
+def main(facts_path: str, verb: str, *files: str) -> None:
     """Run a verb."""
-    facts = read_facts(path)
+    facts = read_facts(facts_path)
     api = Api(facts.url, facts.tls)
     if verb == "configure":
         configure(facts, api, *files)

@@ -1,7 +1,7 @@
-"""Extensions: postgres-tool extensions FACTS check|apply FILE
+"""Create and update extensions: postgres-tool extensions FACTS check|apply FILE
 
-The leader creates and updates those in FILE, replicas receive them. None is ever dropped, moved or downgraded, and
-those that FILE does not name are left alone.
+The leader creates and updates the extensions in FILE, and replicas receive them. No extension is ever dropped, moved
+or downgraded, and extensions that FILE does not name are left alone.
 """
 
 import re
@@ -27,8 +27,8 @@ SERVER = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'restarts', (SELECT pending_restart FROM pg_settings WHERE name = 'shared_preload_libraries'),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
         WHERE {CONNECTABLE} AND {NO_TEMPLATE}));"""  # noqa: S608
-# What an owner needs to use an extension of the superuser's, and to dump its settings. Writing those is safe only
-# where no code reads them as the superuser, so it is allowed for PostGIS alone.
+# Also lists the privileges that an owner needs to use a superuser's extension and to dump its configuration tables.
+# Write access to those is safe only if no code reads them as the superuser, so only PostGIS gets it.
 DATABASE = """
 WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_setting FROM pg_extension
     JOIN pg_depend ON refclassid = 'pg_extension'::regclass AND refobjid = pg_extension.oid AND deptype = 'e'),
@@ -50,7 +50,7 @@ UNAVAILABLE = "SELECT extname FROM pg_extension EXCEPT SELECT name FROM pg_avail
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """An extension, and the databases that must have it. ``by_owner``: creating it takes no superuser."""
+    """An extension and the databases that must have it. ``by_owner``: the database's owner can create it."""
 
     name: str
     databases: Sequence[str]
@@ -60,7 +60,7 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """``restarts``: it waits for a restart to load other libraries. ``owners``: by database."""
+    """A server's state. ``restarts``: a restart is pending to preload other libraries. ``owners``: by database."""
 
     replica: bool
     restarts: bool
@@ -69,9 +69,10 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """An extension in one database: the versions of its package and there ("" for none), and the role it belongs to.
+    """The state of an extension in one database.
 
-    ``lacking``: the privileges on it that the database's owner needs, and does not have.
+    ``offered``: the package's version. ``installed``: the database's version, "" for none. ``creator``: the role that
+    owns the extension. ``lacking``: the privileges on it that the database's owner needs but does not have.
     """
 
     offered: str
@@ -81,7 +82,7 @@ class Found:
 
 
 class Change(NamedTuple):
-    """Statements, the role that runs them, and what they do in words."""
+    """SQL statements (``text``), the role that runs them, and their description (``what``)."""
 
     what: str
     role: str
@@ -89,15 +90,15 @@ class Change(NamedTuple):
 
 
 def sql(facts: Facts, database: str, text: str, **values: str) -> str:
-    """Return what a query of the superuser prints. Raises Failed."""
+    """Run SQL as the superuser and return the output. Raises Failed."""
     # Not as -d, which would read a name with = in it as options.
     env = {"PGDATABASE": database, "PGOPTIONS": SAFE_SESSION}
     return psql(facts.programs, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
 
 
 def make(facts: Facts, database: str, change: Change) -> None:
-    """Make a change. Raises Failed."""
-    # Extensions go into public unless they name a schema. While a change waits for a lock, it holds up others.
+    """Run the statements of a change in a database. Raises Failed."""
+    # Extensions go into public unless they name a schema. A change that waits for a lock blocks other sessions.
     env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
     try:
         psql(facts.programs, ("-p", str(facts.port), "-U", change.role), change.text, CHANGE_TIMEOUT_S, env)
@@ -106,48 +107,48 @@ def make(facts: Facts, database: str, change: Change) -> None:
 
 
 def numbers(version: str) -> list[int]:
-    """Return a version in a form that sorts."""
-    return [int(each) for each in re.findall(r"\d+", version)]
+    """Return the numbers in a version string, for comparison."""
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
-def script(wanted: Wanted, what: str, role: str, statement: str) -> Change:
-    """Return the change by a statement that runs a script of an extension."""
-    return Change(what, role, in_clean_schema(wanted.name, statement) if role == SUPERUSER else statement)
+def script(extension: Wanted, description: str, role: str, statement: str) -> Change:
+    """Return the change for a statement that runs an extension's script; the superuser runs it in a clean schema."""
+    return Change(description, role, in_clean_schema(extension.name, statement) if role == SUPERUSER else statement)
 
 
-def change_of(wanted: Wanted, found: Found, owner: str) -> Change | None:
-    """Return what comes next for an extension in a database; None when all is right."""
-    if not found.installed:
-        create = f"CREATE EXTENSION IF NOT EXISTS {name(wanted.name)};"
-        role = owner if wanted.by_owner else SUPERUSER
-        return script(wanted, f"create {wanted.name} {found.offered}", role, create)
-    if numbers(found.offered) > numbers(found.installed):
-        what = f"update {wanted.name} from {found.installed} to {found.offered}"
-        return script(wanted, what, found.creator, f"ALTER EXTENSION {name(wanted.name)} UPDATE;")
-    if found.lacking:
-        grants = " ".join(f"GRANT {each} TO {name(owner)};" for each in found.lacking)
-        return Change(f"let {owner} use {wanted.name}", SUPERUSER, grants)
+def change_of(extension: Wanted, status: Found, owner: str) -> Change | None:
+    """Return the next change that an extension needs in a database; None if it is up to date."""
+    if not status.installed:
+        create = f"CREATE EXTENSION IF NOT EXISTS {name(extension.name)};"
+        role = owner if extension.by_owner else SUPERUSER
+        return script(extension, f"create {extension.name} {status.offered}", role, create)
+    if numbers(status.offered) > numbers(status.installed):
+        description = f"update {extension.name} from {status.installed} to {status.offered}"
+        return script(extension, description, status.creator, f"ALTER EXTENSION {name(extension.name)} UPDATE;")
+    if status.lacking:
+        grants = " ".join(f"GRANT {privilege} TO {name(owner)};" for privilege in status.lacking)
+        return Change(f"let {owner} use {extension.name}", SUPERUSER, grants)
     return None
 
 
-def changes(facts: Facts, server: Server, every: Sequence[Wanted]) -> Iterator[tuple[str, Change]]:
-    """Yield the next change of each extension in each database, with that database. Raises Failed."""
-    # After the restarts, which `apply` does in their turn, this step is due again.
-    if server.replica or (server.restarts and any(each.is_preloaded for each in every)):
+def changes(facts: Facts, server: Server, extensions: Sequence[Wanted]) -> Iterator[tuple[str, Change]]:
+    """Yield (database, next change) for each extension that needs a change. Raises Failed."""
+    # With a restart pending, this step runs again after `apply` has restarted the members.
+    if server.replica or (server.restarts and any(extension.is_preloaded for extension in extensions)):
         return
-    for database in dict.fromkeys(each for wanted in every for each in wanted.databases):
+    for database in dict.fromkeys(database for extension in extensions for database in extension.databases):
         if database not in server.owners:
             raise Failed(f"there is no database {database}")
         owner = server.owners[database]
         try:
-            found = records.parse(dict[str, Found], sql(facts, database, DATABASE, owner=owner))
+            statuses = records.parse(dict[str, Found], sql(facts, database, DATABASE, owner=owner))
         except Failed as error:
-            kind = TimedOut if isinstance(error, TimedOut) else Failed
-            raise kind(f"cannot read the extensions of database {database}: {error}. {REMEDY}") from None
-        for wanted in (each for each in every if database in each.databases):
-            if wanted.name not in found:
-                raise Failed(f"the package of {wanted.name} is not installed")
-            if change := change_of(wanted, found[wanted.name], owner):
+            error_type = TimedOut if isinstance(error, TimedOut) else Failed
+            raise error_type(f"cannot read the extensions of database {database}: {error}. {REMEDY}") from None
+        for extension in (extension for extension in extensions if database in extension.databases):
+            if extension.name not in statuses:
+                raise Failed(f"the package of {extension.name} is not installed")
+            if change := change_of(extension, statuses[extension.name], owner):
                 yield database, change
 
 
@@ -157,30 +158,38 @@ def read_server(facts: Facts) -> Server:
 
 
 def unavailable(facts: Facts) -> list[str]:
-    """Return the extensions that a database has, and whose packages this host lacks. Raises Failed."""
-    return sorted({each for one in read_server(facts).owners for each in sql(facts, one, UNAVAILABLE).splitlines()})
+    """Return the extensions that are installed in a database but have no package on this host. Raises Failed."""
+    return sorted(
+        {
+            extension
+            for database in read_server(facts).owners
+            for extension in sql(facts, database, UNAVAILABLE).splitlines()
+        }
+    )
 
 
-def apply(facts: Facts, every: Sequence[Wanted]) -> None:
-    """Make all changes. Raises Failed."""
+def apply(facts: Facts, extensions: Sequence[Wanted]) -> None:
+    """Create and update the extensions, and grant the missing privileges. Raises Failed."""
     server = retried(lambda: read_server(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
-    # Twice: which privileges an extension takes shows only when it is there.
+    # Two passes: the missing privileges can be determined only after the extension exists.
     for _ in range(2):
-        for database, change in changes(facts, server, every):
+        for database, change in changes(facts, server, extensions):
             make(facts, database, change)
             print(f"{database}: {change.what}")
 
 
-def main(path: str, verb: str, file: str) -> None:
-    """Run a verb; the exit code of `check` is its answer, and it prints what is due."""
+def main(facts_path: str, verb: str, file: str) -> None:
+    """Run a verb. `check` prints the pending changes, and exits non-zero if there are any."""
     if not Path(file).exists():
         sys.exit(1)
-    facts, every = read_facts(path), records.read(list[Wanted], Path(file))
+    facts, extensions = read_facts(facts_path), records.read(list[Wanted], Path(file))
     if verb == "apply":
-        apply(facts, every)
+        apply(facts, extensions)
     else:
-        due = [f"{database}: {change.what}" for database, change in changes(facts, read_server(facts), every)]
-        sys.exit("; ".join(due) or 0)
+        pending = [
+            f"{database}: {change.what}" for database, change in changes(facts, read_server(facts), extensions)
+        ]
+        sys.exit("; ".join(pending) or 0)
 
 
 if __name__ == "__main__":
@@ -188,5 +197,5 @@ if __name__ == "__main__":
         main(*sys.argv[1:])
     except (Failed, OSError) as error:
         print(error, file=sys.stderr)
-        # A check that timed out has not said no.
+        # The caller must be able to distinguish a timeout from a negative result.
         sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)

@@ -1,4 +1,4 @@
-"""What the programs must know about the member that they work for."""
+"""The settings of a member that the service programs need."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,20 +10,20 @@ AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """One member of one database on this host.
+    """The settings of one database member on this host.
 
-    ``name``: of the host. ``url``: of its Patroni's API. ``programs``: the folder of PostgreSQL's binaries.
-    ``conninfo``: what ``psql -d`` takes here. ``tls``: the folder of its certificates. ``run``, ``upkeep``: the
-    runtime directories of Patroni and of `maintenance.py`. ``dcs``: host:port of its members, the nearest first; the
-    database's keys are below ``prefix``. ``archive``: the program that restores backups, "" without backups.
-    ``roles``: the file with the roles and their passwords. ``members``: the API of each one at this site.
-    ``measured``: the parameters that follow the disk and the memory. ``socket``: where `guard.py` checks that the
-    postmaster answers; "" if early failover does that. ``config``: Patroni's file. ``layer``: its name in the memory
-    budget.
+    ``name``: the host's name. ``url``: its Patroni API. ``programs``: the folder of PostgreSQL's binaries.
+    ``conninfo``: the local connection string for ``psql -d``. ``tls``: the certificate folder. ``run``, ``upkeep``:
+    the runtime directories of Patroni and of `maintenance.py`. ``dcs``: host:port of the dcs members, the nearest
+    first; the database's keys are below ``prefix``. ``archive``: the program that restores backups, "" without
+    backups. ``roles``: the file with the roles and their passwords. ``members``: the API URL of each member at this
+    site. ``measured``: the parameters derived from disk and memory size. ``socket``: where `guard.py` checks that the
+    postmaster answers; "" if early failover does that. ``config``: Patroni's configuration file. ``layer``: the
+    database's name in the memory budget.
 
-    Marker files: ``held`` says why this member waits during a restore, ``bootstrap_note`` how far the bootstrap of a
-    new cluster is. ``unfinished`` exists until that has ended. ``strict`` exists while a restore has switched
-    ``synchronous_mode_strict`` on, and holds the earlier value.
+    Marker files: ``held`` records why this member waits during a restore, ``bootstrap_note`` the progress of a new
+    cluster's bootstrap. ``unfinished`` exists until the bootstrap has ended. ``strict`` exists while a restore has
+    switched ``synchronous_mode_strict`` on, and holds the earlier value.
     """
 
     name: str
@@ -60,15 +60,15 @@ class Facts:
 
     @property
     def rebuild_reason(self) -> Path:
-        """A file that tells `status` why this member is being rebuilt."""
+        """A file with the reason why this member is being rebuilt, shown by `status`."""
         return Path(self.upkeep, "reason")
 
     @property
     def archived(self) -> Path:
-        """A file of a held member that has tried to archive its last WAL: empty, or it says why that failed."""
+        """A file written after a held member has tried to archive its last WAL: empty, or the error message."""
         return Path(self.held).with_suffix(".archived")
 
 
 def read_facts(path: str) -> Facts:
-    """Return the facts in a file. Raises OSError, Malformed."""
+    """Read the facts file. Raises OSError, Malformed."""
     return records.read(Facts, Path(path))

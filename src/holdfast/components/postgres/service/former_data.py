@@ -1,7 +1,7 @@
-"""The data of a leader that is restored on its own host: it is kept aside until the cluster has accepted the restore.
+"""Keep a leader's old data during a restore on its own host, until the cluster has accepted the restore.
 
-Its folder is named for that restore, and the dcs knows which restores were accepted. So after any crash the member
-knows which data it must start with.
+The folder is named after the restore, and the dcs records which restores were accepted. So after any crash the member
+can determine which data to start with.
 """
 
 from pathlib import Path
@@ -15,27 +15,27 @@ from .restore_note import RestoreNote
 from .sessions import run
 
 
-def folder_of(data: Path, note: RestoreNote) -> Path:
-    """Return where the data is kept during a restore."""
-    return data.with_name(f"{data.name}.before-{note.since}")
+def folder_of(data: Path, restore: RestoreNote) -> Path:
+    """Return the folder that holds the old data during a restore."""
+    return data.with_name(f"{data.name}.before-{restore.since}")
 
 
 def kept(data: Path) -> list[Path]:
-    """Return the folder that is kept aside, if there is one."""
+    """Return the folders with old data that have been set aside."""
     return list(data.parent.glob(f"{data.name}.before-*"))
 
 
-def set_aside(data: Path, note: RestoreNote) -> None:
-    """Move a stopped server's data out of the way, if there is room for as much again. Raises Failed, OSError."""
-    size = run("du", "--summarize", "--bytes", "--exclude=pg_wal", data, timeout_s=FOREVER).checked()
-    require_room(data, int(size.split()[0]))
-    files.move(data, folder_of(data, note))
+def set_aside(data: Path, restore: RestoreNote) -> None:
+    """Move a stopped server's data aside, if there is free space for a second copy. Raises Failed, OSError."""
+    du_output = run("du", "--summarize", "--bytes", "--exclude=pg_wal", data, timeout_s=FOREVER).checked()
+    require_room(data, int(du_output.split()[0]))
+    files.move(data, folder_of(data, restore))
 
 
 def settle(data: Path, dcs: Dcs) -> None:
-    """Remove what is kept aside if its restore was accepted, and else put it back. Raises DcsError, OSError."""
+    """Delete the old data if the restore was accepted, otherwise move it back. Raises DcsError, OSError."""
     for folder in kept(data):
-        if folder in (folder_of(data, each) for each in dcs.past_restores()):
+        if folder in (folder_of(data, restore) for restore in dcs.past_restores()):
             files.remove(folder)
         else:
             files.remove(data)

@@ -1,4 +1,4 @@
-"""The heartbeat by which a standby site knows its lag, and all else that a member reports to the other site."""
+"""Write the heartbeat from which a standby site computes its lag, and build a member's report to the other site."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from .standby import History
 SLOT = "other_site"
 # The origins of this many timelines are compared.
 TIMELINES = 64
-# Its statements have a timeout of their own; this one is for a server that hangs.
+# The statements have their own timeout; this one covers a server that hangs.
 TIMEOUT_S = 30.0
 SEGMENT = re.compile("[0-9A-F]{24}")
 # Only a replication connection can ask for the timeline that a standby replays.
@@ -63,18 +63,18 @@ def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
 def beat(facts: Facts, term: int) -> Report:
     """Write a heartbeat if this member leads, and return its report. Raises Failed or OSError while it is down."""
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
-    values = {"host": facts.name, "slot": SLOT, "timelines": str(TIMELINES)}
-    found = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **values))
-    save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(found["heartbeats"] or []))
+    variables = {"host": facts.name, "slot": SLOT, "timelines": str(TIMELINES)}
+    row = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **variables))
+    save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(row["heartbeats"] or []))
     wal = Path(facts.data, "pg_wal")
-    names = sorted(each.name for each in wal.iterdir())
-    # An empty one only keeps its number from being used again (`recovery.py`).
+    names = sorted(path.name for path in wal.iterdir())
+    # An empty history file only reserves its timeline number (`recovery.py`).
     histories = [name for name in names if name.endswith(".history") and (wal / name).stat().st_size][-TIMELINES:]
     # The last line of a history file has the parent timeline, and the LSN at which this one forked off.
-    # A restore leaves an empty line behind it.
+    # After a restore, the file ends with an empty line.
     lines = {name: (wal / name).read_text().strip().splitlines()[-1] for name in histories}
     forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in lines.items()}
     oldest = min(start_of(name, facts) for name in names if SEGMENT.fullmatch(name))
-    details = records.dump(History(found["system"], found["authors"] or {}, forks, oldest))
-    position, until, transactions = [found["timeline"], found["lsn"]], found["until"], found["transactions"]
-    return Report(term, found["writes"], False, found["follows"], position, until or 0.0, details, transactions or 0)
+    details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest))
+    position, until, transactions = [row["timeline"], row["lsn"]], row["until"], row["transactions"]
+    return Report(term, row["writes"], False, row["follows"], position, until or 0.0, details, transactions or 0)

@@ -1,6 +1,6 @@
-"""The temporary role that tries a dump: postgres-tool import_account FACTS create|drop NAME
+"""Manage the temporary role that test-loads a dump: postgres-tool import_account FACTS create|drop NAME
 
-It owns a database of the same name, and can enter no other. `create` reads its password from stdin.
+The role owns a database of the same name, and cannot connect to any other. `create` reads its password from stdin.
 """
 
 import secrets
@@ -39,10 +39,10 @@ def create(facts: Facts, name: str, password: str) -> None:
     member_sql(facts, CREATE.format(literal(verifier(password, secrets.token_bytes(16)))), TIMEOUT_S, name=name)
     if (file := Path(facts.roles).with_name("extensions.json")).exists():
         # pg_cron can be in one database only.
-        wanted = (
+        required = (
             extension for extension in records.read(list[extensions.Wanted], file) if extension.name != "pg_cron"
         )
-        extensions.apply(facts, [replace(extension, databases=[name]) for extension in wanted])
+        extensions.apply(facts, [replace(extension, databases=[name]) for extension in required])
 
 
 def drop(facts: Facts, name: str) -> None:
@@ -53,12 +53,12 @@ def drop(facts: Facts, name: str) -> None:
         member_sql(facts, DROP, TIMEOUT_S, name=name)
 
 
-def main(path: str, verb: str, name: str) -> None:
+def main(facts_path: str, verb: str, name: str) -> None:
     """Run a verb. Raises Failed, OSError."""
     if verb == "create":
-        create(read_facts(path), name, sys.stdin.read())
+        create(read_facts(facts_path), name, sys.stdin.read())
     else:
-        drop(read_facts(path), name)
+        drop(read_facts(facts_path), name)
 
 
 if __name__ == "__main__":

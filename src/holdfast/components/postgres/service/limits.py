@@ -1,6 +1,6 @@
-"""The parameters that pg_control records, because a server in hot standby cannot have less of them."""
+"""The parameters that pg_control records, because a hot standby must not set them lower than its primary."""
 
-# With the value of each when no file names it.
+# The values are PostgreSQL's defaults.
 LIMITS = {
     "max_connections": 100,
     "max_locks_per_transaction": 64,

@@ -1,7 +1,7 @@
-"""Whether restored data are an earlier state of the present data, in a cluster that has or had two sites.
+"""Check that restored data is an earlier state of the current data, in a cluster that has or had two sites.
 
-A site that was given up goes on archiving, perhaps under the same timeline number and from the same LSN as the other
-site. PostgreSQL cannot tell that abandoned WAL from the real one. The heartbeats in the restored data can.
+A site that was given up continues to archive, perhaps under the same timeline number and from the same LSN as the
+other site. PostgreSQL cannot distinguish that abandoned WAL from the real WAL, but the restored heartbeats reveal it.
 """
 
 from collections.abc import Callable, Iterable
@@ -16,7 +16,7 @@ Heartbeat = tuple[int, str, float]
 HEARTBEATS = (
     "SELECT json_agg(json_build_array(timeline, host, extract(epoch FROM at))) FROM public.holdfast_heartbeat"
 )
-# In the data directory: the heartbeats when the last timeline began, for a restore while the server is down.
+# In the data directory: the heartbeats as of the last timeline's start, for a restore while the server is down.
 SAVED_HEARTBEATS = "holdfast_heartbeats.json"
 
 
@@ -29,12 +29,12 @@ class Lineage:
 
 
 def parse_heartbeats(text: str) -> list[Heartbeat]:
-    """Return the answer to `HEARTBEATS`, oldest timeline first. Raises Malformed."""
+    """Parse the output of `HEARTBEATS`, oldest timeline first. Raises Malformed."""
     return sorted(records.parse(list[Heartbeat], text.strip() or "[]"))
 
 
 def lineage_options(heartbeats: Iterable[Heartbeat], target_s: float) -> tuple[str, ...]:
-    """Return the options by which a restore to a Unix time gets its `Lineage`; none if no timeline ended before."""
+    """Return the options that pass a `Lineage` to a restore; () if no timeline ended before the Unix time."""
     for ended, successor in reversed(list(pairwise(sorted(heartbeats)))):
         if ended[2] < target_s:
             return ("--lineage", records.text(Lineage(ended, successor[:2])))

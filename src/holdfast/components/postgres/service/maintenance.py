@@ -1,10 +1,10 @@
-"""Routine care of a member, run by the timer postgres-upkeep: postgres-tool maintenance FACTS TURN
+"""Routine maintenance of a member, run by the timer postgres-upkeep: postgres-tool maintenance FACTS TURN
 
-1. Sets the parameters that follow this host's memory and free disk space (`sizing.py`).
+1. Sets the parameters that depend on this host's memory and free disk space (`sizing.py`).
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
 3. Rebuilds a replica that can no longer follow, one member at a time, in the order of TURN (0, 1, …).
-4. Notes for `status` which extensions of the databases this host has no package for.
-5. Hands the lead to a sound replica if this member is corrupt.
+4. Records for `status` which installed extensions have no package on this host.
+5. Switches over to a healthy replica if this member is a corrupt leader.
 """
 
 import json
@@ -33,32 +33,32 @@ TIMEOUT_S = 30.0
 STRICT_MODE_TIMEOUT_S = 120.0
 
 
-def main(path: str, turn: str) -> None:
-    """Look at the member once, and do what is needed."""
-    facts = read_facts(path)
+def main(facts_path: str, turn: str) -> None:
+    """Check the member once, and perform the maintenance that it needs."""
+    facts = read_facts(facts_path)
     with until_next_run():
         api = Api(facts.url, facts.tls)
-        own, strict = api.try_to_ask("/patroni"), Path(facts.strict)
-        if own.get("state") == "running":
+        status, strict = api.try_to_ask("/patroni"), Path(facts.strict)
+        if status.get("state") == "running":
             with until_next_run():
                 set_limits(facts)
             if strict.exists() and time.time() - strict.stat().st_mtime > STRICT_MODE_TIMEOUT_S:
                 with until_next_run():
                     leave_strict_mode(facts, api)
                     print("synchronous_mode_strict is as it was before the restore")
-        if own.get("role") == "primary" and facts.corrupt.exists():
+        if status.get("role") == "primary" and facts.corrupt.exists():
             hand_over(facts, api)
-        elif follows(own):
+        elif follows(status):
             facts.rebuild_reason.unlink(missing_ok=True)
             # Last: it opens every database, and must not hold up a rebuild.
             files.replace(Path(facts.upkeep, "extensions"), json.dumps({"unavailable": unavailable(facts)}) + "\n")
-        elif needs_help(facts, own):
+        elif needs_help(facts, status):
             rebuild_if_stuck(facts, api, float(turn) * TURN_S)
 
 
 @contextmanager
 def until_next_run() -> Iterator[None]:
-    """Print the error of a block, and go on: the next run tries again, and a failover is no fault of this unit."""
+    """Print a block's error and continue: the next run retries, and a failover must not make this unit fail."""
     try:
         yield
     except (Failed, OSError, ValueError) as error:
@@ -66,7 +66,7 @@ def until_next_run() -> Iterator[None]:
 
 
 def set_limits(facts: Facts) -> None:
-    """Set the limits that follow this member's disk and memory, if they have to change. Raises Failed, OSError."""
+    """Update the limits that depend on this member's disk and memory, if they differ. Raises Failed, OSError."""
     wal = Path(facts.data, "pg_wal")
     free_bytes, wal_bytes = shutil.disk_usage(wal).free, sum(path.stat().st_size for path in wal.iterdir())
     limits_mb = {
@@ -85,13 +85,13 @@ def set_limits(facts: Facts) -> None:
 def leave_strict_mode(facts: Facts, api: Api) -> None:
     """Put ``synchronous_mode_strict`` back to its value from before a restore. Raises Failed, OSError."""
     # Read as the owner of the folder, who could make it a link to any file. A power cut may have left it empty.
-    if before := run("cat", facts.strict, timeout_s=TIMEOUT_S).checked():
-        api.ask("/config", "PATCH", json.loads(before))
+    if previous := run("cat", facts.strict, timeout_s=TIMEOUT_S).checked():
+        api.ask("/config", "PATCH", json.loads(previous))
     files.remove(Path(facts.strict))
 
 
 def hand_over(facts: Facts, api: Api) -> None:
-    """Switch over to a sound replica, unless there is none or failover is paused. Raises Failed, OSError."""
+    """Switch over to a healthy replica, unless there is none or failover is paused. Raises Failed, OSError."""
     has_successor = any(member["state"] == "streaming" and not is_corrupt(member) for member in members(api))
     if has_successor and not api.ask("/config").get("pause"):
         print("this leader's data is corrupt: switching over")

@@ -22,13 +22,13 @@ from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
 
 PSQL = ("/usr/lib/postgresql/17/bin/psql", "-XqAt", "-vON_ERROR_STOP=1", "-f", "-")
-# Connections and statements have shorter ones of their own.
+# Connections and statements have their own, shorter timeouts.
 QUERY_TIMEOUT_S = 120.0
 # All later sessions queue behind one that waits for a table lock, so a migration is cancelled after this wait.
 LOCK_WAIT_S = 2.0
 POLL_S = 0.5
 QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
-# Nothing of the application's may take the place of what is called here.
+# With this search_path, the application's objects cannot shadow the functions that are called here.
 SESSION = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
 LIST = """SELECT to_regclass('holdfast.releases') IS NOT NULL AS known \\gset
 \\if :known
@@ -45,8 +45,8 @@ CREATE TABLE IF NOT EXISTS holdfast.releases (
 INSERT INTO holdfast.releases (application, release) VALUES (:'name', :'release') ON CONFLICT DO NOTHING;
 COMMIT;
 """
-# Sessions that began with the migration, on its host; locks by which others cannot write, or not even read; who waits
-# for one, and who has one that customers wait for.
+# own: sessions from the migration's host that began after its start. strong: their locks that block writes or reads.
+# waits: strong locks that are not granted yet. holds: granted strong locks that other clients wait for.
 LOCKS = """
 WITH own AS (
     SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user
@@ -75,56 +75,65 @@ SELECT json_build_object(
 Data = dict[str, Any]
 
 
-def main(environment: str, user: str, verb: str, *rest: str) -> None:
+def main(environment_path: str, user: str, verb: str, *args: str) -> None:
     """Run a verb, as the application's user."""
-    login = login_of(Path(environment).read_text())
+    login = login_of(Path(environment_path).read_text())
     commands.become(user)
     os.chdir("/")
     if verb == "list":
-        print(query(login, LIST, name=rest[0]))
+        print(query(login, LIST, name=args[0]))
     elif verb == "note":
-        query(login, NOTE, name=rest[0], release=rest[1])
+        query(login, NOTE, name=args[0], release=args[1])
     elif verb == "now":
         print(query(login, "SELECT now();"))
     elif verb == "watch":
         with ExitStack() as processes:
-            sys.exit(watch(Session(login, processes), rest[0], float(rest[1])))
+            sys.exit(watch(Session(login, processes), args[0], float(args[1])))
     else:
         sys.exit(__doc__)
 
 
 def login_of(environment: str) -> dict[str, str]:
-    """Return the variables by which a client of this database logs in: a password is in no list of processes."""
+    """Return libpq's environment variables for DATABASE_URL; they keep the password out of the process list."""
     line = next(line for line in environment.splitlines() if line.startswith("DATABASE_URL="))
     url = urlsplit(line.partition("=")[2].strip('"'))
-    known = {"PGHOST": url.hostname, "PGPORT": str(url.port), "PGUSER": url.username, "PGDATABASE": url.path[1:]}
-    more = {f"PG{name.upper()}": value for name, value in parse_qsl(url.query)}
-    found = {name: unquote(value) for name, value in known.items() if value}
-    # Else it looks for certificates in the user's home, and gives up where that belongs to a container.
-    found["HOME"] = "/nonexistent"
-    return found | more | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
+    url_variables = {
+        "PGHOST": url.hostname,
+        "PGPORT": str(url.port),
+        "PGUSER": url.username,
+        "PGDATABASE": url.path[1:],
+    }
+    query_variables = {f"PG{name.upper()}": value for name, value in parse_qsl(url.query)}
+    variables = {name: unquote(value) for name, value in url_variables.items() if value}
+    # Otherwise psql looks for certificates in the user's home, and fails if that belongs to a container.
+    variables["HOME"] = "/nonexistent"
+    return (
+        variables
+        | query_variables
+        | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
+    )
 
 
 def query(login: dict[str, str], text: str, **values: str) -> str:
-    """Return what statements print; exits with the server's error if they fail."""
-    given = [f"-v{name}={value}" for name, value in values.items()]
-    done = commands.run((*PSQL, *given), QUERY_TIMEOUT_S, feed=text, env=login)
-    if not done.ok:
-        sys.exit(f"cannot query the database: {done.failure}")
-    return done.stdout.strip()
+    """Run SQL and return the output; exit with the server's error if it fails."""
+    variables = [f"-v{name}={value}" for name, value in values.items()]
+    result = commands.run((*PSQL, *variables), QUERY_TIMEOUT_S, feed=text, env=login)
+    if not result.ok:
+        sys.exit(f"cannot query the database: {result.failure}")
+    return result.stdout.strip()
 
 
 class Session:
-    """A session that is kept open, and reopened when its server is gone. It ends when ``processes`` is closed."""
+    """A persistent psql session that reconnects after losing its server. It ends when ``processes`` is closed."""
 
     def __init__(self, login: dict[str, str], processes: ExitStack) -> None:
         self.login, self.processes = login, processes
         self.pipes: tuple[IO[bytes], IO[bytes]] | None = None
 
     def ask(self, text: str) -> str:
-        """Return the one line that a statement prints; "" if there is no answer."""
+        """Run a statement and return its one line of output; "" if the server does not answer."""
         if self.pipes is None:
-            # It lasts as long as the migration.
+            # No timeout: the session lasts as long as the migration.
             started = commands.started(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login)
             psql = self.processes.enter_context(started)
             assert psql.stdin
@@ -142,42 +151,42 @@ class Session:
 
 
 def watch(session: Session, since: str, longest_lock_s: float) -> int:
-    """Watch over a migration that began on this host; return what had to be done. It ends with standard input.
+    """Watch the locks of a migration from this host until stdin closes; return `QUIET`, `GAVE_WAY` or `HELD_UP`.
 
-    - It waits for a table: behind it wait all customers who come later. After `LOCK_WAIT_S` its statement is
-      cancelled, and the blocking sessions are named.
-    - Customers wait for what it has locked: after so many seconds it is cancelled, too.
+    - `GAVE_WAY`: the migration waited for a table lock, which blocks all later clients. Its statement was cancelled
+      after `LOCK_WAIT_S`, and the blocking sessions were printed.
+    - `HELD_UP`: clients waited ``longest_lock_s`` for a lock that the migration held, so it was cancelled too.
 
-    `lock_timeout` would do the first only for clients that take settings from outside. It also ends what harms nobody
-    while it waits, such as CREATE INDEX CONCURRENTLY, which leaves an invalid index then.
+    `lock_timeout` would cover the first case only for clients that accept external settings. It also cancels harmless
+    waits, such as that of CREATE INDEX CONCURRENTLY, which then leaves an invalid index.
     """
-    ended, locks = QUIET, LOCKS.replace(":'since'", f"'{since}'")
+    outcome, locks_sql = QUIET, LOCKS.replace(":'since'", f"'{since}'")
     while not select.select([sys.stdin], [], [], POLL_S)[0]:
-        # No answer: the leader moves, which the migration notices itself.
-        found = json.loads(session.ask(locks) or "{}")
-        for each in found.get("waits") or ():
-            if each["seconds"] >= LOCK_WAIT_S and cancelled(session, each):
-                say(f"it waited for table {each['table']} behind {behind(each['behind'] or [])}")
-                ended = max(ended, GAVE_WAY)
-        for each in found.get("holds") or ():
-            if each["seconds"] >= longest_lock_s and cancelled(session, each):
-                say(f"{each['customers']} sessions waited for table {each['table']}, which it had locked")
-                ended = HELD_UP
-    return ended
+        # No answer means that the leader is moving, which the migration detects itself.
+        locks = json.loads(session.ask(locks_sql) or "{}")
+        for lock in locks.get("waits") or ():
+            if lock["seconds"] >= LOCK_WAIT_S and cancelled(session, lock):
+                say(f"it waited for table {lock['table']} behind {behind(lock['behind'] or [])}")
+                outcome = max(outcome, GAVE_WAY)
+        for lock in locks.get("holds") or ():
+            if lock["seconds"] >= longest_lock_s and cancelled(session, lock):
+                say(f"{lock['customers']} sessions waited for table {lock['table']}, which it had locked")
+                outcome = HELD_UP
+    return outcome
 
 
-def cancelled(session: Session, found: Data) -> bool:
-    """End what a session is at; return whether that could be done."""
-    return session.ask(f"SELECT pg_cancel_backend({int(found['pid'])});\n") == "t"
+def cancelled(session: Session, lock: Data) -> bool:
+    """Cancel the current statement of the backend behind ``lock``; return whether that succeeded."""
+    return session.ask(f"SELECT pg_cancel_backend({int(lock['pid'])});\n") == "t"
 
 
 def behind(sessions: list[Data]) -> str:
-    """Say who is in the way."""
+    """Describe the sessions that block the migration."""
     return " and ".join(map(described, sessions)) or "a session that has just ended"
 
 
 def described(session: Data) -> str:
-    """Say who a session is, since when it is busy, and with what."""
+    """Describe a session: its process, client, start time, state and statement."""
     name = session["application"] or session["user"] or "a prepared transaction"
     statement = " ".join((session["query"] or "").split())[:200]
     state = f", {session['state']}" if session["state"] not in (None, "active") else ""
@@ -186,7 +195,7 @@ def described(session: Data) -> str:
 
 
 def say(text: str) -> None:
-    """Tell whoever follows the migration."""
+    """Print a message for the operator who follows the migration."""
     print(text, flush=True)
 
 

@@ -1,4 +1,4 @@
-"""Partial restore: one table or database of a restored copy is loaded into production, with its owner's rights."""
+"""Partial restore: load one table or database of a restored copy into production, with its owner's privileges."""
 
 import csv
 import io
@@ -27,10 +27,10 @@ from .sessions import (
     tool,
 )
 
-# If production has something of that name, a table goes into this schema, and a database gets this suffix.
+# If the name is taken in production, a table goes into this schema, and a database gets this suffix.
 RESTORED = "restored"
 NAME = r'"(?:[^"]|"")+"'
-# What a table depends on. A row: the OID of the object's catalogue, its own OID, its kind, and its qualified name.
+# The objects that a table depends on. Columns: the catalogue's OID, the object's OID, its kind, its qualified name.
 NEEDED = """
 WITH RECURSIVE tables (oid) AS (
     SELECT :'table'::regclass::oid UNION SELECT inhrelid FROM pg_inherits JOIN tables ON inhparent = tables.oid),
@@ -68,7 +68,7 @@ FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND nspname <> 'information_schema' AND nspname !~ '^pg_'
 ORDER BY nspname <> 'public', nspname;
 """
-# The superuser's extensions after those that they require: the name, the schema, and whether that is its own.
+# The superuser's extensions in dependency order. Columns: name, schema, and whether it has a schema of its own.
 EXTENSIONS = """
 WITH super AS (SELECT oid FROM pg_roles WHERE rolsuper)
 SELECT extname, nspname, nspname NOT IN ('public', 'pg_catalog') FROM pg_extension AS one
@@ -78,12 +78,12 @@ AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM
     OR (other.oid, one.oid) IN (SELECT objid, refobjid FROM pg_depend WHERE classid = one.tableoid)))
 ORDER BY one.oid;
 """
-# What CREATE DATABASE needs for a database whose text cannot be converted to ours; no row for any other.
+# The CREATE DATABASE options for a SQL_ASCII database, whose text cannot be converted; no row for other encodings.
 RAW_BYTES = """
 SELECT format('ENCODING SQL_ASCII LOCALE_PROVIDER libc LC_COLLATE %L LC_CTYPE %L', datcollate, datctype)
 FROM pg_database WHERE datname = :'name' AND pg_encoding_to_char(encoding) = 'SQL_ASCII';
 """
-# The tables that may have rows of the user's, and that these options keep out of a dump.
+# The tables that may hold user rows, and that the given pg_dump options exclude.
 LEFT_OUT = """
 SELECT string_agg(format('%I.%I', nspname, relname), ', ' ORDER BY nspname, relname)
 FROM pg_class AS one JOIN pg_namespace AS place ON place.oid = relnamespace, string_to_array(:'options', ' ') AS given
@@ -96,42 +96,44 @@ def restore_database(copy: Path, production: Path, name: str) -> str:
     """Restore a whole database, under another name if its own is taken. Raises Failed."""
     if name not in databases(copy):
         raise Failed(f"the backup has no database {name}; it has: {', '.join(databases(copy))}")
-    there = databases(production)
-    target = f"{name}_{RESTORED}" if name in there else name
-    if target in there:
+    existing = databases(production)
+    target = f"{name}_{RESTORED}" if name in existing else name
+    if target in existing:
         raise Failed(f"database {target} exists already: drop or rename it first")
     owner = owner_of(copy, name)
-    # It gets its name when it is complete: an empty one would pass for it after a power cut.
-    names = {"loading": LOADING, "target": target, "owner": owner}
-    sql(production, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **names)
-    create = 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0 :encoding'
-    sql(production, "postgres", create, encoding=sql(copy, "postgres", RAW_BYTES, name=name), **names)
+    # Rename it only when complete: after a power cut, an empty database could be mistaken for the restored one.
+    variables = {"loading": LOADING, "target": target, "owner": owner}
+    sql(production, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
+    create_sql = 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0 :encoding'
+    sql(production, "postgres", create_sql, encoding=sql(copy, "postgres", RAW_BYTES, name=name), **variables)
     try:
-        sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **names)
-        # Only the superuser may create some extensions: now, before any code of the owner's is there.
-        there_now = create_extensions(copy, production, name, owner)
-        left_out = sql(copy, name, LEFT_OUT, options=" ".join(there_now))
-        load(production, LOADING, owner, [dump(copy, name, *there_now)])
-        sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **names)
+        sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **variables)
+        # Some extensions need the superuser. Create them before any of the owner's code is loaded.
+        exclusions = create_extensions(copy, production, name, owner)
+        left_out = sql(copy, name, LEFT_OUT, options=" ".join(exclusions))
+        load(production, LOADING, owner, [dump(copy, name, *exclusions)])
+        sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **variables)
     except Failed:
-        sql(production, "postgres", 'DROP DATABASE :"loading"', **names)
+        sql(production, "postgres", 'DROP DATABASE :"loading"', **variables)
         raise
-    back = f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
-    return back + (f"; if you added rows to {left_out}, they are only in the backup" if left_out else "")
+    message = f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
+    return message + (f"; if you added rows to {left_out}, they are only in the backup" if left_out else "")
 
 
 def create_extensions(copy: Path, production: Path, database: str, owner: str) -> list[str]:
-    """Create the superuser's extensions in the database that is loaded; return the options that leave them out."""
+    """Create the superuser's extensions in the new database; return the pg_dump options that exclude them."""
     options = []
-    for extension, schema, is_its_own in rows(copy, database, EXTENSIONS):
-        make = 'CREATE EXTENSION IF NOT EXISTS :"extension" SCHEMA :"schema" CASCADE;'
+    for extension, schema, has_own_schema in rows(copy, database, EXTENSIONS):
+        create_sql = 'CREATE EXTENSION IF NOT EXISTS :"extension" SCHEMA :"schema" CASCADE;'
         options.append(f"--exclude-extension={extension}")
-        if is_its_own == "t":
-            make = f'CREATE SCHEMA IF NOT EXISTS :"schema"; GRANT USAGE ON SCHEMA :"schema" TO :"owner"; {make}'
+        if has_own_schema == "t":
+            create_sql = (
+                f'CREATE SCHEMA IF NOT EXISTS :"schema"; GRANT USAGE ON SCHEMA :"schema" TO :"owner"; {create_sql}'
+            )
             options.append(f"--exclude-schema={schema}")
-        # That one refuses every database but the one that a parameter names.
+        # pg_cron can be created only in the database that a parameter names.
         if extension != "pg_cron":
-            sql(production, LOADING, make, extension=extension, schema=schema, owner=owner)
+            sql(production, LOADING, create_sql, extension=extension, schema=schema, owner=owner)
     return options
 
 
@@ -139,31 +141,31 @@ def restore_table(copy: Path, production: Path, database: str, table: str) -> st
     """Restore a table with its indexes, into another schema if its name is taken. Raises Failed."""
     if database not in databases(production):
         raise Failed(f"database {database} no longer exists: restore all of it, without --table")
-    found = known_as(copy, database, table)
-    if not found:
+    original_name = known_as(copy, database, table)
+    if not original_name:
         raise Failed(f"the backup has no table {table} in {database}")
-    name, owner = found, owner_of(production, database)
-    if is_there(production, database, found):
-        # The copy is thrown away: there the table can move with all that belongs to it.
-        move = 'CREATE SCHEMA IF NOT EXISTS :"there"; ALTER TABLE :table SET SCHEMA :"there"'
-        sql(copy, database, move, there=RESTORED, table=found)
-        name = f"{RESTORED}.{found[len(schema_of(found)) + 1 :]}"
+    name, owner = original_name, owner_of(production, database)
+    if is_there(production, database, original_name):
+        # The copy is disposable, so the table and its dependent objects can be moved there.
+        move_sql = 'CREATE SCHEMA IF NOT EXISTS :"there"; ALTER TABLE :table SET SCHEMA :"there"'
+        sql(copy, database, move_sql, there=RESTORED, table=original_name)
+        name = f"{RESTORED}.{original_name[len(schema_of(original_name)) + 1 :]}"
         if is_there(production, database, name):
             raise Failed(f"table {name} exists already: drop or rename it first")
         sql(production, database, 'CREATE SCHEMA IF NOT EXISTS :"there"', owner, there=RESTORED)
     with tempfile.TemporaryDirectory() as folder:
-        parts = [*missing(copy, production, database, name, Path(folder))]
-        load(production, database, owner, [*parts, dump(copy, database, f"--table-and-children={name}")])
-    count = sql(production, database, "SELECT count(*) FROM :table", owner, table=name)
-    beside = f" as {name}: the current one is unchanged" if name != found else ""
-    return f"table {found} is back in {database}{beside}; {count} rows"
+        dump_commands = [*missing(copy, production, database, name, Path(folder))]
+        load(production, database, owner, [*dump_commands, dump(copy, database, f"--table-and-children={name}")])
+    row_count = sql(production, database, "SELECT count(*) FROM :table", owner, table=name)
+    suffix = f" as {name}: the current one is unchanged" if name != original_name else ""
+    return f"table {original_name} is back in {database}{suffix}; {row_count} rows"
 
 
 # Names
 
 
 def only_one_with(copy: Path, table: str) -> str:
-    """Return the database that has a table. Raises Failed unless there is exactly one."""
+    """Return the database that contains a table. Raises Failed unless there is exactly one."""
     names = [name for name in databases(copy) if known_as(copy, name, table)]
     if not names:
         raise Failed(f"the backup has no table {table} in any database")
@@ -173,38 +175,44 @@ def only_one_with(copy: Path, table: str) -> str:
 
 
 def known_as(data: Path, database: str, table: str) -> str:
-    """Return a table's qualified name, quoted for SQL; "" when it is not there."""
-    return meant(table, [(schema, name, whole) for schema, name, whole in rows(data, database, TABLES)])
+    """Return a table's qualified name, quoted for SQL; "" if the table does not exist."""
+    return meant(
+        table, [(schema, name, qualified_name) for schema, name, qualified_name in rows(data, database, TABLES)]
+    )
 
 
 def meant(text: str, tables: Sequence[tuple[str, str, str]]) -> str:
-    """Return the table that a person means: by its name as it is, as SQL reads it, with its schema or without.
+    """Resolve a table name that a user typed; return its quoted, qualified name, or "" if nothing matches.
 
-    ``tables``: schema, name, and both as SQL takes them. "" when there is none.
+    The name is tried literally, then as an SQL identifier, each with or without a schema.
+    ``tables``: the schema, name and qualified name of each table.
     """
     folded = [part if part.startswith('"') else part.lower() for part in re.findall(f"{NAME}|[^.]+", text)]
-    sought = [part[1:-1].replace('""', '"') if part.startswith('"') else part for part in folded]
-    ways = (
+    identifiers = [part[1:-1].replace('""', '"') if part.startswith('"') else part for part in folded]
+    matchers = (
         lambda schema, name: text == name,
         lambda schema, name: text == f"{schema}.{name}",
-        lambda schema, name: sought in ([name], [schema, name]),
+        lambda schema, name: identifiers in ([name], [schema, name]),
     )
-    return next((whole for fits in ways for schema, name, whole in tables if fits(schema, name)), "")
+    return next(
+        (qualified_name for matches in matchers for schema, name, qualified_name in tables if matches(schema, name)),
+        "",
+    )
 
 
-def schema_of(whole: str) -> str:
+def schema_of(qualified_name: str) -> str:
     """Return the schema of a table's qualified name, quoted for SQL."""
-    found = re.match(f"{NAME}|[^.]+", whole)
-    return found[0] if found else ""
+    match = re.match(f"{NAME}|[^.]+", qualified_name)
+    return match[0] if match else ""
 
 
-def is_there(data: Path, database: str, whole: str) -> bool:
-    """Tell whether there is something of that name."""
-    return bool(sql(data, database, "SELECT to_regclass(:'whole') IS NOT NULL", whole=whole) == "t")
+def is_there(data: Path, database: str, qualified_name: str) -> bool:
+    """Return whether a relation of that name exists."""
+    return bool(sql(data, database, "SELECT to_regclass(:'whole') IS NOT NULL", whole=qualified_name) == "t")
 
 
 def rows(data: Path, database: str, query: str, **values: str) -> list[list[str]]:
-    """Return the rows of an answer."""
+    """Run a query and return its rows."""
     # As CSV: a name may contain any character.
     text = sql(data, database, f"\\pset format csv\n{query}", **values)
     return [row for row in csv.reader(io.StringIO(text)) if row]
@@ -214,47 +222,52 @@ def rows(data: Path, database: str, query: str, **values: str) -> list[list[str]
 
 
 def missing(copy: Path, production: Path, database: str, table: str, folder: Path) -> Iterator[tuple[str, ...]]:
-    """Yield the commands that print what a table needs and is gone: types, functions, sequences."""
+    """Yield commands that dump a table's dependencies that production lacks: types, functions, sequences."""
     present = {tuple(row) for row in rows(production, database, PRESENT)}
-    gone = [row for row in rows(copy, database, NEEDED, table=table) if tuple(row[2:]) not in present]
-    sequences = [f"--table={identity}" for _, _, kind, identity in gone if kind == "sequence"]
-    numbers = {f"{catalogue} {number}" for catalogue, number, kind, _ in gone if kind != "sequence"}
-    if numbers:
-        whole, chosen = folder / "all", folder / "list"
-        tool(copy, "pg_dump", *dump_options(copy, database), "--section=pre-data", "-Fc", "-f", str(whole))
-        listed = tool(copy, "pg_restore", "-l", str(whole))
+    absent = [row for row in rows(copy, database, NEEDED, table=table) if tuple(row[2:]) not in present]
+    sequences = [f"--table={identity}" for _, _, kind, identity in absent if kind == "sequence"]
+    object_ids = {f"{catalogue} {oid}" for catalogue, oid, kind, _ in absent if kind != "sequence"}
+    if object_ids:
+        dump_file, list_file = folder / "all", folder / "list"
+        tool(copy, "pg_dump", *dump_options(copy, database), "--section=pre-data", "-Fc", "-f", str(dump_file))
+        contents = tool(copy, "pg_restore", "-l", str(dump_file))
         # NUMBER; CATALOGUE OBJECT KIND …
-        lines = [line for line in listed.splitlines() if " ".join(line.split()[1:3]) in numbers]
-        chosen.write_text("\n".join(lines) + "\n")
-        yield (f"{binaries(copy)}/pg_restore", "--no-owner", "-L", str(chosen), "-f", "-", str(whole))
+        lines = [line for line in contents.splitlines() if " ".join(line.split()[1:3]) in object_ids]
+        list_file.write_text("\n".join(lines) + "\n")
+        yield (f"{binaries(copy)}/pg_restore", "--no-owner", "-L", str(list_file), "-f", "-", str(dump_file))
     if sequences:
         yield dump(copy, database, *sequences)
 
 
-def dump(copy: Path, database: str, *what: str) -> tuple[str, ...]:
-    """Return the command that prints a database, or some of it. Whoever loads it is the owner of all."""
-    return f"{binaries(copy)}/pg_dump", "--no-owner", *dump_options(copy, database), *what
+def dump(copy: Path, database: str, *options: str) -> tuple[str, ...]:
+    """Return the pg_dump command for a database or a part of it. The role that loads the dump owns all objects."""
+    return f"{binaries(copy)}/pg_dump", "--no-owner", *dump_options(copy, database), *options
 
 
-def load(production: Path, database: str, owner: str, parts: Sequence[tuple[str, ...]]) -> None:
-    """Load what commands print into production, as the owner, in one transaction. Raises Failed."""
+def load(production: Path, database: str, owner: str, dump_commands: Sequence[tuple[str, ...]]) -> None:
+    """Load the output of dump commands into production, as the owner, in one transaction. Raises Failed."""
     psql = (f"{binaries(production)}/psql", *PSQL_OPTIONS, *connection(production, owner), "-d", database)
-    env, dumping = os.environ | environment_of(owner), os.environ | environment_of(SUPERUSER)
-    # No timeouts: it takes as long as the data is large.
+    env, dump_env = os.environ | environment_of(owner), os.environ | environment_of(SUPERUSER)
+    # No timeouts: the duration depends on the size of the data.
     with (
         tempfile.TemporaryFile("w+", errors="replace") as errors,
-        commands.started(psql, FOREVER, stdin=commands.PIPE, stdout=commands.DEVNULL, stderr=errors, env=env) as sink,
+        commands.started(
+            psql, FOREVER, stdin=commands.PIPE, stdout=commands.DEVNULL, stderr=errors, env=env
+        ) as loader,
     ):
-        assert sink.stdin
-        with suppress(BrokenPipeError), sink.stdin as statements:
+        assert loader.stdin
+        with suppress(BrokenPipeError), loader.stdin as statements:
             statements.write(b"BEGIN;\n")
             statements.flush()
-            if all(commands.run(part, FOREVER, stdout=statements, stderr=errors, env=dumping).ok for part in parts):
+            if all(
+                commands.run(argv, FOREVER, stdout=statements, stderr=errors, env=dump_env).ok
+                for argv in dump_commands
+            ):
                 statements.write(b"COMMIT;\n")
             else:
-                # The end of its input would look like the end of the data.
-                sink.kill()
-        if sink.wait():
+                # psql would treat the end of its input as the end of the data.
+                loader.kill()
+        if loader.wait():
             errors.seek(0)
-            why = " / ".join(errors.read().strip().splitlines()[-3:])
-            raise Failed(f"nothing was restored: {why}; restore --beside opens a complete copy")
+            reason = " / ".join(errors.read().strip().splitlines()[-3:])
+            raise Failed(f"nothing was restored: {reason}; restore --beside opens a complete copy")

@@ -1,4 +1,4 @@
-"""Patroni's REST API, and what its answers mean."""
+"""A client for Patroni's REST API, and helpers that interpret its responses."""
 
 import json
 import urllib.error
@@ -8,9 +8,9 @@ from typing import Any
 
 from holdfast.host import peers
 
-# An answer of Patroni's, or its dynamic configuration.
+# A response of Patroni's API, or its dynamic configuration.
 Json = Mapping[str, Any]
-# Any PATCH of the configuration wakes Patroni's loop; removing a key that is not there changes nothing.
+# Any PATCH of the configuration wakes Patroni's loop; removing an absent key changes nothing.
 WAKE_UP = {"holdfast": None}
 # Once woken, the loop has run within this time, and does not run again before its loop_wait of 1 s is over.
 LOOP_RUN_S = 0.25
@@ -26,63 +26,63 @@ class Api:
         self.open = urllib.request.build_opener(urllib.request.HTTPSHandler(context=context)).open
 
     def ask(self, path: str, method: str = "GET", body: object = None, timeout: float = 5) -> Any:
-        """Return the answer, as data if it is JSON."""
+        """Send a request and return the response body, parsed if it is JSON."""
         data = None if body is None else json.dumps(body).encode()
-        kind = {"Content-Type": "application/json"}
-        request = urllib.request.Request(self.url + path, data, kind, method=method)  # noqa: S310
-        with self.open(request, timeout=timeout) as answer:
-            text = answer.read().decode()
+        headers = {"Content-Type": "application/json"}
+        request = urllib.request.Request(self.url + path, data, headers, method=method)  # noqa: S310
+        with self.open(request, timeout=timeout) as response:
+            text = response.read().decode()
         try:
             return json.loads(text)
         except ValueError:
             return text
 
     def try_to_ask(self, path: str) -> Json:
-        """Return the answer; an empty one if there is none."""
+        """GET a JSON object; return {} if the request fails or the response is not an object."""
         try:
-            found = self.ask(path)
+            result = self.ask(path)
         except peers.TROUBLE:
             return {}
-        return found if isinstance(found, dict) else {}
+        return result if isinstance(result, dict) else {}
 
 
 def members(api: Api) -> list[Json]:
-    """Return the members of the cluster; none if Patroni does not answer."""
+    """Return the members of the cluster; [] if Patroni does not answer."""
     return list(api.try_to_ask("/cluster").get("members", []))
 
 
 def is_up(api: Api) -> bool:
-    """Tell whether PostgreSQL runs on the host of the API, in a cluster that has a leader."""
+    """Return whether PostgreSQL runs on the API's host, and the cluster has a leader."""
     return any(map(leads, members(api))) and is_running(api)
 
 
 def leads(member: Json) -> bool:
-    """Tell whether a member is a running leader; at a standby site, one that streams from the other site."""
+    """Return whether a member is a running leader, or a standby leader that streams from the other site."""
     return (member["role"], member["state"]) in (("leader", "running"), ("standby_leader", "streaming"))
 
 
 def follows(status: Json) -> bool:
-    """Tell from a member's own status whether it needs no help: it leads, or streams from the leader."""
+    """Return whether a member's own status (``/patroni``) shows that it leads or streams from the leader."""
     return status.get("role") in ("primary", "master") or status.get("replication_state") == "streaming"
 
 
 def is_corrupt(member: Json) -> bool:
-    """Tell whether a member has had a checksum failure."""
+    """Return whether a member has had a checksum failure."""
     return bool(member.get("tags", {}).get("corrupt"))
 
 
 def is_running(api: Api) -> bool:
-    """Tell whether PostgreSQL runs on the host of the API."""
+    """Return whether PostgreSQL runs on the API's host."""
     return api.try_to_ask("/patroni").get("state") in ("running", "streaming")
 
 
-def leader_of(among: Iterable[Json]) -> str | None:
-    """Return the name of the leader among members."""
-    return next((each["name"] for each in among if each["role"] == "leader"), None)
+def leader_of(cluster_members: Iterable[Json]) -> str | None:
+    """Return the leader's name; None if there is no leader."""
+    return next((member["name"] for member in cluster_members if member["role"] == "leader"), None)
 
 
 def explained(error: Exception) -> str:
-    """Return the message for an error; for a refusal of the API, with the body of its answer."""
+    """Return the message for an error, including the response body of an HTTP error."""
     if isinstance(error, urllib.error.HTTPError):
         return f"{error.url}: {error.code} {error.read().decode(errors='replace').strip()}"
     return f"{type(error).__name__}: {error}" if isinstance(error, OSError | ValueError | KeyError) else str(error)

@@ -1,14 +1,14 @@
-"""The settings that our sessions start with, as PGOPTIONS. They win over ALTER DATABASE and ALTER ROLE … SET.
+"""The settings that Holdfast's sessions start with, as PGOPTIONS. They override ALTER DATABASE and ALTER ROLE … SET.
 
-The owner of a database can give every session in it any setting that a user may change. SET comes too late.
+A database's owner can preset any user-settable parameter for all sessions in it. A SET statement would come too late.
 """
 
 _FOR_ALL = (
-    # Where a quoted text ends, for psql and for the server.
+    # These determine where a quoted string ends, for psql and for the server.
     "client_encoding=UTF8",
     "standard_conforming_strings=on",
     "backslash_quote=safe_encoding",
-    # Whether a session begins, and may do its work.
+    # These could keep a session from starting or from doing its work.
     "local_preload_libraries=",
     "exit_on_error=off",
     "restrict_nonsystem_relation_kind=",
@@ -28,7 +28,7 @@ _FOR_SUPERUSER = (
     # Otherwise a user's function of the same name wins where its arguments fit better.
     "search_path=",
     "role=none",
-    # What a statement means, and how its answer is written.
+    # These affect the meaning of statements and the format of results.
     "array_nulls=on",
     "transform_null_equals=off",
     "quote_all_identifiers=off",
@@ -38,9 +38,9 @@ _FOR_SUPERUSER = (
     "IntervalStyle=postgres",
     "extra_float_digits=1",
     "bytea_output=hex",
-    # With low costs for these, a look at the catalogue is slow.
+    # With low cost settings, these make catalogue queries slow.
     "jit=off",
     "debug_parallel_query=off",
 )
-OWNER_SESSION = " ".join(f"-c {each}" for each in _FOR_ALL)
-SAFE_SESSION = " ".join(f"-c {each}" for each in (*_FOR_ALL, *_FOR_SUPERUSER))
+OWNER_SESSION = " ".join(f"-c {setting}" for setting in _FOR_ALL)
+SAFE_SESSION = " ".join(f"-c {setting}" for setting in (*_FOR_ALL, *_FOR_SUPERUSER))

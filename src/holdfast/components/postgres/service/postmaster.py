@@ -1,4 +1,4 @@
-"""What a server tells about itself without a session: postmaster.pid, its processes, and the errors that it logs."""
+"""Inspect a server without a session: its postmaster.pid, its processes and its logged errors."""
 
 import os
 import re
@@ -8,12 +8,12 @@ from holdfast.host.errors import Failed
 
 # Lines of postmaster.pid.
 PID_LINE, PORT_LINE = 0, 3
-# When a server is told to stop, each of its sessions logs a FATAL too.
+# When a server shuts down, each of its sessions logs a FATAL too; those are ignored.
 _FATAL = re.compile(r"\b(?:FATAL|PANIC|HINT):  (?!terminating |the database system is )(.+)")
 
 
 def fatal_errors(log: str) -> str:
-    """Return why PostgreSQL gave up, in its own words; "" if its log does not say."""
+    """Return the distinct FATAL, PANIC and HINT messages in a server's log; "" if there are none."""
     return "; ".join(dict.fromkeys(_FATAL.findall(log)))
 
 
@@ -23,12 +23,12 @@ def why_it_ended(log: str) -> str:
 
 
 def pid_file_number(data: Path, line: int) -> int:
-    """Return a number from postmaster.pid. Raises FileNotFoundError."""
+    """Return the number on a line of postmaster.pid. Raises FileNotFoundError."""
     return int((data / "postmaster.pid").read_text().splitlines()[line])
 
 
 def is_stopping(data: Path) -> bool:
-    """Tell whether the postmaster has begun to shut down; from then on it accepts no connection."""
+    """Return whether the postmaster has begun to shut down; from then on it accepts no connection."""
     try:
         return "stopping" in [line.strip() for line in (data / "postmaster.pid").read_text().splitlines()]
     except FileNotFoundError:
@@ -36,15 +36,15 @@ def is_stopping(data: Path) -> bool:
 
 
 def pidfd(pid: int, data: Path) -> int:
-    """Return a descriptor of one of the server's processes.
+    """Open a pidfd for one of the server's processes.
 
-    Raises FileNotFoundError or ProcessLookupError if it has ended, Failed if it is somebody else's.
+    Raises FileNotFoundError or ProcessLookupError if the process has exited, Failed if it is not this server's.
     """
-    found = os.pidfd_open(pid)
-    # The number may date from before a boot and be reused by now; what a descriptor stands for cannot change.
+    descriptor = os.pidfd_open(pid)
+    # The PID may date from before a reboot and have been reused; a pidfd always refers to the same process.
     if not Path(f"/proc/{pid}/cwd").samefile(data):
         raise Failed(f"process {pid} does not belong to the database in {data}")
-    return found
+    return descriptor
 
 
 def remove_stale_pid_file(data: Path) -> None:
@@ -63,7 +63,7 @@ def remove_stale_pid_file(data: Path) -> None:
 
 
 def is_postmaster(pid: int, data: Path) -> bool:
-    """Tell whether a process is the server of a data directory; one of another user is not."""
+    """Return whether a process is the server of a data directory; False for another user's process."""
     process = Path("/proc", str(pid))
     try:
         return (process / "exe").readlink().name.startswith("postgres") and (process / "cwd").samefile(data)

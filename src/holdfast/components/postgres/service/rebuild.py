@@ -1,7 +1,7 @@
 """Gives a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
 
-The old data directory goes into the quarantine. Patroni then finds none, and clones the leader. `maintenance.py` does
-this unasked for a member that cannot follow. The journal is no evidence of that: PostgreSQL logs its clients' text.
+The old data directory is moved to the quarantine, so Patroni clones the leader. `maintenance.py` does this on its own
+for a member that cannot follow. The journal is not used as evidence of that: PostgreSQL logs text from its clients.
 """
 
 import os
@@ -29,25 +29,25 @@ POLL_S, TIMEOUT_S = 0.7, 20.0
 
 
 class Donor(NamedTuple):
-    """A server that lets this member replicate: its system identifier, and its timeline and LSN."""
+    """A server that this member can replicate from: its system identifier, and its timeline and LSN."""
 
     system: str
     position: tuple[int, int]
 
 
 def why_not_now(cluster: Json, name: str) -> str:
-    """Return why a member must not give up its data now; "" if it may. ``cluster``: Patroni's answer, or {}."""
+    """Return why a member must not discard its data now, or "". ``cluster``: Patroni's ``/cluster``, or {}."""
     others = [member for member in cluster.get("members", ()) if member["name"] != name]
-    copied = [member["name"] for member in others if member["state"] == "creating replica"]
+    cloning = [member["name"] for member in others if member["state"] == "creating replica"]
     if cluster.get("pause"):
         return "Patroni is paused"
     if not any(leads(member) and not is_corrupt(member) for member in others):
         return "no other member leads with sound data: this may be the last good copy"
-    return f"{copied[0]} is being copied" if copied else ""
+    return f"{cloning[0]} is being copied" if cloning else ""
 
 
 def identify(facts: Facts, address: str) -> Donor:
-    """Open a replication connection, as a clone would. Raises Failed."""
+    """Identify a server over a replication connection, as a clone would open it. Raises Failed."""
     conninfo, env = login(facts, address, "replicator")
     row = psql(facts.programs, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
     system, timeline, lsn, _ = row.split("|")
@@ -67,7 +67,7 @@ def find_donor(facts: Facts, api: Api) -> Donor:
 
 
 def needs_help(facts: Facts, status: Json) -> bool:
-    """Tell whether a member has data and does not follow, and neither Patroni nor an operator is working on it."""
+    """Return whether a member has data but does not follow, and neither Patroni nor an operator is working on it."""
     if not status or follows(status) or status.get("xlog", {}).get("paused"):
         return False
     is_rewinding = Path(f"{facts.data}.rewinding").exists() and not Path(facts.data, "postmaster.opts").exists()
@@ -75,9 +75,9 @@ def needs_help(facts: Facts, status: Json) -> bool:
 
 
 def why_beyond_repair(facts: Facts, api: Api, donor: Donor, turn_s: float) -> str:
-    """Watch this member, and return why it will never follow the donor; "" if it may. Raises Failed, OSError.
+    """Observe this member, and return why it can never follow the donor; "" if it still might.
 
-    ``turn_s``: extra time, in which it would see that another member is being rebuilt.
+    ``turn_s``: extra observation time, to detect that another member is being rebuilt. Raises Failed, OSError.
     """
     control = wal.read_control(facts)
     lsns, segments = set(), []
@@ -101,24 +101,24 @@ def why_beyond_repair(facts: Facts, api: Api, donor: Donor, turn_s: float) -> st
 
 
 def is_stalled(segments: list[str]) -> bool:
-    """Tell whether replay was idle in the same segment in the first and the last third of some samples."""
+    """Return whether replay waited for the same segment in the first and the last third of the samples."""
     third = len(segments) // 3
     return third > 0 and "" != max(segments[:third]) == max(segments[-third:])
 
 
 def rebuild_if_stuck(facts: Facts, api: Api, turn_s: float) -> None:
-    """Rebuild this member if nothing else can help. Raises Failed or OSError if that is not known to be safe."""
+    """Rebuild this member if it is beyond repair. Raises Failed or OSError if that is not known to be safe."""
     donor = find_donor(facts, api)
     reason = why_beyond_repair(facts, api, donor, turn_s)
-    # After a failover in the meantime it gets another chance.
+    # If a failover has happened in the meantime, the member gets another chance to follow.
     if reason and find_donor(facts, api).position[0] == donor.position[0]:
         set_aside(facts, reason)
 
 
 def set_aside(facts: Facts, reason: str, *, may_delete: bool = False) -> None:
-    """Move the data into the quarantine and end its server. Raises OSError.
+    """Move the data to the quarantine and stop its server. Raises OSError.
 
-    If a new copy would not fit beside it: deletes it with ``may_delete``, otherwise raises NoSpaceError.
+    If a new copy would not fit beside the old data, delete that with ``may_delete``, otherwise raise NoSpaceError.
     """
     data = Path(facts.data)
     folder, is_kept = quarantine.beside(data), True
@@ -139,12 +139,12 @@ def set_aside(facts: Facts, reason: str, *, may_delete: bool = False) -> None:
         facts.rebuild_reason.write_text(reason)
     if not is_kept:
         files.remove(old_data.parent)
-    fate = f"is in {old_data}" if is_kept else "was deleted, because the disk cannot hold both copies"
-    print(f"rebuilding this member, as {reason}; its old data {fate}", flush=True)
+    outcome = f"is in {old_data}" if is_kept else "was deleted, because the disk cannot hold both copies"
+    print(f"rebuilding this member, as {reason}; its old data {outcome}", flush=True)
 
 
 def rebuild_on_request(facts: Facts) -> None:
-    """Rebuild this member, also if its own Patroni does not answer. Raises Failed, OSError."""
+    """Rebuild this member, even if its own Patroni does not answer. Raises Failed, OSError."""
     apis = (Api(url, facts.tls) for name, url in facts.members.items() if name != facts.name)
     if not (api := next((api for api in apis if api.try_to_ask("/cluster")), None)):
         raise Failed("this member cannot be rebuilt now: no other member answers")
@@ -161,12 +161,12 @@ def rebuild_after_rewind(facts: Facts, conninfo: str) -> None:
         set_aside(facts, "it could not be rewound")
 
 
-def main(path: str, verb: str, conninfo: str = "") -> None:
+def main(facts_path: str, verb: str, conninfo: str = "") -> None:
     """Run a verb, as the server's system user."""
     if verb == "requested":
-        rebuild_on_request(read_facts(path))
+        rebuild_on_request(read_facts(facts_path))
     elif verb == "after-rewind":
-        rebuild_after_rewind(read_facts(path), conninfo)
+        rebuild_after_rewind(read_facts(facts_path), conninfo)
     else:
         sys.exit(__doc__)
 

@@ -1,6 +1,6 @@
 """Point-in-time recovery of one data directory: a backup is put in place, and WAL is replayed up to the target.
 
-Nothing here whose length grows with the data has a timeout. Only the unit that we run in may end it.
+Steps whose duration grows with the data have no timeout here. Only the enclosing systemd unit can end them.
 """
 
 import re
@@ -30,7 +30,7 @@ from .replay import (
 from .restore_note import RestoreNote
 from .sessions import CONNECTABLE, SUPERUSER, as_postgres, environment_of, psql, run
 
-# A replay is judged by its log, whatever the user's parameters in the backup say about logging.
+# A replay is judged by its log, so the logging parameters in the backup are overridden.
 PLAIN_LOG = {
     "logging_collector": "off",
     "log_destination": "stderr",
@@ -39,16 +39,16 @@ PLAIN_LOG = {
     "log_timezone": "UTC",
     "lc_messages": "C",
 }
-# For a server that recovers on its own. With hot_standby, a parameter that was higher in the past would pause it.
+# For a server that recovers in isolation. With hot_standby, a parameter that was higher in the past would pause it.
 UNREACHABLE = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **PLAIN_LOG}
-# The new timeline waits in pg_wal until the recovery has proved good: a later one would follow it in the archive.
+# The new timeline stays in pg_wal until the recovery is verified: a later recovery would follow it in the archive.
 UNARCHIVED = {"archive_command": ""}
 REACHED = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
 NO_PRIMARY = ("standby.signal", "recovery.signal", "backup_label")
 SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
-# For one WAL file. The archive's program has shorter timeouts of its own.
+# For one WAL file. The archive program has its own, shorter timeouts.
 FETCH_TIMEOUT_S = 3600.0
-# Any will do: nobody else has a socket in that folder.
+# Any port will do: the socket directory is private.
 PORT = "1"
 
 
@@ -60,29 +60,29 @@ def newest_timeline(data: Path) -> int:
 def refuse_used_timeline(new: int, last_archived: str) -> None:
     """Raise Failed unless a recovery's new timeline comes after that of the archive's newest segment.
 
-    When nobody names the target's timeline, PostgreSQL stops counting at the first one of the other site.
+    Without an explicit target timeline, PostgreSQL stops counting at the first timeline of the other site.
     """
     if f"{new:08X}" <= last_archived[:8]:
-        way = "bring the database back with --latest first, and then restore to that time"
-        raise Failed(f"the restored data would reuse timeline {new}: {way}")
+        remedy = "bring the database back with --latest first, and then restore to that time"
+        raise Failed(f"the restored data would reuse timeline {new}: {remedy}")
 
 
 def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
-    """Return today's limits, which override a backup's: with higher ones, all members would wait for a restart.
+    """Return the current limits, which override a backup's: with higher ones, all members would need a restart.
 
     A limit of 0 overrides nothing, since older WAL may still have prepared transactions.
     """
-    return {name: text for name, usual in LIMITS.items() if (text := str(parameters.get(name, usual))) != "0"}
+    return {name: text for name, default in LIMITS.items() if (text := str(parameters.get(name, default))) != "0"}
 
 
 def fork_in(history: Path) -> str:
-    """Return the line of a history file that says where its timeline began; "" if there is none."""
+    """Return the last line of a history file, which records where its timeline began; "" if there is none."""
     return run("cat", history).stdout.strip().rpartition("\n")[2]
 
 
 @dataclass(frozen=True)
 class Recovery:
-    """A data directory, and the means to recover it.
+    """The recovery of one data directory.
 
     ``programs``: the folder of PostgreSQL's binaries. ``private``: a folder of the server's user, for its socket and
     log. ``archive``: the program that restores backups. ``parameters``: override those in the data directory.
@@ -97,14 +97,14 @@ class Recovery:
     def run(self, *target: str, up_to_gap: bool = False, note: RestoreNote | None = None) -> str:
         """Restore a backup, replay WAL up to a recovery target, and check that every database opens.
 
-        ``target``: as the archive's program takes it. ``up_to_gap``: missing WAL ends the replay, and is no failure.
-        ``note``: of the restore of a running cluster.
+        ``target``: arguments for the archive program. ``up_to_gap``: accept that missing WAL ends the replay.
+        ``note``: the record of the restore, when a running cluster is restored.
         Returns what the server logged about the last transaction that it replayed. Raises Failed.
         """
-        done = commands.run((self.archive, "restore", self.data, *target), FOREVER)
-        if not done.ok:
-            raise Failed(f"the backup cannot be restored: {(done.stderr or done.stdout).strip()}")
-        print(done.stdout.strip(), flush=True)
+        result = commands.run((self.archive, "restore", self.data, *target), FOREVER)
+        if not result.ok:
+            raise Failed(f"the backup cannot be restored: {(result.stderr or result.stdout).strip()}")
+        print(result.stdout.strip(), flush=True)
         end = take_archive_end(self.data)
         if note and note.timeline:
             self._keep_timelines_apart(note)
@@ -123,13 +123,13 @@ class Recovery:
         try:
             self.archive_wal()
         except Failed as error:
-            # The data is good, and its server goes on trying.
+            # The data is good, and the server will retry the archiving.
             print(error)
         reached = "; ".join(REACHED.findall(log)) or "the end of the newest backup"
         return reached + (", where the archive has a gap" if gap else "")
 
     def promote(self, timelines: tuple[str, ...]) -> None:
-        """Replay the first of some timelines that the data can follow, and begin a new one. Raises Failed."""
+        """Replay the first of ``timelines`` that the data can follow, and begin a new timeline. Raises Failed."""
         if not any(self._replay("", recovery_target_timeline=timeline) for timeline in timelines):
             raise Failed(f"the WAL cannot be replayed: {why_it_failed(self._log())}")
         self._fetch_histories()
@@ -144,14 +144,14 @@ class Recovery:
             with self._server() as is_up:
                 if not is_up:
                     raise Failed(f"crash recovery has failed: {why_it_ended(self._log())}")
-        if left := list(self.data.glob("pg_wal/archive_status/*.ready")):
-            raise Failed(f"no repository has taken {min(left).stem} and the WAL after it")
+        if unarchived := list(self.data.glob("pg_wal/archive_status/*.ready")):
+            raise Failed(f"no repository has taken {min(unarchived).stem} and the WAL after it")
 
     def _keep_timelines_apart(self, note: RestoreNote) -> None:
-        """See to it that no timeline number gets a second meaning in this cluster. Raises Failed.
+        """Ensure that no timeline number is reused in this cluster. Raises Failed.
 
         PostgreSQL takes the first number after the target's that has no history file, in the archive or in pg_wal.
-        An archive lacks those of the other site, so empty ones stand in. They stay: a replica asks for each.
+        The archive lacks the other site's history files, so empty ones stand in. They stay: replicas request them.
         """
         numbers = range(note.timeline, max(note.timeline, note.before or 0) + 1)
         target, *later = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
@@ -165,27 +165,27 @@ class Recovery:
             run("touch", path).checked()
 
     def _replay(self, lineage: str, /, **settings: str) -> bool:
-        """Run the recovery, and open every database; return False if the server gave up."""
+        """Run the recovery, and open every database; return False if the server exits instead."""
         with self._server(**UNARCHIVED, **settings) as is_up:
             if is_up:
                 self._open_databases()
                 check_lineage(lineage, partial(self._sql, "postgres"))
-        if not is_up and (room := room_for_prepared(self._log())):
-            return self._replay(lineage, **(settings | room))
+        if not is_up and (higher_limit := room_for_prepared(self._log())):
+            return self._replay(lineage, **(settings | higher_limit))
         return is_up
 
     @contextmanager
     def _server(self, **settings: str) -> Iterator[bool]:
-        """Run PostgreSQL where only this program can reach it; yield whether it has come up, once recovery has ended.
+        """Run PostgreSQL on a private socket; once recovery has ended, yield whether the server is up.
 
-        Not through Patroni, which would write recovery settings of its own, and replay past the target.
+        Patroni is bypassed, because it would write its own recovery settings and replay past the target.
         """
-        every = UNREACHABLE | {"unix_socket_directories": str(self.private), "port": PORT} | settings
-        options = [f"-c{name}={value}" for name, value in {**self.parameters, **every}.items()]
+        server_settings = UNREACHABLE | {"unix_socket_directories": str(self.private), "port": PORT} | settings
+        options = [f"-c{name}={value}" for name, value in {**self.parameters, **server_settings}.items()]
         argv = as_postgres(f"{self.programs}/postgres", "-D", self.data, *options)
         (self.private / "log").unlink(missing_ok=True)
         with (
-            # A new file: in a folder of the server's user, root writes to nothing that exists.
+            # Exclusive creation: root must not write to an existing path in a folder of the server's user.
             (self.private / "log").open("x") as log,
             commands.started(argv, DATA_STALL, stdout=log, stderr=log, cwd="/") as process,
         ):
@@ -211,7 +211,7 @@ class Recovery:
                 run("touch", folder / name).checked()
 
     def _fetch(self, name: str, path: Path) -> None:
-        """Fetch a file by the server's restore_command, if the archive has it."""
+        """Fetch a file with the server's restore_command, if the archive has it."""
         command = run(f"{self.programs}/postgres", "-D", self.data, "-C", "restore_command").checked().strip()
         argv = as_postgres("sh", "-c", command.replace("%f", name).replace("%p", str(path)))
         commands.run(argv, FETCH_TIMEOUT_S, stdout=None, stderr=None, cwd=self.data)
@@ -224,8 +224,8 @@ class Recovery:
         print(f"opened {len(names)} databases")
 
     def _sql(self, database: str, text: str) -> str:
-        where = ("-h", str(self.private), "-p", PORT, "-d", database)
-        return psql(self.programs, where, text, FOREVER, environment_of(SUPERUSER))
+        connection_args = ("-h", str(self.private), "-p", PORT, "-d", database)
+        return psql(self.programs, connection_args, text, FOREVER, environment_of(SUPERUSER))
 
     def _log(self) -> str:
         return run("cat", self.private / "log").checked()

@@ -1,4 +1,4 @@
-"""WAL that the other site's leader can no longer stream is fetched from its archive.
+"""Fetch WAL that the other site's leader can no longer stream from that leader's archive.
 
 The leader serves it through an SQL session of `rewinder`, a role that may read all its files anyway. So no host needs
 a key to the other site's backups, with which it could delete them.
@@ -40,20 +40,20 @@ END
 """
 
 
-def offer(facts: Facts, fetch: str) -> None:
-    """Create the function by which this leader serves segments; ``fetch``: its restore_command. Raises Failed."""
-    body = BODY.format(fetch=fetch.replace("%p", FETCHED), path=FETCHED)
+def offer(facts: Facts, restore_command: str) -> None:
+    """Create the SQL function through which this leader serves archived segments. Raises Failed."""
+    body = BODY.format(fetch=restore_command.replace("%p", FETCHED), path=FETCHED)
     member_sql(facts, OFFER, COMMAND_TIMEOUT_S, body=body)
 
 
 def is_complete_here(facts: Facts, name: str) -> bool:
-    """Tell whether this member has all of a segment: it has begun to receive the next one of the same timeline.
+    """Return whether this member has a whole segment, because it has begun the next one of the same timeline.
 
     A recycled segment has a new name already, but the old LSN in its first page header (``xlp_pageaddr``).
     """
-    start, size = start_of(name, facts), facts.segment_mb * 2**20
-    for lsn in (start, start + size):
-        path = Path(facts.data, "pg_wal", f"{name[:8]}{lsn >> 32:08X}{lsn % 2**32 // size:08X}")
+    start, segment_bytes = start_of(name, facts), facts.segment_mb * 2**20
+    for lsn in (start, start + segment_bytes):
+        path = Path(facts.data, "pg_wal", f"{name[:8]}{lsn >> 32:08X}{lsn % 2**32 // segment_bytes:08X}")
         try:
             with path.open("rb") as file:
                 if int.from_bytes(file.read(16)[8:], sys.byteorder) != lsn:
@@ -64,9 +64,9 @@ def is_complete_here(facts: Facts, name: str) -> bool:
 
 
 def fetch(facts: Facts, address: str, name: str, path: Path) -> None:
-    """Write a segment from the archive of the leader at an address to a path. Raises Failed if it has none."""
-    session, env = login(facts, address, "rewinder")
+    """Fetch a segment from the archive of the leader at ``address`` into ``path``. Raises Failed if it has none."""
+    conninfo, env = login(facts, address, "rewinder")
     query = "SELECT public.holdfast_segment(:'name');"
-    if not (text := psql(facts.programs, ("-d", session), query, FETCH_TIMEOUT_S, env, name=name)):
+    if not (text := psql(facts.programs, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):
         raise Failed(f"the other site could not fetch {name} from its archive")
     path.write_bytes(base64.b64decode(text))

@@ -1,4 +1,4 @@
-"""Whether a replay of WAL was complete, by the server's log. PostgreSQL takes a missing segment for the end."""
+"""Check in the server's log whether a WAL replay was complete. PostgreSQL treats a missing segment as the end."""
 
 import re
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from holdfast.host.errors import Failed
 from .postmaster import why_it_ended
 from .sessions import run
 
-# The archive's program leaves an `ArchiveEnd` under this name in a data directory that it has restored.
+# The archive program writes an `ArchiveEnd` to this file in a data directory that it has restored.
 ARCHIVE_END = "archive_end.json"
 ENDED_TOO_EARLY = "recovery ended before configured recovery target was reached"
 LAST_COMMIT = re.compile(r"last completed transaction was at log time (.+)")
@@ -24,8 +24,9 @@ UNREADABLE = re.compile(r'FATAL:  could not restore file "(.+)" from archive')
 
 @dataclass(frozen=True, slots=True)
 class ArchiveEnd:
-    """``segment``: the newest that any repository had on the target's timeline before the replay, "" if unknown.
+    """The extent of the archive before a replay.
 
+    ``segment``: the newest segment in any repository on the target's timeline, "" if unknown.
     ``backup_s``: the earliest Unix time to which the backup can be restored. ``lineage``: for `check_lineage`.
     """
 
@@ -35,7 +36,7 @@ class ArchiveEnd:
 
 
 def take_archive_end(data: Path) -> ArchiveEnd:
-    """Read and remove what the archive's program has left; it holds for one recovery. Raises Failed."""
+    """Read and remove the `ARCHIVE_END` file, which is valid for one recovery only. Raises Failed."""
     path = data / ARCHIVE_END
     if not path.exists():
         return ArchiveEnd()
@@ -45,52 +46,52 @@ def take_archive_end(data: Path) -> ArchiveEnd:
 
 
 def missing_wal(log: str, end: ArchiveEnd) -> str:
-    """Return why a replay that ran out of WAL lacks commits, and what can be had instead; "" if it lacks none."""
+    """Return an error with an alternative target if a replay ran out of WAL and lacks commits; otherwise ""."""
     if "LOG:  recovery stopping " in log:
         return ""
-    last, until_s = max(FETCHED.findall(log), default=""), max(last_commit(log), end.backup_s)
+    last_segment, until_s = max(FETCHED.findall(log), default=""), max(last_commit(log), end.backup_s)
     if target := TARGET_TIME.search(log):
         # A time may well lie after the last commit. A transaction or an LSN is in the WAL, or the WAL is incomplete.
-        is_complete = last >= end.segment or datetime.fromisoformat(target[1]).timestamp() <= until_s
+        is_complete = last_segment >= end.segment or datetime.fromisoformat(target[1]).timestamp() <= until_s
     else:
-        is_complete = last >= end.segment and ENDED_TOO_EARLY not in log
+        is_complete = last_segment >= end.segment and ENDED_TOO_EARLY not in log
     if is_complete:
         return ""
-    way = f"--to '{datetime.fromtimestamp(until_s, UTC)}' restores all that came before"
-    return f"no repository that answers has the WAL after segment {last}: {way}"
+    remedy = f"--to '{datetime.fromtimestamp(until_s, UTC)}' restores all that came before"
+    return f"no repository that answers has the WAL after segment {last_segment}: {remedy}"
 
 
 def stop_at_last_record(log: str) -> dict[str, str]:
     """Return the settings that end a second replay where the first ran out of WAL. Raises Failed.
 
-    Without any target it would go on into WAL that has arrived since, or end early.
+    Without a target, the replay would continue into WAL that has arrived since, or end early.
     """
-    if not (found := LAST_RECORD.search(log)):
+    if not (match := LAST_RECORD.search(log)):
         raise Failed(f"no WAL was replayed: {why_it_ended(log)}")
-    # The server refuses even an empty target after another one, and Patroni's settings of a replica have them all.
-    others = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
-    return others | {"recovery_target_lsn": found[1]}
+    # The server rejects even an empty target after a non-empty one, and Patroni sets all of them on a replica.
+    empty_targets = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
+    return empty_targets | {"recovery_target_lsn": match[1]}
 
 
 def room_for_prepared(log: str) -> dict[str, str]:
-    """Return the settings for another replay if this one had no room for a prepared transaction; else none.
+    """Return the settings for another replay if this one exceeded max_prepared_transactions; otherwise {}.
 
-    The limit may have been higher in between than both in the backup and today.
+    Between the backup and today, the limit may have been higher than at either time.
     """
-    found = TOO_MANY_PREPARED.search(log)
-    return {"max_prepared_transactions": str(2 * int(found[1]) or 1)} if found else {}
+    match = TOO_MANY_PREPARED.search(log)
+    return {"max_prepared_transactions": str(2 * int(match[1]) or 1)} if match else {}
 
 
 def why_it_failed(log: str) -> str:
     """Return why a replay has failed."""
-    if not (found := UNREADABLE.search(log)):
+    if not (match := UNREADABLE.search(log)):
         return why_it_ended(log)
-    said = "".join(re.findall(r"ERROR: (.+)", log[: found.start()])[-1:])
-    way = "try again, or remove that file from the repository if it is damaged"
-    return f"a repository failed to deliver {found[1]} ({said or 'it gave no reason'}): {way}"
+    last_error = "".join(re.findall(r"ERROR: (.+)", log[: match.start()])[-1:])
+    remedy = "try again, or remove that file from the repository if it is damaged"
+    return f"a repository failed to deliver {match[1]} ({last_error or 'it gave no reason'}): {remedy}"
 
 
 def last_commit(log: str) -> float:
-    """Return the Unix time of the last commit that was replayed; 0 for none."""
-    found = LAST_COMMIT.findall(log)
-    return datetime.fromisoformat(found[-1]).timestamp() if found else 0.0
+    """Return the Unix time of the last replayed commit; 0 if there was none."""
+    commit_times = LAST_COMMIT.findall(log)
+    return datetime.fromisoformat(commit_times[-1]).timestamp() if commit_times else 0.0

@@ -32,30 +32,30 @@ from .recovery import Recovery, newest_timeline, recovery_limits
 from .restore_note import RestoreNote
 from .sessions import run
 
-# The server's socket and log during a restore, where nobody else reaches it.
+# The private folder for the server's socket and log during a restore.
 PRIVATE = Path("/run/postgres-restore")
-# Patroni's keys that describe the old data. `initialize`, `config` and `history` stay true.
+# Patroni's keys that describe the old data. `initialize`, `config` and `history` remain valid.
 OUTDATED = ("leader", "status", "sync", "failover", "failsafe")
-# This long commits wait for a replica that has the restored data too. One that is rebuilt may take hours.
+# How long commits wait for a replica that has the restored data too. Rebuilding a replica may take hours.
 REPLICA_TIMEOUT_S = 60.0
-# Less than the operator's side waits for it (`HOLD_TIMEOUT_S` in `operations.py`).
+# Shorter than the timeout on the operator's side (`HOLD_TIMEOUT_S` in `operations.py`).
 STOP_TIMEOUT_S = 600.0
-# For the lease of a leader that could not be stopped to run out.
+# How long to wait for the lease of a leader that could not be stopped to expire.
 LEASE_TIMEOUT_S = 30.0
-# For the restored member to lead; and for the former leader, when a restore is rolled back.
+# How long to wait for the restored member to lead, and for the former leader after a rollback.
 LEADER_TIMEOUT_S, ROLLBACK_TIMEOUT_S = 120.0, 90.0
 STRICT = "synchronous_mode_strict"
 
 
-def main(path: str, verb: str, text: str) -> None:
+def main(facts_path: str, verb: str, note_json: str) -> None:
     """Run a verb."""
     signal.signal(signal.SIGTERM, on_sigterm)
-    facts = read_facts(path)
-    {"hold": hold, "restore": restore, "undo": undo}[verb](facts, Dcs(facts), records.parse(RestoreNote, text))
+    facts = read_facts(facts_path)
+    {"hold": hold, "restore": restore, "undo": undo}[verb](facts, Dcs(facts), records.parse(RestoreNote, note_json))
 
 
 def on_sigterm(_signal: int, _frame: FrameType | None) -> None:
-    """End as after any other failure. Raises Failed."""
+    """Raise Failed, so that SIGTERM is handled like any other failure."""
     raise Failed("the restore was terminated")
 
 
@@ -63,7 +63,7 @@ def on_sigterm(_signal: int, _frame: FrameType | None) -> None:
 
 
 def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
-    """Stop this member. From then on the note in the dcs decides when it may start."""
+    """Stop this member. From then on the restore record in the dcs decides when it may start."""
     if is_accepted(dcs, note):
         return
     pending = dcs.pending_restore()
@@ -73,16 +73,16 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
     held.unlink(missing_ok=True)
     commands.systemctl("restart", "--no-block", facts.unit).checked()
     wait_until("this member to stop", held.exists, STOP_TIMEOUT_S)
-    # Patroni leaves it running while failover is paused.
+    # Patroni leaves the server running while failover is paused.
     stop_server(facts)
     try:
-        # Else it was archived before it was set aside, and what is in its place is half restored.
+        # Data that was set aside has been archived already, and the directory in its place is half restored.
         if not former_data.kept(Path(facts.data)):
             recovery(facts).archive_wal()
     except Failed as error:
         if note.former in (facts.name, "") and not note.without_undo:
-            why = f"--undo could not bring the last commits back ({error}): mend that, or add --without-undo"
-            raise Failed(f"{why}; {try_roll_back(facts, dcs, note)}") from error
+            reason = f"--undo could not bring the last commits back ({error}): mend that, or add --without-undo"
+            raise Failed(f"{reason}; {try_roll_back(facts, dcs, note)}") from error
         # Damaged data may be the very reason for the restore.
         print(f"--undo may lack the last commits: {error}")
         files.replace(facts.archived, str(error))
@@ -91,7 +91,7 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
 
 
 def recovery(facts: Facts) -> Recovery:
-    """Return the means to run this member's server where nobody else reaches it."""
+    """Create the private folder, and return a `Recovery` for this member's data."""
     PRIVATE.mkdir(exist_ok=True)
     shutil.chown(PRIVATE, "postgres", "postgres")
     return Recovery(facts.programs, Path(facts.data), PRIVATE, facts.archive)
@@ -100,10 +100,10 @@ def recovery(facts: Facts) -> Recovery:
 def stop_server(facts: Facts) -> None:
     """Stop PostgreSQL if it runs, and wait until its WAL is archived. Raises Failed."""
     pg_ctl = (f"{facts.programs}/pg_ctl", "-D", facts.data)
-    # No timeouts of ours: `stop` has its own, and a `status` that was cut short would pass for "not running".
+    # No timeouts here: `stop` has its own, and an interrupted `status` would be mistaken for "not running".
     if run(*pg_ctl, "status", timeout_s=FOREVER).ok:
         run(*pg_ctl, "stop", "-s", "-m", "fast", "-t", f"{STOP_TIMEOUT_S:.0f}", timeout_s=FOREVER).checked()
-    # It is left if the server or its host was killed. Whoever finds it takes the server for a running one.
+    # A killed server or host leaves this file behind, and other programs would conclude that the server runs.
     Path(facts.data, "postmaster.pid").unlink(missing_ok=True)
 
 
@@ -111,7 +111,7 @@ def stop_server(facts: Facts) -> None:
 
 
 def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
-    """Restore the data here, unless this restore has come that far already, and lead with it. Raises Failed."""
+    """Restore the data here, unless that is done already, and make this member the leader. Raises Failed."""
     if not is_accepted(dcs, note):
         dcs.change({RESTORE: note.as_text()})
         refuse_running_leader(dcs)
@@ -119,12 +119,12 @@ def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
             limits = todays_limits(dcs)
             note = keep_former_data(facts, dcs, note)
             recover(facts, note, limits)
-            # If no server ran to tell its timeline: a recovery numbers its own after the newest in the archive.
+            # If no server was running to report its timeline: a recovery takes the number after the archive's newest.
             note = replace(note, before=note.before or newest_timeline(Path(facts.data)) - 1)
             keys = prepare_acceptance(facts, dcs, note)
         except Exception as error:
             raise Failed(f"{error}; {try_roll_back(facts, dcs, note)}") from error
-        # No rollback from here on: a write that got no answer may have been made, and this member may lead already.
+        # No rollback from here on: an unanswered write may have succeeded, and this member may lead already.
         dcs.change(keys, delete=OUTDATED)
         files.remove(facts.corrupt)
     leader = wait_until("a leader with the restored data", dcs.leader, LEADER_TIMEOUT_S)
@@ -145,14 +145,16 @@ def refuse_running_leader(dcs: Dcs) -> None:
 
 
 def is_accepted(dcs: Dcs, note: RestoreNote) -> bool:
-    """Tell whether the cluster has accepted the data of this very restore: later writes must not be lost."""
-    same_target = (each for each in dcs.past_restores() if each.to == note.to)
-    # ``before`` may have been found out only by the restore itself.
-    return any(each.before == note.before if note.before else each.since == note.since for each in same_target)
+    """Return whether the cluster has already accepted this restore; if so, later writes must not be lost."""
+    same_target = (past_note for past_note in dcs.past_restores() if past_note.to == note.to)
+    # ``before`` may have been determined only during the restore itself.
+    return any(
+        past_note.before == note.before if note.before else past_note.since == note.since for past_note in same_target
+    )
 
 
 def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
-    """Set this member's data aside unless another one led; return the note as it is then. Raises Failed."""
+    """Set this member's data aside unless another member led; return the updated record. Raises Failed."""
     if note.former not in (facts.name, ""):
         return note
     stop_server(facts)
@@ -163,8 +165,8 @@ def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
             former_data.set_aside(Path(facts.data), note)
     except (Failed, OSError) as error:
         if not note.without_undo:
-            way = "--without-undo overwrites it, and it is lost if the restore fails"
-            raise Failed(f"the present data cannot be kept meanwhile ({error}): {way}") from error
+            remedy = "--without-undo overwrites it, and it is lost if the restore fails"
+            raise Failed(f"the present data cannot be kept meanwhile ({error}): {remedy}") from error
         note = replace(note, former="")
     if not former_data.kept(Path(facts.data)):
         note = replace(note, irreversible=True)
@@ -188,8 +190,10 @@ def recover(facts: Facts, note: RestoreNote, limits: Mapping[str, str]) -> None:
 
 
 def timeline_on_disk(data: Path) -> int:
-    """Return the newest timeline that the data before a restore knew, when no server ran to tell; 0 if none."""
-    histories = (path for each in (data, *former_data.kept(data)) for path in each.glob("pg_wal/????????.history"))
+    """Return the newest timeline in the old data's history files, for when no server was running; 0 if none."""
+    histories = (
+        path for folder in (data, *former_data.kept(data)) for path in folder.glob("pg_wal/????????.history")
+    )
     return max((int(path.stem, 16) for path in histories), default=0)
 
 
@@ -197,30 +201,30 @@ def timeline_on_disk(data: Path) -> int:
 
 
 def prepare_acceptance(facts: Facts, dcs: Dcs, note: RestoreNote) -> dict[str, str]:
-    """Flush the restored data; return the keys by which this member leads with it, and the others follow."""
+    """Flush the restored data; return the dcs keys that make this member the leader."""
     config = json.loads(dcs.texts(CONFIG)[CONFIG])
     if config.get("synchronous_mode") and not note.alone:
         # Commits wait until a replica has the restored data too. The file is written as the owner of its folder, who
         # could put a link there.
         run("tee", facts.strict, feed=json.dumps({STRICT: config.get(STRICT)})).checked()
         config[STRICT] = True
-    # The dcs must not know of data, or of a marker, that a power cut can take back.
+    # The dcs must not refer to data or a marker that a power cut could still lose.
     files.flush(Path(facts.data), Path(facts.strict).parent)
     return accepted(facts.name, note, config, dcs.past_restores())
 
 
 def accepted(name: str, note: RestoreNote, config: Json, past: Sequence[RestoreNote]) -> dict[str, str]:
-    """Return the keys that tell the cluster which member has its data now."""
-    done = replace(note, until=datetime.now(UTC).isoformat())
+    """Return the dcs keys that record the restore as accepted, with member ``name`` as the leader."""
+    finished = replace(note, until=datetime.now(UTC).isoformat())
     return {
         CONFIG: json.dumps(config),
-        RESTORES: json.dumps([each.as_data() for each in (*past, done)]),
+        RESTORES: json.dumps([past_note.as_data() for past_note in (*past, finished)]),
         RESTORE: replace(note, leads=name).as_text(),
     }
 
 
 def set_passwords(facts: Facts) -> None:
-    """Set today's passwords: data from before a rotation lets no replica or application in. Raises Failed."""
+    """Set the current passwords: data from before a rotation would reject replicas and clients. Raises Failed."""
     try:
         roles.apply(facts, roles.read_roles(facts.roles), alone=True)
     except Failed as error:
@@ -230,7 +234,7 @@ def set_passwords(facts: Facts) -> None:
 def wait_for_replica(facts: Facts) -> None:
     """Wait for a replica to stream, for `REPLICA_TIMEOUT_S` at most; then leave strict mode."""
     api = Api(facts.url, facts.tls)
-    if not holds_within(lambda: any(each["state"] == "streaming" for each in members(api)), REPLICA_TIMEOUT_S):
+    if not holds_within(lambda: any(member["state"] == "streaming" for member in members(api)), REPLICA_TIMEOUT_S):
         print(f"no replica streams after {REPLICA_TIMEOUT_S:g} s: the restore no longer waits for one")
     if Path(facts.strict).exists():
         leave_strict_mode(facts, api)
@@ -246,7 +250,7 @@ def undo(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
 
 
 def try_roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
-    """Roll back after a failure, which a second one must not hide; return the outcome as a sentence."""
+    """Roll back after a failure, without letting a second error hide it; return the outcome as a sentence."""
     try:
         return roll_back(facts, dcs, note)
     except (Failed, DcsError, OSError) as error:
@@ -257,7 +261,7 @@ def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
     if former_data.kept(Path(facts.data)):
         stop_server(facts)
-        # Its start would do that too, but not on a disk that the restore has filled.
+        # The member's start would do this too, but not on a disk that the restore has filled.
         former_data.settle(Path(facts.data), dcs)
     if not note.former:
         if note.irreversible:
@@ -265,7 +269,7 @@ def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
         dcs.change({}, delete=[RESTORE])
         return "the members start again with the data that they had"
     if facts.name == note.host != note.former:
-        # It is half restored, and will be rebuilt from the leader.
+        # This member is half restored, and will be rebuilt from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)
         files.flush(Path(facts.data), Path(facts.data).parent)

@@ -48,7 +48,7 @@ from .sessions import (
 )
 
 RUNTIME = Path("/run/postgresql")
-# Whatever its own files say, the copy follows nobody, and none of its WAL reaches production's archive.
+# These override the copy's own files: it replicates from no server, and none of its WAL reaches production's archive.
 ISOLATED = {
     **UNREACHABLE,
     "port": "5432",
@@ -56,52 +56,52 @@ ISOLATED = {
     "archive_command": "/bin/false",
     "primary_conninfo": "",
     "ssl": "off",
-    # No jobs of extensions, and no subscriptions: production runs those.
+    # No extension jobs and no subscriptions: production runs those.
     "max_worker_processes": "0",
 }
-# A little of the memory, and no waiting for the disk: what is lost in a power cut is restored again.
+# Little memory, and no fsync: a copy that is lost in a power cut can be restored again.
 SMALL = {"shared_buffers": "32MB", "huge_pages": "off", "max_connections": "20", "fsync": "off", "jit": "off"}
-# The backup has what the leader's host could afford.
+# The backup's values were sized for the leader's host.
 SMALL |= {"work_mem": "4MB", "maintenance_work_mem": "64MB", "max_wal_size": "1GB"}
-# pg_hba for people: the superuser needs no password, everybody else that of production.
+# pg_hba for interactive use: the superuser needs no password, all other roles need their production password.
 HBA_FOR_PEOPLE = "local all postgres peer\nlocal all all scram-sha-256\n"
 # pg_hba and pg_ident otherwise: only this program connects, as any role.
 HBA_PRIVATE, IDENT = "local all all peer map=anybody\n", "anybody postgres all\n"
 STOP_TIMEOUT_S = 300
 FALSE = ("", "0", "f")
-# Runs the user's queries where the owner cannot.
+# The role that runs the user's queries if the owner cannot log in or is a superuser.
 READER = "holdfast_reader"
-# On a staging copy jobs rest, and this extension could not be created there.
+# A staging copy runs no jobs, and this extension could not be created there.
 NO_JOBS = "--exclude-extension=pg_cron"
-# An owner can close its database, which would then go untested, or fail the test of all.
+# An owner can disallow connections to its database, which would then go untested or fail the whole test.
 REOPEN = r"""SET synchronous_commit = local;
 SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true CONNECTION LIMIT -1', datname) FROM pg_database
 WHERE datname <> 'template0' AND datconnlimit <> -2 AND (NOT datallowconn OR datconnlimit >= 0) \gexec"""
 
 
 class Verified(NamedTuple):
-    """What a restore test has found: how many tables, and the Unix time of the last commit (0 for none)."""
+    """The result of a restore test: the number of tables, and the Unix time of the last commit (0 for none)."""
 
     tables: int
     until: float
 
 
-def main(verb: str, folder: str, *rest: str) -> None:
+def main(verb: str, folder: str, *args: str) -> None:
     """Run a verb, as the user who owns the folder."""
     data = Path(folder)
     become(data)
     try:
         if verb == "check":
-            print(records.text(verify(data, dict(zip(rest[::2], rest[1::2], strict=True)))))
+            print(records.text(verify(data, dict(zip(args[::2], args[1::2], strict=True)))))
         elif verb == "start":
             start(data)
             print(f"postgresql:///postgres?host={socket_folder(data)}")
         elif verb == "stop":
             stop(data)
         elif verb == "dump":
-            print_dump(data, *rest)
+            print_dump(data, *args)
         elif verb == "give":
-            print(restore_into_production(data, *rest))
+            print(restore_into_production(data, *args))
         else:
             sys.exit(__doc__)
     except Failed as error:
@@ -109,7 +109,7 @@ def main(verb: str, folder: str, *rest: str) -> None:
 
 
 def become(data: Path) -> None:
-    """Go on as the owner of the data; a server refuses to run as root."""
+    """Switch to the user who owns the data; a server refuses to run as root."""
     if not (owner := data.lstat().st_uid):
         sys.exit(f"{data} belongs to root: it is not a restored copy of a database")
     commands.become(pwd.getpwuid(owner).pw_name)
@@ -126,7 +126,7 @@ def socket_folder(data: Path) -> Path:
 
 @contextmanager
 def running(data: Path) -> Iterator[None]:
-    """Run the copy while the block does, for this program alone. Raises Failed."""
+    """Run the copy for the duration of the block, accessible only to this program. Raises Failed."""
     start(data, HBA_PRIVATE)
     try:
         sql(data, "postgres", REOPEN)
@@ -145,14 +145,14 @@ def start(data: Path, hba: str = HBA_FOR_PEOPLE) -> None:
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
     settings = ISOLATED | SMALL | paths
     end = take_archive_end(data)
-    is_up, said = comes_up(data, settings, log), log.read_text(errors="replace")
-    if not is_up and ENDED_TOO_EARLY not in said:
-        raise Failed(f"the restored copy does not start: {why_it_failed(said)}")
-    if gap := missing_wal(said, end):
+    is_up, log_text = comes_up(data, settings, log), log.read_text(errors="replace")
+    if not is_up and ENDED_TOO_EARLY not in log_text:
+        raise Failed(f"the restored copy does not start: {why_it_failed(log_text)}")
+    if gap := missing_wal(log_text, end):
         stop(data)
         raise Failed(gap)
     # Nothing was written after the recovery target.
-    if not is_up and not comes_up(data, settings | stop_at_last_record(said), log):
+    if not is_up and not comes_up(data, settings | stop_at_last_record(log_text), log):
         raise Failed(f"the restored copy does not start: {why_it_failed(log.read_text(errors='replace'))}")
     try:
         check_lineage(end.lineage, partial(sql, data, "postgres"))
@@ -162,24 +162,24 @@ def start(data: Path, hba: str = HBA_FOR_PEOPLE) -> None:
 
 
 def comes_up(data: Path, settings: dict[str, str], log: Path) -> bool:
-    """Start the server with these settings; tell whether it accepts connections in the end, or has given up."""
+    """Start the server with these settings; return True once it accepts connections, False if it exits."""
     options = " ".join(f"-c {name}={value or chr(39) * 2}" for name, value in settings.items())
     log.unlink(missing_ok=True)
-    # Its exit code says little: pg_ctl stops waiting when the replay begins, or after a minute.
+    # The exit code is ignored: pg_ctl stops waiting when the replay begins, or after a minute.
     run(f"{binaries(data)}/pg_ctl", "start", "-s", "-D", data, "-l", log, "-o", options, timeout_s=FOREVER)
-    # The replay takes as long as there is WAL.
+    # No timeout: the duration of the replay depends on the amount of WAL.
     for _ in polls(FOREVER, 0.5):
         if run(f"{binaries(data)}/pg_isready", "-q", "-h", socket_folder(data)).ok:
             return True
         if not (data / "postmaster.pid").exists():
             break
-    room = room_for_prepared(log.read_text(errors="replace"))
-    return bool(room) and comes_up(data, settings | room, log)
+    higher_limit = room_for_prepared(log.read_text(errors="replace"))
+    return bool(higher_limit) and comes_up(data, settings | higher_limit, log)
 
 
 def stop(data: Path) -> None:
     """Stop the copy cleanly, if it runs. Raises Failed."""
-    # After a power cut the number in that file may belong to a process of production.
+    # After a power cut, the PID in that file may belong to a production process.
     remove_stale_pid_file(data)
     if (data / "postmaster.pid").exists():
         tool(data, "pg_ctl", "stop", "-s", "-m", "fast", "-t", str(STOP_TIMEOUT_S), "-D", str(data))
@@ -189,29 +189,29 @@ def stop(data: Path) -> None:
 
 
 def verify(data: Path, queries: dict[str, str]) -> Verified:
-    """Read every row, index and page, and run the user's queries. Raises Failed for whatever is wrong."""
+    """Read every row, index and page, and run the user's queries. Raises Failed if any check fails."""
     with running(data):
         names = sql(data, "postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE} ORDER BY datname")  # noqa: S608
         tables = sum(read_tables(data, name) for name in names.split("\n"))
         tool(data, "pg_amcheck", *connection(data), "--all", "--install-missing")
         for name, query in queries.items():
-            answer = sql(data, name, query, query_role(data, name))
-            if answer.partition("\n")[0] in FALSE:
-                raise Failed(f"the check of {name} says {answer or 'nothing'!r}: {query}")
+            output = sql(data, name, query, query_role(data, name))
+            if output.partition("\n")[0] in FALSE:
+                raise Failed(f"the check of {name} says {output or 'nothing'!r}: {query}")
         log = (socket_folder(data) / "log").read_text(errors="replace")
     tool(data, "pg_checksums", "--check", "-D", str(data))
     return Verified(tables, last_commit(log))
 
 
 def query_role(data: Path, database: str) -> str:
-    """Return the role that runs the user's queries: the database's owner, and never the superuser."""
+    """Return the role for the user's queries: the database's owner or a new read-only role, never a superuser."""
     owner = owner_of(data, database)
-    able = "SELECT rolcanlogin AND NOT rolsuper FROM pg_roles WHERE rolname = :'name'"
-    if sql(data, "postgres", able, name=owner) == "t":
+    is_usable_sql = "SELECT rolcanlogin AND NOT rolsuper FROM pg_roles WHERE rolname = :'name'"
+    if sql(data, "postgres", is_usable_sql, name=owner) == "t":
         return owner
-    # The copy is thrown away, and this role with it.
-    make = f"DROP ROLE IF EXISTS {READER}; CREATE ROLE {READER} LOGIN IN ROLE pg_read_all_data;"
-    sql(data, database, f'{make} GRANT CONNECT ON DATABASE :"name" TO {READER}', name=database)
+    # The copy is disposable, so the role needs no cleanup.
+    create_sql = f"DROP ROLE IF EXISTS {READER}; CREATE ROLE {READER} LOGIN IN ROLE pg_read_all_data;"
+    sql(data, database, f'{create_sql} GRANT CONNECT ON DATABASE :"name" TO {READER}', name=database)
     return READER
 
 
@@ -222,7 +222,7 @@ def read_tables(data: Path, database: str) -> int:
 
 
 def print_dump(data: Path, database: str) -> None:
-    """Print a database, without what names production's other roles and servers. Raises Failed."""
+    """Print a dump of a database, without references to production's other roles and servers. Raises Failed."""
     with running(data):
         argv = dump(data, database, "--no-privileges", "--no-subscriptions", "--no-publications", NO_JOBS)
         commands.output(argv, FOREVER, stdout=None, env=os.environ | environment_of(SUPERUSER))
@@ -232,10 +232,10 @@ def print_dump(data: Path, database: str) -> None:
 
 
 def restore_into_production(copy: Path, database: str, table: str = "") -> str:
-    """Restore a table or a database into production; say where it is now. Raises Failed."""
+    """Restore a table or a database into production; return a message with its location. Raises Failed."""
     production = copy.with_name(copy.name.rpartition("-")[0])
-    runs = (production / "postmaster.pid").exists()
-    if not runs or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":
+    is_running = (production / "postmaster.pid").exists()
+    if not is_running or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":
         raise Failed("this server is no longer the leader: run the same command again")
     with running(copy):
         if table:

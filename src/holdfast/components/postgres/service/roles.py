@@ -1,9 +1,9 @@
-"""Roles and databases: postgres-tool roles FACTS check|apply FILE
+"""Create roles and databases: postgres-tool roles FACTS check|apply FILE
 
-The leader makes them, replicas receive them. Passwords leave this process only as SCRAM verifiers, so neither the
-server nor its log nor the process list ever sees one.
+The leader creates them, and replicas receive them. Passwords leave this process only as SCRAM verifiers, so they
+never reach the server, its log or the process list.
 
-A role has one password. While that is replaced, its clients log in as a stand-in whose sessions act as the role.
+A role has only one password. During a rotation, its clients log in as a stand-in role whose sessions act as the role.
 """
 
 import base64
@@ -25,7 +25,7 @@ from .sessions import member_sql
 # The minimum of RFC 7677. Fewer would do for random passwords, but some drivers (Go's lib/pq) refuse them.
 ITERATIONS = 4096
 SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
-# What pg_rewind needs. Patroni grants it at the end of a bootstrap, but not after one that was interrupted.
+# The privileges that pg_rewind needs. Patroni grants them at the end of a bootstrap, unless that was interrupted.
 REWINDER = "rewinder"
 REWIND_FUNCTIONS = [
     "pg_ls_dir(text, boolean, boolean)",
@@ -43,13 +43,13 @@ CATALOGUE = f"""SELECT json_build_object(
     'closed', ARRAY(SELECT datname FROM pg_database WHERE NOT datallowconn),
     'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT'))
 );"""  # noqa: S608
-# How the name of a stand-in ends.
+# The name suffix of a stand-in role.
 STAND_IN = "-rotation"
 
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """A role as it is wanted. ``database``: the one that it owns. ``acts_as``: the role that it stands in for.
+    """The desired state of a role. ``database``: the database it owns. ``acts_as``: the role it stands in for.
 
     ``connection_limit``: -1 for none.
     """
@@ -64,7 +64,7 @@ class Role:
 
 @dataclass(frozen=True, slots=True)
 class Catalogue:
-    """What a server has: the verifier of each role, the owner of each database, and the databases ``open`` to all."""
+    """A server's roles with their verifiers, databases with their owners, and the databases ``open`` to PUBLIC."""
 
     replica: bool
     roles: Mapping[str, str]
@@ -81,8 +81,8 @@ def read_roles(path: str) -> list[Role]:
 
 
 def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
-    """Return the connection string and the environment by which a role reaches another member."""
-    passwords = {known.name: known.password for known in read_roles(facts.roles)}
+    """Return the connection string and the environment with which a role connects to another member."""
+    passwords = {account.name: account.password for account in read_roles(facts.roles)}
     # In that phase of a rotation, the role itself may still have the old password.
     user = role + STAND_IN if passwords.get(role + STAND_IN) == passwords[role] else role
     server = f"host={address} port={facts.port} dbname=postgres user={user} connect_timeout=10"
@@ -91,85 +91,89 @@ def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
 
 
 def sql(facts: Facts, text: str, options: str = "") -> str:
-    """Return what statements print. Raises Failed."""
+    """Run statements as the superuser and return the output. Raises Failed."""
     return member_sql(facts, text, SQL_TIMEOUT_S, f"-c statement_timeout=20s {options}")
 
 
 def verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
-    """Return what a server knows of a password (SCRAM-SHA-256)."""
+    """Return the SCRAM-SHA-256 verifier that a server stores for a password."""
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations)
     stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
     server = hmac.digest(salted, b"Server Key", "sha256")
-    parts = [base64.b64encode(each).decode() for each in (salt, stored, server)]
+    parts = [base64.b64encode(part).decode() for part in (salt, stored, server)]
     return f"SCRAM-SHA-256${iterations}:{parts[0]}${parts[1]}:{parts[2]}"
 
 
-def matches(password: str, known: str) -> bool:
-    """Tell whether a verifier is that of a password, with `ITERATIONS` rounds."""
+def matches(password: str, stored_verifier: str) -> bool:
+    """Return whether a verifier belongs to a password and uses `ITERATIONS` rounds."""
     try:
-        _, salt = known.split("$")[1].split(":")
-        return hmac.compare_digest(verifier(password, base64.b64decode(salt)), known)
+        _, salt = stored_verifier.split("$")[1].split(":")
+        return hmac.compare_digest(verifier(password, base64.b64decode(salt)), stored_verifier)
     except (IndexError, ValueError):
         return False
 
 
 def literal(text: str) -> str:
-    """Return a text as an SQL literal."""
+    """Quote a string as an SQL literal."""
     return "'" + text.replace("'", "''") + "'"
 
 
 def name(text: str) -> str:
-    """Return a name as an SQL identifier."""
+    """Quote a name as an SQL identifier."""
     return '"' + text.replace('"', '""') + '"'
 
 
 def read_catalogue(facts: Facts) -> Catalogue:
-    """Return what this member has. Raises Failed."""
+    """Return this member's roles and databases. Raises Failed."""
     return records.parse(Catalogue, sql(facts, CATALOGUE))
 
 
-def has_password(role: Role, found: Catalogue) -> bool:
-    """Tell whether a role exists, with its password."""
-    return matches(role.password, found.roles.get(role.name, ""))
+def has_password(role: Role, catalogue: Catalogue) -> bool:
+    """Return whether a role exists and has the desired password."""
+    return matches(role.password, catalogue.roles.get(role.name, ""))
 
 
-def has_database(role: Role, found: Catalogue) -> bool:
-    """Tell whether a role owns its database, and it alone may connect to it."""
-    if role.database in found.closed:
+def has_database(role: Role, catalogue: Catalogue) -> bool:
+    """Return whether a role owns its database, which accepts connections but not from PUBLIC."""
+    if role.database in catalogue.closed:
         return False
-    return not role.database or (found.owners.get(role.database) == role.name and role.database not in found.open)
+    return not role.database or (
+        catalogue.owners.get(role.database) == role.name and role.database not in catalogue.open
+    )
 
 
-def has_limit(role: Role, found: Catalogue) -> bool:
-    """Tell whether a role has its connection limit."""
-    return found.limits.get(role.name, -1) == role.connection_limit
+def has_limit(role: Role, catalogue: Catalogue) -> bool:
+    """Return whether a role has the desired connection limit."""
+    return catalogue.limits.get(role.name, -1) == role.connection_limit
 
 
-def retired(roles: Sequence[Role], found: Catalogue) -> list[str]:
-    """Return the roles whose stand-in exists and is no longer wanted."""
-    wanted = {each.name for each in roles}
-    return sorted(each for each in wanted if each + STAND_IN in found.roles.keys() - wanted)
+def retired(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
+    """Return the roles whose stand-in exists but is no longer configured."""
+    configured = {role.name for role in roles}
+    return sorted(
+        role_name for role_name in configured if role_name + STAND_IN in catalogue.roles.keys() - configured
+    )
 
 
-def is_right(roles: Sequence[Role], found: Catalogue) -> bool:
-    """Tell whether nothing is left to do here."""
-    return found.replica or not changes(roles, found)
+def is_right(roles: Sequence[Role], catalogue: Catalogue) -> bool:
+    """Return whether this member needs no changes; a replica never does."""
+    return catalogue.replica or not changes(roles, catalogue)
 
 
 def acting_as(stand_in: str, owner: str) -> str:
-    """Return what gives a new role the rights and settings of an owner, who also owns all that it makes."""
-    new, old = (f"{literal(name(each))}::regrole" for each in (stand_in, owner))
+    """Return SQL that gives a stand-in the privileges and settings of ``owner``, who also owns all it creates."""
+    stand_in_oid, owner_oid = (f"{literal(name(role_name))}::regrole" for role_name in (stand_in, owner))
     # Settings such as search_path are not inherited, and no statement copies them.
     return f"""GRANT {name(owner)} TO {name(stand_in)};
         INSERT INTO pg_db_role_setting
-            SELECT setdatabase, {new}, setconfig FROM pg_db_role_setting WHERE setrole = {old};
+            SELECT setdatabase, {stand_in_oid}, setconfig FROM pg_db_role_setting WHERE setrole = {owner_oid};
         ALTER ROLE {name(stand_in)} SET role = {literal(owner)};"""  # noqa: S608
 
 
-def removal(owner: str, found: Catalogue) -> str:
-    """Return what removes the stand-in of an owner, and ends its sessions."""
+def removal(owner: str, catalogue: Catalogue) -> str:
+    """Return SQL that ends the sessions of an owner's stand-in and drops it."""
     role = owner + STAND_IN
-    return f"""\\connect {name(owner if owner in found.owners else "postgres")}
+    return f"""\\connect {name(owner if owner in catalogue.owners else "postgres")}
         SET search_path = pg_catalog;
         SET ROLE NONE;
         SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {literal(role)};
@@ -178,55 +182,57 @@ def removal(owner: str, found: Catalogue) -> str:
         DROP ROLE {name(role)};"""  # noqa: S608
 
 
-def statements(role: Role, found: Catalogue) -> list[str]:
-    """Return what makes a role and its database right."""
-    made = []
-    if not has_password(role, found):
+def statements(role: Role, catalogue: Catalogue) -> list[str]:
+    """Return the statements that bring a role and its database to the desired state."""
+    pending = []
+    if not has_password(role, catalogue):
         password = literal(verifier(role.password, secrets.token_bytes(16)))
-        verb = "ALTER" if role.name in found.roles else "CREATE"
+        verb = "ALTER" if role.name in catalogue.roles else "CREATE"
         text = f"{verb} ROLE {name(role.name)} {role.attributes} PASSWORD {password};"
         if verb == "CREATE" and role.acts_as:
             text = f"BEGIN; {text} {acting_as(role.name, role.acts_as)} COMMIT;"
-        made.append(text)
-    if role.name == REWINDER and not found.may_rewind:
-        made.append(f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {REWINDER};")
-    if not has_limit(role, found):
-        made.append(f"ALTER ROLE {name(role.name)} CONNECTION LIMIT {role.connection_limit};")
-    if not has_database(role, found):
+        pending.append(text)
+    if role.name == REWINDER and not catalogue.may_rewind:
+        pending.append(f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {REWINDER};")
+    if not has_limit(role, catalogue):
+        pending.append(f"ALTER ROLE {name(role.name)} CONNECTION LIMIT {role.connection_limit};")
+    if not has_database(role, catalogue):
         database = name(role.database)
-        verb, how = ("ALTER", "OWNER TO") if role.database in found.owners else ("CREATE", "OWNER")
-        owned = f"{verb} DATABASE {database} {how} {name(role.name)};"
-        made.append(f"{owned} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
-    if role.database in found.closed:
-        # Its owner can do that, and it keeps out the superuser too.
-        made.append(f"ALTER DATABASE {name(role.database)} ALLOW_CONNECTIONS true;")
-    return made
+        verb, owner_clause = ("ALTER", "OWNER TO") if role.database in catalogue.owners else ("CREATE", "OWNER")
+        owner_sql = f"{verb} DATABASE {database} {owner_clause} {name(role.name)};"
+        pending.append(f"{owner_sql} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
+    if role.database in catalogue.closed:
+        # The owner can disallow connections, which locks out the superuser too.
+        pending.append(f"ALTER DATABASE {name(role.database)} ALLOW_CONNECTIONS true;")
+    return pending
 
 
-def changes(roles: Sequence[Role], found: Catalogue) -> list[tuple[str, bool]]:
-    """Return all statements that are due, each with whether it must commit without a replica.
+def changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str, bool]]:
+    """Return all pending statements, each with a flag for whether it must commit without waiting for a replica.
 
-    Replicas log in by the roles that have no database. If such a role is missing or has another password, as after a
-    restore, a commit that waited for them would never let them in.
+    Replicas log in as the roles that have no database. If such a role is missing or has another password, as after a
+    restore, a commit that waited for the replicas would never complete.
     """
     owners = {role.name for role in roles if role.database}
-    made = [
-        (text, not (role.database or role.acts_as in owners)) for role in roles for text in statements(role, found)
+    pending = [
+        (text, not (role.database or role.acts_as in owners))
+        for role in roles
+        for text in statements(role, catalogue)
     ]
-    return made + [(removal(owner, found), False) for owner in retired(roles, found)]
+    return pending + [(removal(owner, catalogue), False) for owner in retired(roles, catalogue)]
 
 
 def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
-    """Create what is missing. ``alone``: commits do not wait for a replica. Raises Failed."""
-    found = retried(lambda: read_catalogue(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
-    if not found.replica:
-        for text, is_local in changes(roles, found):
+    """Apply all pending changes on a leader. ``alone``: commits do not wait for a replica. Raises Failed."""
+    catalogue = retried(lambda: read_catalogue(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
+    if not catalogue.replica:
+        for text, is_local in changes(roles, catalogue):
             sql(facts, text, "-c synchronous_commit=local" if alone or is_local else "")
 
 
-def main(path: str, verb: str, file: str) -> None:
-    """Run a verb; the exit code of `check` is its answer."""
-    facts, roles = read_facts(path), read_roles(file)
+def main(facts_path: str, verb: str, file: str) -> None:
+    """Run a verb; `check` exits with 1 if changes are pending."""
+    facts, roles = read_facts(facts_path), read_roles(file)
     if verb == "apply":
         apply(facts, roles)
     else:
@@ -238,5 +244,5 @@ if __name__ == "__main__":
         main(*sys.argv[1:])
     except (Failed, OSError) as error:
         print(error, file=sys.stderr)
-        # A check that timed out has not said no.
+        # The caller must be able to distinguish a timeout from a negative result.
         sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) or "statement timeout" in str(error) else 1)

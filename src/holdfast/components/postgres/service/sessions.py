@@ -1,7 +1,7 @@
-"""How PostgreSQL's own programs are run, psql above all: as its system user, on its own host.
+"""Run psql and PostgreSQL's other programs on this host, as the server's system user.
 
-The owner of a database decides what its tables, views, defaults and checks run. So none of that ever runs as the
-superuser: a user's query and a load of data log in as the owner, and cannot become anybody else. The superuser calls
+A database's owner controls the code in its tables, views, defaults and checks, so that code never runs as the
+superuser: a user's query and a data load log in as the owner, and cannot switch to another role. The superuser calls
 only PostgreSQL's own functions and operators.
 """
 
@@ -17,9 +17,9 @@ from .pinned import OWNER_SESSION, SAFE_SESSION
 
 SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
-# The rows of pg_database that can be entered; -2 is what an interrupted DROP DATABASE leaves.
+# The rows of pg_database that accept connections; an interrupted DROP DATABASE leaves a limit of -2.
 CONNECTABLE = "datallowconn AND datconnlimit <> -2"
-# Not by datistemplate, which an owner can set.
+# By name, because an owner can set datistemplate.
 NO_TEMPLATE = "datname NOT IN ('template0', 'template1')"
 # For a command whose work does not grow with the data, on a busy host.
 COMMAND_TIMEOUT_S = 120.0
@@ -33,22 +33,27 @@ def as_postgres(*argv: str | Path) -> tuple[str | Path, ...]:
 def run(
     *argv: str | Path, timeout_s: float = COMMAND_TIMEOUT_S, feed: str = "", env: Mapping[str, str] | None = None
 ) -> commands.Result:
-    """Run a command as the server's system user; ``env`` is added to our environment."""
-    # From a directory that this user may enter.
-    done = commands.run(as_postgres(*argv), timeout_s, feed=feed, env={**os.environ, **(env or {})}, cwd="/")
-    return done._replace(program=Path(argv[0]).name)
+    """Run a command as the server's system user; ``env`` is added to the current environment."""
+    # That user may not have access to the current directory.
+    result = commands.run(as_postgres(*argv), timeout_s, feed=feed, env={**os.environ, **(env or {})}, cwd="/")
+    return result._replace(program=Path(argv[0]).name)
 
 
 def psql(
-    programs: str, words: tuple[str, ...], text: str, timeout_s: float, env: Mapping[str, str], **values: str
+    programs: str,
+    connection_args: tuple[str, ...],
+    text: str,
+    timeout_s: float,
+    env: Mapping[str, str],
+    **values: str,
 ) -> str:
-    """Return what statements print; ``words`` say where to connect. Raises Failed.
+    """Run statements with psql and return the output. Raises Failed.
 
-    They use ``values`` as psql variables: :'literal', :"identifier", :verbatim.
+    ``values`` become psql variables, which the statements use as :'literal', :"identifier" or :verbatim.
     """
     variables = [f"-v{name}={value}" for name, value in values.items()]
     # Not /usr/bin/psql: Debian's wrapper, in Perl, takes ten times as long to start.
-    argv = (f"{programs}/psql", *PSQL_OPTIONS, *words, *variables, "-f", "-")
+    argv = (f"{programs}/psql", *PSQL_OPTIONS, *connection_args, *variables, "-f", "-")
     return run(*argv, timeout_s=timeout_s, feed=text, env=env).checked().strip()
 
 
@@ -58,33 +63,33 @@ def member_sql(facts: Facts, text: str, timeout_s: float, options: str = "", **v
     return psql(facts.programs, ("-d", facts.conninfo), text, timeout_s, env, **values)
 
 
-# Any running server on this host, known by its data directory
+# Any running server on this host, identified by its data directory
 
 
 def binaries(data: Path) -> str:
-    """Return the folder of the programs that fit the version of a data directory."""
+    """Return the folder of the binaries that match the version of a data directory."""
     return f"/usr/lib/postgresql/{(data / 'PG_VERSION').read_text().strip()}/bin"
 
 
-def tool(data: Path, name: str, *words: str) -> str:
-    """Run one of PostgreSQL's programs, and return what it prints. Raises Failed."""
-    # Dumps and checks take as long as the data is large: only the unit that we run in may end them.
-    return run(f"{binaries(data)}/{name}", *words, timeout_s=FOREVER, env=environment_of(SUPERUSER)).checked().strip()
+def tool(data: Path, name: str, *args: str) -> str:
+    """Run one of PostgreSQL's programs and return its stdout. Raises Failed."""
+    # The duration of dumps and checks grows with the data, so only the enclosing systemd unit can end them.
+    return run(f"{binaries(data)}/{name}", *args, timeout_s=FOREVER, env=environment_of(SUPERUSER)).checked().strip()
 
 
 def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: str) -> str:
     """Run statements as a role, without a timeout, like `tool`; see also `psql`. Raises Failed."""
-    words = (*connection(data, role), "-d", database)
-    return psql(binaries(data), words, text, FOREVER, environment_of(role), **values)
+    connection_args = (*connection(data, role), "-d", database)
+    return psql(binaries(data), connection_args, text, FOREVER, environment_of(role), **values)
 
 
 def environment_of(role: str) -> dict[str, str]:
-    """Return the variables that a session of a role needs."""
+    """Return the environment variables for a session of a role."""
     return {"PGOPTIONS": SAFE_SESSION if role == SUPERUSER else OWNER_SESSION}
 
 
 def connection(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
-    """Return the options by which a role connects to the server. Raises OSError if that does not run."""
+    """Return the options by which a role connects to the server. Raises OSError if the server is not running."""
     _, _, _, port, folder, *_ = (data / "postmaster.pid").read_text().splitlines()
     return "-h", folder, "-p", port, "-U", role
 
@@ -98,7 +103,7 @@ def databases(data: Path) -> list[str]:
 def dump_options(data: Path, database: str) -> tuple[str, ...]:
     """Return the options by which pg_dump reads a database in its own encoding: SQL_ASCII need not be valid UTF8.
 
-    No owner can change that encoding, and none that a server can have hides a quote inside a character.
+    An owner cannot change that encoding, and no server encoding can hide a quote inside a multibyte character.
     """
     return *connection(data), "-d", database, f"--encoding={sql(data, database, 'SHOW server_encoding')}"
 

@@ -1,7 +1,7 @@
 """A member of a database with two sites: postgres-tool site FACTS SETTINGS VERB
 
 run              reconciles Patroni's ``standby_cluster`` with the term, and reports to the other site
-prepare          before Patroni starts: waits until it is known which site is in charge, and fences this one if not
+prepare          before Patroni starts: waits until the site in charge is known, and fences this site if it is not
 clone            for Patroni: takes a base backup from the other site
 fetch NAME PATH  for PostgreSQL: gets a WAL segment that the other site has only in its archive
 """
@@ -32,25 +32,26 @@ from .roles import login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, run
 from .switchover import FAST_STOP_TIMEOUT_S
 
-# A standby cluster that follows nobody. It never reads this site's archive, which may have another history.
+# A standby cluster without an upstream. It never reads this site's archive, which may have another history.
 FENCE = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
-# The interval of the loop: usually, and for up to `HURRY_S` after a new term has begun, until its site writes.
+# The loop runs every `REST_S`; in a new term every `STEP_S`, until the site in charge writes or `HURRY_S` is over.
 REST_S, STEP_S, HURRY_S = 1.0, 0.2, 60.0
-# This long replicas let their leader stop cleanly. Then they set the fence, and Patroni stops it as in a crash.
+# How long replicas let their leader stop cleanly. Then they set the fence, and Patroni stops it as in a crash.
 CLEAN_STOP_TIMEOUT_S = 30.0
 # Below the start timeout of Patroni's unit.
 PREPARE_TIMEOUT_S = 25.0
-# A diverged server that started less long ago is left to Patroni, which may be about to rewind it.
+# A diverged server that started more recently than this is left to Patroni, which may be about to rewind it.
 REWIND_AFTER_S = 25.0
 TROUBLE = (DcsError, Failed, OSError, ValueError, LookupError, TypeError, AttributeError)
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """This member. ``near``: those of its site. ``far``: the others' addresses. ``shared``: Patroni's settings.
+    """This member's settings for a database with two sites.
 
-    ``fetch`` and ``fetch_far``: the command lines that get a segment from the archive of this site and of the other
-    one; "" without backups.
+    ``near``: the members at this site. ``far``: the addresses of the other site's members, by name. ``shared``: the
+    files with Patroni's dynamic configuration. ``fetch``, ``fetch_far``: the commands that get a segment from the
+    archive of this site and of the other one; "" without backups.
     """
 
     facts: Facts
@@ -64,12 +65,14 @@ class Member:
     catch_up: standby.CatchUp = field(default_factory=standby.CatchUp)
 
 
-def configure(member: Member, before: str, wanted: Config | None) -> None:
-    """Set ``standby_cluster``, or remove it, unless the configuration is no longer the text ``before``."""
-    config = json.loads(before) if before else read(member.shared)
-    after = without(config, STANDBY) | ({STANDBY: wanted} if wanted else {})
-    if after != config and Dcs(member.facts).swap(CONFIG, before, json.dumps(after)):
-        print(f"this site follows {wanted.get('host', 'nobody')}" if wanted else "this site may write")
+def configure(member: Member, old_text: str, standby_config: Config | None) -> None:
+    """Set ``standby_cluster``, or remove it for None, provided that the dcs still holds ``old_text``."""
+    config = json.loads(old_text) if old_text else read(member.shared)
+    new_config = without(config, STANDBY) | ({STANDBY: standby_config} if standby_config else {})
+    if new_config != config and Dcs(member.facts).swap(CONFIG, old_text, json.dumps(new_config)):
+        print(
+            f"this site follows {standby_config.get('host', 'nobody')}" if standby_config else "this site may write"
+        )
 
 
 def source(member: Member, host: str) -> Config:
@@ -78,49 +81,49 @@ def source(member: Member, host: str) -> Config:
     return FENCE | from_archive | {"host": member.far[host], "port": member.facts.port}
 
 
-def step(member: Member, view: SiteView, own: Report | None, waited_s: float) -> bool:
-    """Do the next thing that the term asks for; return whether this member was found fenced."""
-    facts, far = member.facts, view.reports(member.layer, member.far)
+def step(member: Member, view: SiteView, own_report: Report | None, waited_s: float) -> bool:
+    """Take the next step that the term requires; return whether this member is fenced."""
+    facts, far_reports = member.facts, view.reports(member.layer, member.far)
     keys = Dcs(facts).texts(CONFIG, LEADER)
     config, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
     is_standby = STANDBY in json.loads(config or "{}")
     if view.term.site == member.site:
-        if is_standby and view.in_charge and own:
-            take_over(member, view, own, config)
+        if is_standby and view.in_charge and own_report:
+            take_over(member, view, own_report, config)
         return False
     if not is_standby:
-        if own and own.writes and not view.term.lost:
+        if own_report and own_report.writes and not view.term.lost:
             stop_cleanly(facts)
         if view.term.lost or leader in ("", facts.name) or waited_s > CLEAN_STOP_TIMEOUT_S:
             configure(member, config, FENCE)
         return False
-    if not own or own.writes:
+    if not own_report or own_report.writes:
         return False
-    if writer := standby.writer(view.term, far):
-        if can_follow(member, own, far[writer]):
+    if writer := standby.writer(view.term, far_reports):
+        if can_follow(member, own_report, far_reports[writer]):
             configure(member, config, source(member, writer) | {"primary_slot_name": SLOT})
-            if not own.follows and standby.has_diverged(own, far[writer]):
+            if not own_report.follows and standby.has_diverged(own_report, far_reports[writer]):
                 stop_for_rewind(facts)
         if not leader:
-            # Members that were rewound seem too far behind this site's last leader to be elected.
+            # With the old status, rewound members seem too far behind this site's last leader to be elected.
             Dcs(facts).change({}, delete=["status"])
         return True
-    # Whoever has the leader key may be in the middle of a promotion, until Patroni has seen the fence.
+    # The holder of the leader key may be in the middle of a promotion until Patroni has seen the fence.
     return leader != facts.name or Api(facts.url, facts.tls).ask("/patroni")["role"] == "standby_leader"
 
 
-def take_over(member: Member, view: SiteView, own: Report, config: str) -> None:
-    """Have Patroni promote this site, or first fetch what is missing from the other one."""
-    reports = view.reports(member.layer, (*member.near, *member.far)) | {member.facts.name: own}
+def take_over(member: Member, view: SiteView, own_report: Report, config: str) -> None:
+    """Have Patroni promote this site, or first stream the missing WAL from the other one."""
+    reports = view.reports(member.layer, (*member.near, *member.far)) | {member.facts.name: own_report}
     if standby.may_write(view.term, member.near, member.far, reports):
         configure(member, config, None)
-    elif host := standby.ahead(own, view.reports(member.layer, member.far)):
+    elif host := standby.ahead(own_report, view.reports(member.layer, member.far)):
         configure(member, config, source(member, host))
 
 
 def stop_cleanly(facts: Facts) -> None:
-    """Stop the leader, which sends its last WAL to all that stream. Patroni 4.0 would demote it as in a crash."""
-    # Whatever fails here, the fence comes next, and the other site waits for all WAL in any case.
+    """Stop the leader, so that its last WAL reaches all replicas. Patroni 4.0 would demote it as in a crash."""
+    # Errors are harmless: the fence comes next, and the other site waits for all WAL in any case.
     with suppress(Failed, OSError):
         member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
         # Patroni's loop runs now, and not again in the middle of the stop.
@@ -130,21 +133,21 @@ def stop_cleanly(facts: Facts) -> None:
         print("the leader has stopped cleanly")
 
 
-def stop_server(facts: Facts, waiting: str) -> None:
-    """Begin a fast shutdown; ``waiting``: the option that tells pg_ctl how long to wait for it. Raises Failed."""
-    run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", waiting, "-D", facts.data).checked()
+def stop_server(facts: Facts, wait_option: str) -> None:
+    """Begin a fast shutdown. ``wait_option``: pg_ctl's option for how long to wait. Raises Failed."""
+    run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).checked()
 
 
-def can_follow(member: Member, own: Report, writer: Report) -> bool:
-    """Tell whether this member can follow a writer, even by its archive or a rewind; if not, have it rebuilt."""
+def can_follow(member: Member, own_report: Report, writer: Report) -> bool:
+    """Return whether this member can follow a writer, if need be by archive or rewind; otherwise start a rebuild."""
     facts = member.facts
-    if standby.history(own).system != standby.history(writer).system:
+    if standby.history(own_report).system != standby.history(writer).system:
         raise Failed("the other site has a different database, perhaps an empty one: this site keeps its data")
-    if timeline := standby.collision(own, writer):
+    if timeline := standby.collision(own_report, writer):
         set_aside(facts, f"both sites have written a timeline {timeline}")
         return False
-    catches_up = member.fetch_far and member.catch_up.goes_on(own, writer, time.monotonic())
-    if standby.lacks_wal(own, writer) and not catches_up:
+    catches_up = member.fetch_far and member.catch_up.goes_on(own_report, writer, time.monotonic())
+    if standby.lacks_wal(own_report, writer) and not catches_up:
         set_aside(facts, "the other site no longer has the WAL that it needs")
         return False
     return True
@@ -158,45 +161,47 @@ def stop_for_rewind(facts: Facts) -> None:
 
 
 def reconcile(member: Member, view: SiteView, waited_s: float) -> bool:
-    """Look at this member, take one step, and report; return whether it writes. Raises one of `TROUBLE`."""
-    own = None
+    """Take one step and publish this member's report; return whether it writes. Raises one of `TROUBLE`."""
+    own_report = None
     with suppress(Failed, OSError):
-        own = beat(member.facts, view.term.number)
+        own_report = beat(member.facts, view.term.number)
     try:
-        fenced = step(member, view, own, waited_s)
+        fenced = step(member, view, own_report, waited_s)
         if fenced and not standby.writer(view.term, view.reports(member.layer, member.far)):
-            # The other site waits for this position, and only one that was read behind the fence is final.
-            own = beat(member.facts, view.term.number)
-            own = replace(own, fenced=not own.writes)
+            # The other site waits for this position, which is final only if it was read after the fencing.
+            own_report = beat(member.facts, view.term.number)
+            own_report = replace(own_report, fenced=not own_report.writes)
     finally:
-        sites.report(member.layer, own)
-    return bool(own and own.writes)
+        sites.report(member.layer, own_report)
+    return bool(own_report and own_report.writes)
 
 
 def reconcile_forever(member: Member) -> None:
-    """The main loop of the daemon."""
-    term, since, due, said, offered = None, 0.0, 0.0, "", False
+    """Run the daemon's main loop."""
+    term, term_started_s, due_s, last_error, is_function_installed = None, 0.0, 0.0, "", False
     for _ in polls(FOREVER, STEP_S):
         now = time.monotonic()
         try:
             view = sites.view()
             if view.term != term:
-                term, since = view.term, now
-            writing = member.near if view.term.site == member.site else member.far
-            hurry = now - since < HURRY_S and not standby.writer(view.term, view.reports(member.layer, writing))
-            if hurry or now >= due:
-                due = now + REST_S - STEP_S / 2
-                if reconcile(member, view, now - since) and member.fetch and not offered:
+                term, term_started_s = view.term, now
+            hosts_in_charge = member.near if view.term.site == member.site else member.far
+            hurry = now - term_started_s < HURRY_S and not standby.writer(
+                view.term, view.reports(member.layer, hosts_in_charge)
+            )
+            if hurry or now >= due_s:
+                due_s = now + REST_S - STEP_S / 2
+                if reconcile(member, view, now - term_started_s) and member.fetch and not is_function_installed:
                     remote_archive.offer(member.facts, member.fetch)
-                    offered = True
-                said = ""
+                    is_function_installed = True
+                last_error = ""
         except TROUBLE as error:
-            if said != str(error):
-                print(said := str(error))
+            if last_error != str(error):
+                print(last_error := str(error))
 
 
 def is_prepared(member: Member) -> bool:
-    """Tell whether Patroni may start: this site is in charge, or fenced. A new one would make an empty database."""
+    """Return whether Patroni may start: this site is in charge or fenced. A new site would bootstrap otherwise."""
     if Path(site_state.IN_CHARGE).exists():
         return True
     config = Dcs(member.facts).texts(CONFIG).get(CONFIG, "")
@@ -208,32 +213,32 @@ def is_prepared(member: Member) -> bool:
 
 
 def clone(member: Member) -> None:
-    """Become pg_basebackup from the other site's writer, as soon as there is one. Raises one of `TROUBLE`."""
+    """Wait for a writer at the other site, then exec pg_basebackup from it. Raises one of `TROUBLE`."""
     facts = member.facts
-    # The other site may be away for any time, and without it there is nothing to copy.
+    # No timeout: the other site may be down for any length of time, and there is no other source.
     for _ in polls(FOREVER, REST_S):
         if (view := sites.view()).term.site == member.site:
             break
         if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
             configure(member, Dcs(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
-            session, environment = login(facts, member.far[writer], "replicator")
-            argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", session]
+            conninfo, environment = login(facts, member.far[writer], "replicator")
+            argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
             files.remove(facts.corrupt)
             os.execve(argv[0], argv, environment)  # noqa: S606
     raise Failed("this site is in charge: its members copy from their own leader")
 
 
 def fetch(member: Member, name: str, path: Path) -> bool:
-    """Get a segment that the other site's writer cannot stream any more; return whether it is one.
+    """Fetch a segment that the other site's writer can no longer stream; return False for any other file.
 
-    A switch waits for the answer, so all else is refused without a question. Raises one of `TROUBLE`.
+    A site switch waits for this command, so other files are refused without a request. Raises one of `TROUBLE`.
     """
     view = sites.view()
-    far = view.reports(member.layer, member.far)
-    writer = standby.writer(view.term, far)
+    far_reports = view.reports(member.layer, member.far)
+    writer = standby.writer(view.term, far_reports)
     if not writer or not SEGMENT.fullmatch(name):
         return False
-    if start_of(name, member.facts) >= standby.history(far[writer]).oldest:
+    if start_of(name, member.facts) >= standby.history(far_reports[writer]).oldest:
         return False
     # After a start PostgreSQL asks the archive first, for every segment since its last restartpoint.
     if remote_archive.is_complete_here(member.facts, name):
@@ -242,13 +247,13 @@ def fetch(member: Member, name: str, path: Path) -> bool:
     return True
 
 
-def main(facts: str, settings: str, verb: str, *words: str) -> None:
+def main(facts_path: str, settings_path: str, verb: str, *args: str) -> None:
     """Run a verb."""
-    member = records.load(Member, read([settings]) | {"facts": records.dump(read_facts(facts))})
+    member = records.load(Member, read([settings_path]) | {"facts": records.dump(read_facts(facts_path))})
     if verb == "prepare":
         wait_until("news of which site is in charge", lambda: is_prepared(member), PREPARE_TIMEOUT_S)
     elif verb == "fetch":
-        sys.exit(not fetch(member, words[0], Path(words[1])))
+        sys.exit(not fetch(member, args[0], Path(args[1])))
     else:
         {"run": reconcile_forever, "clone": clone}[verb](member)
 

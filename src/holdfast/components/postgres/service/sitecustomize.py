@@ -1,9 +1,9 @@
-"""Patches to Patroni. Python loads this module before Patroni, and before nothing that Patroni starts.
+"""Patches to Patroni. Python loads this module before Patroni, but not in the processes that Patroni starts.
 
-They rely on Patroni's private names, and an update may change those. So each first checks what it replaces and reads.
-A patch that does not fit is left out: Patroni starts without it, and `holdfast status` says what is lost. Without
-one of `SAFETY_PATCHES` the member is degraded, which stops patching, and what the patch guards is refused: a
-promotion in an empty dcs by postgres-leads, and reads by the routers.
+The patches rely on Patroni's private names, which an update may change, so each first checks the names it uses.
+A patch that does not fit is skipped: Patroni starts without it, and `holdfast status` shows the consequence. Without
+one of `SAFETY_PATCHES` the member is degraded, which stops host patching, and the operation that the patch guards is
+refused: postgres-leads refuses a promotion in an empty dcs, and the routers send no reads.
 """
 
 import inspect
@@ -23,19 +23,19 @@ REQUEST_TIMEOUT_S = 2.0
 
 
 def expect(owner: type, name: str, *parameters: str, uses: tuple[str, ...] = ()) -> None:
-    """Check that a class has a method with exactly these parameters, whose code uses some attributes.
+    """Check that a class has a method with exactly these parameters, whose code refers to the names in ``uses``.
 
     Raises AttributeError or TypeError.
     """
     method = inspect.unwrap(getattr(owner, name))
-    if (found := tuple(inspect.signature(method).parameters)[1:]) != parameters:
-        raise TypeError(f"{owner.__name__}.{name} takes ({', '.join(found)})")
-    if missing := [each for each in uses if each not in method.__code__.co_names]:
+    if (actual := tuple(inspect.signature(method).parameters)[1:]) != parameters:
+        raise TypeError(f"{owner.__name__}.{name} takes ({', '.join(actual)})")
+    if missing := [attribute for attribute in uses if attribute not in method.__code__.co_names]:
         raise AttributeError(f"{owner.__name__}.{name} no longer uses {', '.join(missing)}")
 
 
 def answer_at_once() -> None:
-    """Set TCP_NODELAY for the API, which writes the headers and the body of an answer one after the other.
+    """Set TCP_NODELAY for the API, which writes the headers and the body of a response separately.
 
     The kernel would hold the body back until the client has acknowledged the headers, 40 ms later.
     """
@@ -51,9 +51,9 @@ def dcs_client() -> Any:
 
 
 def skip_dcs_version() -> None:
-    """Tell Patroni where the gateway of the dcs is.
+    """Give Patroni the path of the dcs gateway, so that it skips version detection.
 
-    It would ask for the cluster version, which a new dcs does not know until each of its members has been up once.
+    It would request the cluster version, which a new dcs cannot report until each of its members has been up once.
     """
     client, gateway = dcs_client(), os.environ["DCS_GATEWAY"]
     expect(client, "_ensure_version_prefix", "base_uri", "kwargs", uses=("version_prefix", "_cluster_version"))
@@ -65,9 +65,9 @@ def skip_dcs_version() -> None:
 
 
 def reload_certificates() -> None:
-    """Have a reload of the API notice a new CA for clients.
+    """Make a reload of the API detect a new CA for clients.
 
-    By itself Patroni looks only for a new certificate, and not even for that if its configuration has changed too.
+    Unpatched, Patroni checks only for a new certificate, and not even that if its configuration has changed too.
     """
     server = import_module("patroni.api").RestApiServer
     expect(server, "get_certificate_serial_number", uses=("_RestApiServer__ssl_options",))
@@ -91,47 +91,47 @@ def reload_certificates() -> None:
 def accept_new_dcs() -> None:
     """Let Patroni use a dcs that has lost all its data, and restarts its Raft terms under the same cluster id.
 
-    Patroni refuses every answer with a lower term than it has seen, as that member may be cut off. That stays so.
+    Patroni still rejects every response with a lower term than it has seen, as that member may be cut off.
     (A new cluster id would do, but members that start empty have no way to agree on one.)
     """
     client = dcs_client()
     expect(client, "_check_cluster_raft_term", "cluster_id", "value", uses=("_raft_term",))
     expect(client, "_prepare_request", "kwargs", "params", "method", uses=("http", "urlopen"))
     expect(client, "api_execute", "path", "method", "params", "timeout", uses=("machines_cache",))
-    check, asking = client._check_cluster_raft_term, threading.Thread()
+    original_check, refresh_thread = client._check_cluster_raft_term, threading.Thread()
 
     def check_term(self: Any, cluster_id: object, value: object) -> None:
-        nonlocal asking
+        nonlocal refresh_thread
         try:
-            check(self, cluster_id, value)
+            original_check(self, cluster_id, value)
         except Exception:
             # In the background: a member that is cut off must not use up the time for renewing the lease.
-            if not asking.is_alive():
-                asking = threading.Thread(target=learn_term, args=(self,), daemon=True)
-                asking.start()
+            if not refresh_thread.is_alive():
+                refresh_thread = threading.Thread(target=learn_term, args=(self,), daemon=True)
+                refresh_thread.start()
             raise
 
     client._check_cluster_raft_term = check_term
 
 
 def learn_term(client: Any) -> None:
-    """Lower the term that a client knows, if a linearizable read has a lower one: only a quorum answers that."""
-    # Before the read: an election while its answer is on the way proves nothing.
-    known, any_key = client._raft_term, json.dumps({"key": "AA==", "serializable": False})
+    """Lower the client's Raft term if a linearizable read, which only a quorum answers, returns a lower one."""
+    # Take the term before the read: an election while the response is in transit proves nothing.
+    known_term, request_body = client._raft_term, json.dumps({"key": "AA==", "serializable": False})
     for member in client.machines_cache:
         with suppress(Exception):
             url = f"{member}{os.environ['DCS_GATEWAY']}/kv/range"
-            answer = client.http.urlopen("POST", url, body=any_key, timeout=REQUEST_TIMEOUT_S, retries=0)
-            if (term := int(json.loads(answer.data)["header"]["raft_term"])) < known:
+            response = client.http.urlopen("POST", url, body=request_body, timeout=REQUEST_TIMEOUT_S, retries=0)
+            if (term := int(json.loads(response.data)["header"]["raft_term"])) < known_term:
                 client._raft_term = term
-                LOG.warning("the dcs has lost its data: a quorum is at term %d, after %d", term, known)
+                LOG.warning("the dcs has lost its data: a quorum is at term %d, after %d", term, known_term)
             return
 
 
 def guard_first_election() -> None:
     """Keep a replica from taking the leader key of an empty dcs, unless it is known to have all commits.
 
-    Without the sync key Patroni elects any replica that hears of no better one; after a restart it asks nobody.
+    Without the sync key Patroni elects any replica that finds no better one; after a restart it queries no others.
     """
     ha, facts = import_module("patroni.ha").Ha, Path(os.environ["FACTS_FILE"])
     expect(ha, "is_healthiest_node", uses=("cluster", "failover", "state_handler", "is_primary"))
@@ -143,8 +143,8 @@ def guard_first_election() -> None:
     def is_healthiest_node(self: Any) -> bool:
         # The first leader writes the configuration back. The failover key is an operator's choice.
         is_decided = self.cluster.config or self.cluster.failover or self.state_handler.is_primary()
-        if not is_decided and (why := why_not_first(self.patroni.request, json.loads(facts.read_text()))):
-            LOG.warning("the dcs is empty, and this member may lack commits: %s", why)
+        if not is_decided and (reason := why_not_first(self.patroni.request, json.loads(facts.read_text()))):
+            LOG.warning("the dcs is empty, and this member may lack commits: %s", reason)
             return False
         return bool(is_healthiest(self))
 
@@ -155,39 +155,39 @@ def guard_first_election() -> None:
 def why_not_first(client: Any, facts: dict[str, Any]) -> str:
     """Return why this member must not lead; "" if all members with data are replicas, and none is ahead."""
     positions: dict[str, tuple[int, int]] = {}
-    # This one last, and only if another has data. After an interrupted bootstrap it cannot tell its timeline: Patroni
-    # asks for that as the replication role, which is not there yet.
-    for name, url in sorted(facts["members"].items(), key=lambda each: each[0] == facts["name"]):
+    # Query this member last, and only if another has data. After an interrupted bootstrap it cannot report its
+    # timeline: Patroni queries that as the replication role, which does not exist yet.
+    for name, url in sorted(facts["members"].items(), key=lambda member: member[0] == facts["name"]):
         if name == facts["name"] and not positions:
             break
         try:
-            said = json.loads(client.request("GET", f"{url}/patroni", timeout=REQUEST_TIMEOUT_S, retries=0).data)
-            if said["role"] != "uninitialized":
-                wal = said["xlog"]
-                positions[name] = int(said["timeline"]), max(wal["received_location"], wal["replayed_location"])
+            status = json.loads(client.request("GET", f"{url}/patroni", timeout=REQUEST_TIMEOUT_S, retries=0).data)
+            if status["role"] != "uninitialized":
+                wal = status["xlog"]
+                positions[name] = int(status["timeline"]), max(wal["received_location"], wal["replayed_location"])
         except Exception:
             return f"{name} does not answer as a replica; if it is lost for good, patronictl failover picks a leader"
-    own = positions.get(facts["name"], (0, 0))
-    return next((f"{name} is ahead" for name, each in positions.items() if each > own), "")
+    own_position = positions.get(facts["name"], (0, 0))
+    return next((f"{name} is ahead" for name, position in positions.items() if position > own_position), "")
 
 
 def tag_member() -> None:
-    """Have each request for the status update this member's tags, which Patroni otherwise takes from its file.
+    """Make each status request update this member's tags, which Patroni otherwise takes from its file.
 
-    ``readable``: routers may send reads. That takes a replica which has caught up since it started: a disk snapshot
+    ``readable``: routers may send reads. That requires a replica that has caught up since it started: a disk snapshot
     of last week can be within the permitted lag. A ``corrupt`` member loses every tie in an election. It must still
     vote, and win if it alone has the last commits, so it does not get ``nofailover``.
     """
     handler = import_module("patroni.api").RestApiHandler
     expect(handler, "get_postgresql_status", "retry", uses=("server", "patroni", "dcs", "cluster"))
     expect(handler, "do_GET", "write_status_code_only", uses=("get_postgresql_status", "tags", "status", "last_lsn"))
-    mark = Path(json.loads(Path(os.environ["FACTS_FILE"]).read_text())["data"] + ".corrupt")
+    corrupt_marker = Path(json.loads(Path(os.environ["FACTS_FILE"]).read_text())["data"] + ".corrupt")
     get_status, caught_up_start = handler.get_postgresql_status, object()
 
     def get_postgresql_status(self: Any, retry: bool = False) -> Any:
         nonlocal caught_up_start
         status, patroni = get_status(self, retry), self.server.patroni
-        start, cluster, is_corrupt = status.get("postmaster_start_time"), patroni.dcs.cluster, mark.exists()
+        start, cluster, is_corrupt = status.get("postmaster_start_time"), patroni.dcs.cluster, corrupt_marker.exists()
         is_streaming = status.get("replication_state") == "streaming"
         if is_streaming and cluster and 0 < cluster.status.last_lsn <= status["xlog"]["replayed_location"]:
             caught_up_start = start
@@ -198,7 +198,7 @@ def tag_member() -> None:
     handler.get_postgresql_status = get_postgresql_status
 
 
-# Each patch, and what is lost without it.
+# Each patch, and the consequence of running without it.
 PATCHES: dict[Callable[[], None], str] = {
     answer_at_once: "health checks and elections take 40 ms longer per request",
     skip_dcs_version: "a new cluster cannot start until every dcs member has been up once",
@@ -212,22 +212,22 @@ SAFETY_PATCHES = (guard_first_election, tag_member)
 
 def apply_patches() -> None:
     """Apply each patch that fits, and report the others to the journal and to the probe."""
-    lost, is_unsafe = [], False
-    for patch, loss in PATCHES.items():
+    failures, is_unsafe = [], False
+    for patch, consequence in PATCHES.items():
         try:
             patch()
         except Exception as error:
             is_unsafe |= patch in SAFETY_PATCHES
-            lost.append(f"{loss} ({error})")
-            print(f"WARNING: Holdfast's patch {patch.__name__} does not fit: {lost[-1]}", file=sys.stderr)
-    if lost:
+            failures.append(f"{consequence} ({error})")
+            print(f"WARNING: Holdfast's patch {patch.__name__} does not fit: {failures[-1]}", file=sys.stderr)
+    if failures:
         # In the unit's runtime directory, so it is gone when Patroni stops.
         with suppress(KeyError, OSError):
-            report = {"unpatched": lost, "lacks_safety_patch": is_unsafe}
+            report = {"unpatched": failures, "lacks_safety_patch": is_unsafe}
             Path(os.environ["UNPATCHED_FILE"]).write_text(json.dumps(report) + "\n")
 
 
 os.environ.pop("PYTHONPATH", None)
-# Not for another program with this on its path, which would start a third of a second later.
-if any(word.endswith("/patroni") for word in sys.orig_argv):
+# Skip other programs that have this module on their path: patching would delay their start by a third of a second.
+if any(argument.endswith("/patroni") for argument in sys.orig_argv):
     apply_patches()

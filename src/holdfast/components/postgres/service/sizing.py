@@ -1,6 +1,6 @@
-"""The parameters that follow a member's memory and free disk space. All sizes are in MiB.
+"""The parameters that depend on a member's memory and free disk space. All sizes are in MiB.
 
-Limits on the disk are powers of two, so that they seldom change.
+Disk limits are powers of two, so that they seldom change.
 """
 
 import json
@@ -22,15 +22,15 @@ def _power_of_two(number: int) -> int:
 
 
 def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
-    """Return how much WAL slots may keep: at most a third of the space that WAL can have.
+    """Return how much WAL replication slots may retain: at most a third of the space available to WAL.
 
-    The rest is for what is written until the next checkpoint, which drops such a slot, and for the tables.
+    The rest is for the tables, and for the WAL written until the next checkpoint drops a slot that exceeds the limit.
     """
     return max(MIN_SLOT_LIMIT_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 3))
 
 
 def wal_size_mb(wal_bytes: int, free_bytes: int) -> int:
-    """Return how much WAL forces a checkpoint: less than usual on a tight disk, more on a large one."""
+    """Return ``max_wal_size``: less than usual on a small disk, more on a large one."""
     ample_mb = max(USUAL_WAL_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 16))
     return max(MIN_WAL_MB, min(slot_limit_mb(wal_bytes, free_bytes), ample_mb, MAX_WAL_MB))
 
@@ -45,20 +45,20 @@ def temp_limit_mb(free_bytes: int) -> int:
 
 
 def memory_parameters_mb(buffers_mb: int, total_mb: int, max_connections: int) -> dict[str, int]:
-    """Return what goes with shared buffers of that size, on a host with ``total_mb``."""
+    """Return the memory parameters that match shared buffers of ``buffers_mb`` on a host with ``total_mb``."""
     return {
         "effective_cache_size": max(1024, min(3 * buffers_mb, total_mb * 3 // 4)),
-        # If every session sorts at once, they take as much again as the buffers.
+        # If every session sorts at once, they use as much memory again as the buffers.
         "work_mem": min(max(4, buffers_mb // max_connections), 64),
-        # Each of three autovacuum workers may take it.
+        # Each of the three autovacuum workers may use this much.
         "maintenance_work_mem": min(max(64, buffers_mb // 8), 1024),
     }
 
 
 def write_local_config(facts: Facts) -> None:
-    """Fill the folder from which Patroni reads its own file and this host's ``shared_buffers``. Raises OSError.
+    """Write Patroni's configuration folder: a link to its file, and this host's ``shared_buffers``. Raises OSError.
 
-    Not ALTER SYSTEM, as for the others: a clone or a restore would carry the value to a smaller host.
+    Unlike the other parameters it is not set by ALTER SYSTEM: a clone or restore would carry it to a smaller host.
     """
     # The facts of version 1.0.0 name no file, and its unit does not read the folder.
     if not facts.config:

@@ -1,14 +1,14 @@
-"""Runs before Patroni starts: postgres-tool start FACTS VARIABLE HOST:PORT…
+"""Prepare the start of Patroni: postgres-tool start FACTS VARIABLE HOST:PORT…
 
-1. Removes a stale postmaster.pid. After a power cut another process may have that number, and PostgreSQL would
+1. Removes a stale postmaster.pid. After a power cut another process may have that PID, and PostgreSQL would
    refuse to start.
-2. Disables a data directory whose rewind was interrupted. It might start with wrong pages; now it is rebuilt.
-3. Writes VARIABLE=hosts with a dcs member first that answers, because a starting Patroni asks only the first one.
+2. Disables a data directory whose rewind was interrupted, and so may have wrong pages. It is then rebuilt.
+3. Writes VARIABLE=hosts with a responsive dcs member first, because a starting Patroni contacts only the first one.
 4. Waits during a restore, so that no member starts with the data that is being replaced. Then removes the data
    that the restore has set aside, or puts it back.
-5. Removes what an interrupted bootstrap has left, which the other members would wait for forever.
-6. Right after the first, waits while the disk is full: a rewind would fail.
-7. Holds back a former leader whose disk has gone back in time, until another member leads. Then it is rebuilt.
+5. Removes the remains of an interrupted bootstrap, which the other members would wait for forever.
+6. Waits while the disk is full, because a rewind would fail. This runs right after step 1.
+7. Holds back a former leader whose disk was reverted to an earlier state, until another leads. It is then rebuilt.
 8. Writes this host's ``shared_buffers``.
 """
 
@@ -42,7 +42,7 @@ HISTORY_TIMEOUT_S = 5.0
 
 
 def first_that_answers(endpoints: Sequence[str], context: ssl.SSLContext) -> str | None:
-    """Return the dcs member to begin with; None if none answers before the timeout."""
+    """Return a dcs member that answers, preferably the first; None if none answers before the timeout."""
     for waited_s in polls(TIMEOUT_S, 0.25):
         for endpoint in endpoints if waited_s >= NEAREST_ONLY_S else endpoints[:1]:
             with suppress(*peers.TROUBLE):
@@ -53,15 +53,15 @@ def first_that_answers(endpoints: Sequence[str], context: ssl.SSLContext) -> str
 
 def remove_interrupted_bootstrap(facts: Facts, dcs: Dcs) -> None:
     """Remove the data of an interrupted bootstrap, and let the cluster start over. Raises DcsError."""
-    mark = Path(facts.unfinished)
-    if mark.exists():
+    marker = Path(facts.unfinished)
+    if marker.exists():
         print("the bootstrap of the cluster was interrupted: starting over")
         shutil.rmtree(facts.data, ignore_errors=True)
         # Patroni leaves this key empty until the bootstrap has ended, and then writes the system identifier.
         if dcs.texts(INITIALIZE).get(INITIALIZE) == "":
             dcs.change({}, delete=[INITIALIZE])
         files.flush(Path(facts.data))
-        files.remove(mark)
+        files.remove(marker)
 
 
 def disable_interrupted_rewind(data: Path) -> None:
@@ -69,17 +69,17 @@ def disable_interrupted_rewind(data: Path) -> None:
 
     pg_rewind flushes that file before all others, and a second rewind does not repair the first.
     """
-    mark, control = Path(f"{data}.rewinding"), data / "global" / "pg_control"
-    if mark.exists() and control.exists() and not (data / "postmaster.opts").exists():
+    marker, control = Path(f"{data}.rewinding"), data / "global" / "pg_control"
+    if marker.exists() and control.exists() and not (data / "postmaster.opts").exists():
         print(f"a rewind was interrupted: moving {control} away, so that this member is rebuilt")
         files.move(control, control.with_suffix(".disabled"))
-    files.remove(mark)
+    files.remove(marker)
 
 
 def find_written_lsn(facts: Facts, dcs: Dcs, control: wal.Control) -> int | None:
-    """Return how far the dcs knows that this member has flushed WAL as a leader. Raises DcsError.
+    """Return the LSN up to which, according to the dcs, this member flushed WAL as a leader. Raises DcsError.
 
-    0 if it knows nothing of that; None if a successor has yet to say where it took over.
+    Returns 0 if the dcs has no such record, and None if a successor has not yet recorded where it took over.
     """
     texts = dcs.texts(CONFIG, LEADER, "sync", "status", "history")
     leader = texts.pop(LEADER, "")
@@ -93,9 +93,9 @@ def find_written_lsn(facts: Facts, dcs: Dcs, control: wal.Control) -> int | None
 
 
 def disable_reverted_leader(facts: Facts, dcs: Dcs) -> None:
-    """Disable data that lacks WAL which it once had; exit while no other member leads. Raises DcsError, Failed.
+    """Disable data that has lost WAL it once had; exit while no other member leads. Raises DcsError, Failed.
 
-    Crash recovery would write other WAL in the place of the lost one. The member could then win an election with it,
+    Crash recovery would write different WAL in place of the lost part. The member could then win an election with it,
     or follow the next leader without the rows in between.
     """
     data = Path(facts.data)
@@ -111,31 +111,32 @@ def disable_reverted_leader(facts: Facts, dcs: Dcs) -> None:
     files.move(data / "global/pg_control", data / "global/pg_control.disabled")
 
 
-def hold(facts: Facts, dcs: Dcs, until: float) -> None:
-    """Wait until this member may start. Exits at the monotonic time ``until``."""
-    if not holds_within(lambda: may_start(facts, dcs), until - time.monotonic(), 0.5):
+def hold(facts: Facts, dcs: Dcs, deadline: float) -> None:
+    """Wait until this member may start; exit at the monotonic time ``deadline``."""
+    if not holds_within(lambda: may_start(facts, dcs), deadline - time.monotonic(), 0.5):
         sys.exit("not starting yet: a restore is in progress, or the dcs does not answer")
     Path(facts.held).unlink(missing_ok=True)
     facts.archived.unlink(missing_ok=True)
 
 
 def may_start(facts: Facts, dcs: Dcs) -> bool:
-    """Tell whether this member may start now.
+    """Return whether this member may start now.
 
-    Not without an answer from the dcs: Patroni would do nothing until then, either.
+    False while the dcs does not answer: Patroni could do nothing without it either.
     """
     try:
         note = dcs.pending_restore()
         if note and note.holds_back(facts.name, dcs.leader()):
-            # For the probe, which says why this member waits.
-            tried = facts.archived.exists()
-            why = facts.archived.read_text() if tried else ""
+            # For the probe, which reports why this member waits.
+            has_tried = facts.archived.exists()
+            archive_error = facts.archived.read_text() if has_tried else ""
             files.replace(
-                Path(facts.held), json.dumps({"held": note.as_data(), "archived": tried, "unarchived": why})
+                Path(facts.held),
+                json.dumps({"held": note.as_data(), "archived": has_tried, "unarchived": archive_error}),
             )
             return False
         if note and note.leads != facts.name:
-            # The restored member leads: from now on nobody waits, even after a failover.
+            # The restored member leads: from now on no member waits, even after a failover.
             dcs.change({}, delete=[RESTORE])
     except DcsError as error:
         print(error)
@@ -144,31 +145,31 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
 
 
 def remove_temporary_files(data: Path) -> None:
-    """Remove those of a server that was killed, as its next start would: they may be what fills the disk."""
+    """Remove a killed server's temporary files, as its next start would: they may be filling the disk."""
     if not (data / "postmaster.pid").exists():
         shutil.rmtree(data / "base/pgsql_tmp", ignore_errors=True)
 
 
-def main(path: str, variable: str, *endpoints: str) -> None:
+def main(facts_path: str, variable: str, *endpoints: str) -> None:
     """Prepare the start of Patroni."""
-    facts = read_facts(path)
+    facts = read_facts(facts_path)
     remove_stale_pid_file(Path(facts.data))
     remove_temporary_files(Path(facts.data))
     if not holds_within(lambda: not disks.lacks_room(Path(facts.data)), TIMEOUT_S, 1.0):
         sys.exit(f"not starting yet: {disks.lacks_room(Path(facts.data))}")
-    until = time.monotonic() + TIMEOUT_S
+    deadline = time.monotonic() + TIMEOUT_S
     disable_interrupted_rewind(Path(facts.data))
     first = first_that_answers(endpoints, peers.credentials(f"{facts.tls}/dcs"))
     if first is None:
         sys.exit(f"no dcs member answers: {', '.join(endpoints)}")
-    order = [first, *(each for each in endpoints if each != first)]
-    dcs = Dcs(replace(facts, dcs=order))
-    hold(facts, dcs, until)
+    ordered_endpoints = [first, *(endpoint for endpoint in endpoints if endpoint != first)]
+    dcs = Dcs(replace(facts, dcs=ordered_endpoints))
+    hold(facts, dcs, deadline)
     former_data.settle(Path(facts.data), dcs)
     remove_interrupted_bootstrap(facts, dcs)
     disable_reverted_leader(facts, dcs)
     write_local_config(facts)
-    Path(facts.run, "environment").write_text(f"{variable}={','.join(order)}\n")
+    Path(facts.run, "environment").write_text(f"{variable}={','.join(ordered_endpoints)}\n")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Continue from the only member that is left: postgres-tool survivor FACTS assess|detach
 
-Both work on the files: after a boot without a quorum, Patroni does not start the server.
+Both verbs work on the data files: after a boot without a quorum, Patroni does not start the server.
 """
 
 import re
@@ -25,7 +25,7 @@ COMMIT = re.compile(r"^rmgr: Transaction .*? desc: COMMIT (\S+ \S+ UTC)", re.MUL
 
 @dataclass(frozen=True, slots=True)
 class ArchiveEnd:
-    """The newest ``segment`` in the repositories that answer ("": none), and why the ``silent`` ones do not."""
+    """The newest ``segment`` in the reachable repositories ("" for none). ``silent``: the errors of the others."""
 
     segment: str = ""
     restore_command: str = "false"
@@ -33,7 +33,7 @@ class ArchiveEnd:
 
 
 def read_archive_end(facts: Facts) -> ArchiveEnd:
-    """Ask the repositories. Raises Failed."""
+    """Query the repositories for the end of the archive. Raises Failed."""
     if not facts.archive:
         return ArchiveEnd()
     return records.parse(ArchiveEnd, commands.output((facts.archive, "archive-end", facts.data), FETCH_TIMEOUT_S))
@@ -74,8 +74,8 @@ def assess(facts: Facts) -> None:
     """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
     control = require_complete_copy(facts)
     segments, archive = written_segments(facts), read_archive_end(facts)
-    until = last_commit(facts, segments) or f"{control.checkpoint_time} UTC"
-    print(f"{facts.name} has the commits up to {until}; any later ones may be lost")
+    last_commit_time = last_commit(facts, segments) or f"{control.checkpoint_time} UTC"
+    print(f"{facts.name} has the commits up to {last_commit_time}; any later ones may be lost")
     if facts.corrupt.exists():
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     print(compare(segments[0].name, archive.segment))
@@ -83,34 +83,34 @@ def assess(facts: Facts) -> None:
         print(f"not compared with the repository on {reason}")
 
 
-def compare(own: str, archived: str) -> str:
-    """Say what follows from the names of the newest segments here and in the archive."""
+def compare(local: str, archived: str) -> str:
+    """Describe how the newest local segment compares with the newest archived one, and the consequence."""
     if not archived:
         return "there is no archived WAL to compare with"
-    if archived < own:
+    if archived < local:
         return "the archive has nothing newer"
-    if archived[:8] == own[:8]:
-        return f"the archive may have more (WAL up to {archived}, here {own}): that is replayed first"
+    if archived[:8] == local[:8]:
+        return f"the archive may have more (WAL up to {archived}, here {local}): that is replayed first"
     return (
-        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived}, here {own}). That is replayed if "
+        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived}, here {local}). That is replayed if "
         "this copy can follow it; otherwise it stays in the backups, for holdfast restore"
     )
 
 
 def detach(facts: Facts) -> None:
-    """Replay what the archive has beyond this copy, and begin a timeline that it does not know. Raises Failed."""
+    """Replay the archive's newer WAL, and begin a timeline that is not in the archive yet. Raises Failed."""
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
     own_timeline = str(int(written_segments(facts)[0].name[:8], 16))
-    # Only a replica knows how far its pages are, and so refuses a timeline that forked before that.
+    # Only a replica records how far its pages have advanced, and so rejects a timeline that forked earlier.
     timelines = (own_timeline,) if require_complete_copy(facts).was_primary else ("latest", own_timeline)
     files.replace(data / "recovery.signal", "", 0o600)
     files.remove(data / "standby.signal")
-    with TemporaryDirectory() as private:
+    with TemporaryDirectory() as private_dir:
         parameters = {"restore_command": archive.restore_command}
-        Recovery(facts.programs, data, Path(private), facts.archive, parameters).promote(timelines)
-    if until := last_commit(facts, written_segments(facts)):
-        print(f"the database continues after its commit of {until}")
+        Recovery(facts.programs, data, Path(private_dir), facts.archive, parameters).promote(timelines)
+    if last_commit_time := last_commit(facts, written_segments(facts)):
+        print(f"the database continues after its commit of {last_commit_time}")
 
 
 if __name__ == "__main__":

@@ -21,20 +21,20 @@ from .sessions import member_sql
 SYNCHRONOUS = ("sync_standby", "quorum_standby")
 # A leader stops only when every streaming replica has all its WAL, so one that lags more would lengthen the pause.
 MAX_LAG_BYTES = 16 * 2**20
-# As Patroni's primary_stop_timeout: a fast stop that hangs becomes an immediate one. Acknowledged commits are on a
+# Like Patroni's primary_stop_timeout: a fast stop that hangs becomes an immediate one. Acknowledged commits are on a
 # replica.
 FAST_STOP_TIMEOUT_S, IMMEDIATE_STOP_TIMEOUT_S = 10.0, 5.0
 REAP_TIMEOUT_S = 0.5
-# Twice, as the first may be long. What is written out now need not be written while clients wait.
+# Twice, as the first may take long. Pages that are flushed now need not be flushed while clients wait.
 CHECKPOINT = "SET statement_timeout = '30s'; CHECKPOINT; CHECKPOINT;"
 SQL_TIMEOUT_S = 75.0
-# A replica that lacks the last WAL record does not run against one that has it. So only the candidate gets it.
+# A replica without the last WAL record does not compete with one that has it, so only the candidate receives it.
 OTHER_SENDERS = "SELECT pid FROM pg_stat_replication WHERE application_name <> :'candidate';"
 # A server that stops archives its last segment first, and clients would wait for that.
 ARCHIVER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';"
-# For a segment that is being archived already. Clients are still served meanwhile.
+# How long to wait for a segment that is already being archived. Clients are still served meanwhile.
 ARCHIVER_TIMEOUT_S = 5.0
-# Three refused connections in a row tell a router that the server is gone. The kernel lifts the rule if we cannot.
+# A router marks the server as down after three refused connections. The rule expires even if this program dies.
 SHUT = """
 add table inet holdfast_handover
 delete table inet holdfast_handover
@@ -48,29 +48,29 @@ OPEN = "delete table inet holdfast_handover"
 
 
 def switchover(facts: Facts, api: Api, candidate: str | None = None) -> None:
-    """Make another member the leader, the candidate if there is one. Raises Failed and errors of urllib."""
-    own = api.ask("/patroni")["patroni"]["name"]
+    """Make another member the leader: ``candidate``, if given. Raises Failed and urllib's errors."""
+    own_name = api.ask("/patroni")["patroni"]["name"]
     leader = leader_of(api.ask("/cluster")["members"])
-    if leader != own or leader == candidate:
+    if leader != own_name or leader == candidate:
         print(f"{leader} leads already")
         return
     sql(facts, CHECKPOINT)
     stop_archiver(facts)
-    why = why_not_elect(api.ask("/cluster"), api.ask("/config"), own, candidate)
-    if why:
-        print(f"using Patroni's own, slower switchover: {why}")
-        wanted = {"leader": own, "candidate": candidate or best_candidate(api, own)}
-        print(api.ask("/switchover", "POST", wanted, timeout=60))
+    reason = why_not_elect(api.ask("/cluster"), api.ask("/config"), own_name, candidate)
+    if reason:
+        print(f"using Patroni's own, slower switchover: {reason}")
+        request = {"leader": own_name, "candidate": candidate or best_candidate(api, own_name)}
+        print(api.ask("/switchover", "POST", request, timeout=60))
     else:
         leave_to_election(facts, api, candidate)
-    wait_until("this member to follow a new leader", lambda: has_moved(api, own), 60)
+    wait_until("this member to follow a new leader", lambda: has_moved(api, own_name), 60)
     leader = leader_of(api.ask("/cluster")["members"])
     if candidate not in (None, leader):
         sys.exit(f"{leader} was elected, not {candidate}; the cluster is healthy")
 
 
 def sql(facts: Facts, text: str, **values: str) -> str:
-    """Return what statements print. An error is printed and only lengthens the pause. Raises TimedOut."""
+    """Run statements and return the output. An error only lengthens the pause, so it is printed. Raises TimedOut."""
     try:
         return member_sql(facts, text, SQL_TIMEOUT_S, **values)
     except TimedOut:
@@ -93,29 +93,33 @@ def stop_archiver(facts: Facts) -> None:
 
 
 def is_childless(pid: int) -> bool:
-    """Tell whether all that a process has started has ended. Raises FileNotFoundError if it is gone itself."""
+    """Return whether all children of a process have exited. Raises FileNotFoundError if the process is gone."""
     return not Path(f"/proc/{pid}/task/{pid}/children").read_text().strip()
 
 
-def why_not_elect(cluster: Json, config: Json, own: str, candidate: str | None = None) -> str:
-    """Return why a stopped leader's replicas may not elect the next one; "" when they may, within a second.
+def why_not_elect(cluster: Json, config: Json, own_name: str, candidate: str | None = None) -> str:
+    """Return why the replicas could not elect a successor within a second of the leader's stop; "" if they can.
 
-    Patroni's own switchover appoints a candidate: it holds the stopped leader for 1 s, and keeps the replicas that
-    are not the candidate, whose acknowledgement commits wait for, from following the new leader for another 2 s. An
-    election after a clean stop has no such waits. Every replica that streams has everything then.
+    Patroni's own switchover appoints a candidate. It holds the stopped leader for 1 s, and for another 2 s keeps the
+    other replicas from following the new leader, although commits wait for their acknowledgement. An election after a
+    clean stop has no such waits, and every streaming replica has all WAL by then.
     """
-    others = [each for each in cluster["members"] if each["name"] != own]
-    streaming = [each for each in others if each["state"] == "streaming"]
-    voters = [each for each in others if each["role"] in SYNCHRONOUS] if config.get("synchronous_mode") else streaming
+    others = [member for member in cluster["members"] if member["name"] != own_name]
+    streaming = [member for member in others if member["state"] == "streaming"]
+    voters = (
+        [member for member in others if member["role"] in SYNCHRONOUS]
+        if config.get("synchronous_mode")
+        else streaming
+    )
     if cluster.get("pause"):
         return "failover is paused"
     if config.get("primary_start_timeout") != 0:
         return "a leader that stopped would be started again"
-    if not voters or any(each not in streaming for each in voters):
+    if not voters or any(member not in streaming for member in voters):
         return "not all replicas that may vote are streaming"
-    if any(not isinstance(each.get("lag"), int) or each["lag"] > MAX_LAG_BYTES for each in streaming):
+    if any(not isinstance(member.get("lag"), int) or member["lag"] > MAX_LAG_BYTES for member in streaming):
         return "a replica is far behind"
-    if candidate and candidate not in [each["name"] for each in voters]:
+    if candidate and candidate not in [member["name"] for member in voters]:
         return f"{candidate} has no vote"
     return ""
 
@@ -125,34 +129,37 @@ def leave_to_election(facts: Facts, api: Api, candidate: str | None = None) -> N
     # Patroni's loop would retry for seconds if it ran during the stop. So run it now, and stop right after.
     api.ask("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
-    others = [int(pid) for pid in sql(facts, OTHER_SENDERS, candidate=candidate).split()] if candidate else []
-    print(f"stopped in {1000 * stop(Path(facts.data), others):.0f} ms")
+    other_senders = [int(pid) for pid in sql(facts, OTHER_SENDERS, candidate=candidate).split()] if candidate else []
+    print(f"stopped in {1000 * stop(Path(facts.data), other_senders):.0f} ms")
     api.ask("/config", "PATCH", WAKE_UP)
 
 
 def stop(data: Path, senders: Sequence[int] = ()) -> float:
-    """Stop PostgreSQL, and these WAL senders first; return the seconds that it took. Raises Failed."""
-    begun = time.monotonic()
-    # If it has died by itself meanwhile, the election is the same.
+    """Stop PostgreSQL, ending the WAL ``senders`` first; return the duration in seconds. Raises Failed."""
+    started_s = time.monotonic()
+    # If the server has died meanwhile, the election proceeds the same way.
     with suppress(FileNotFoundError, ProcessLookupError):
         pid = pid_file_number(data, PID_LINE)
         postmaster = pidfd(pid, data)
         with refusing_connections(pid_file_number(data, PORT_LINE)):
-            for how, timeout_s in ((signal.SIGINT, FAST_STOP_TIMEOUT_S), (signal.SIGQUIT, IMMEDIATE_STOP_TIMEOUT_S)):
-                signal.pidfd_send_signal(postmaster, how)
+            for stop_signal, timeout_s in (
+                (signal.SIGINT, FAST_STOP_TIMEOUT_S),
+                (signal.SIGQUIT, IMMEDIATE_STOP_TIMEOUT_S),
+            ):
+                signal.pidfd_send_signal(postmaster, stop_signal)
                 end_senders(data, senders)
                 if select.select([postmaster], [], [], timeout_s)[0]:
                     break
             else:
                 raise TimedOut("PostgreSQL does not stop")
-            # Until systemd has reaped the process, Patroni takes it for a running one, and waits.
+            # Until systemd has reaped the process, Patroni treats it as running, and waits.
             holds_within(lambda: not Path(f"/proc/{pid}").exists(), REAP_TIMEOUT_S, 0.005)
-    return time.monotonic() - begun
+    return time.monotonic() - started_s
 
 
 @contextmanager
 def refusing_connections(port: int) -> Iterator[None]:
-    """Refuse new connections meanwhile. Each would cost a TLS handshake and a process, only to be turned away."""
+    """Refuse new connections during the block: each would cost a TLS handshake and a process, only to fail."""
     rules(SHUT % (port, FAST_STOP_TIMEOUT_S + IMMEDIATE_STOP_TIMEOUT_S))
     try:
         yield
@@ -161,9 +168,9 @@ def refusing_connections(port: int) -> Iterator[None]:
 
 
 def rules(text: str) -> None:
-    """Change packet rules. An error is printed and only lengthens the pause."""
-    if not (done := commands.run(("nft", "-f", "-"), 5, feed=text)).ok:
-        print(done.failure)
+    """Apply nftables rules. An error only lengthens the pause, so it is printed."""
+    if not (result := commands.run(("nft", "-f", "-"), 5, feed=text)).ok:
+        print(result.failure)
 
 
 def end_senders(data: Path, senders: Sequence[int]) -> None:
@@ -174,29 +181,39 @@ def end_senders(data: Path, senders: Sequence[int]) -> None:
             signal.pidfd_send_signal(pidfd(pid, data), signal.SIGTERM)
 
 
-def best_candidate(api: Api, own: str) -> str:
-    """Return the streaming replica with the least lag; synchronous ones first, as Patroni takes no other.
+def best_candidate(api: Api, own_name: str) -> str:
+    """Return the streaming replica with the least lag, preferring synchronous ones, as Patroni accepts no other.
 
     Raises Failed if none streams.
     """
-    fit = [each for each in api.ask("/cluster")["members"] if each["name"] != own and each["state"] == "streaming"]
-    if not fit:
+    streaming = [
+        member
+        for member in api.ask("/cluster")["members"]
+        if member["name"] != own_name and member["state"] == "streaming"
+    ]
+    if not streaming:
         raise Failed("no replica is streaming: nobody can take over")
-    sound = [member for member in fit if not is_corrupt(member)]
+    healthy = [member for member in streaming if not is_corrupt(member)]
     return str(
-        min(sound or fit, key=lambda each: (each["role"] == "replica", each.get("lag", 0), each["name"]))["name"]
+        min(
+            healthy or streaming,
+            key=lambda member: (member["role"] == "replica", member.get("lag", 0), member["name"]),
+        )["name"]
     )
 
 
-def has_moved(api: Api, own: str) -> bool:
-    """Tell whether another member leads, and this one follows it."""
-    found = {each["name"]: each for each in members(api)}
-    return leader_of(found.values()) not in (None, own) and found.get(own, {}).get("state") == "streaming"
+def has_moved(api: Api, own_name: str) -> bool:
+    """Return whether another member leads, and this one streams."""
+    members_by_name = {member["name"]: member for member in members(api)}
+    return (
+        leader_of(members_by_name.values()) not in (None, own_name)
+        and members_by_name.get(own_name, {}).get("state") == "streaming"
+    )
 
 
-def main(path: str, *candidate: str) -> None:
+def main(facts_path: str, *candidate: str) -> None:
     """Switch over from the member that the facts describe."""
-    facts = read_facts(path)
+    facts = read_facts(facts_path)
     switchover(facts, Api(facts.url, facts.tls), *candidate)
 
 

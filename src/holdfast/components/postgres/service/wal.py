@@ -1,4 +1,4 @@
-"""What a data directory and its startup process show about its WAL. No session and no log line can influence it."""
+"""Inspect the WAL of a data directory and its startup process. No session or log line can influence the results."""
 
 import re
 import sys
@@ -20,7 +20,7 @@ STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """Part of pg_control. ``timeline``: that of the last checkpoint. ``was_primary``: it last ran as one."""
+    """Fields of pg_control. ``timeline``: of the last checkpoint. ``was_primary``: the server last ran as primary."""
 
     system: str
     timeline: int
@@ -59,7 +59,7 @@ def read_control(facts: Facts) -> Control | None:
 
 
 def find_segments(facts: Facts, lsn: int) -> list[Path]:
-    """Return the files of all timelines for the segment of an LSN. A recycled one has its name, not its address."""
+    """Return the segment files of all timelines that contain an LSN. The page address rules out recycled files."""
     size_bytes = facts.segment_mb * 2**20
     paths = Path(facts.data, "pg_wal").glob(f"????????{lsn >> 32:08X}{lsn % 2**32 // size_bytes:08X}")
     address = (lsn - lsn % size_bytes).to_bytes(8, sys.byteorder)
@@ -75,7 +75,7 @@ def dump_wal(facts: Facts, segment: Path, *options: str) -> str:
 
 
 def ends_before(facts: Facts, control: Control, lsn: int) -> bool:
-    """Tell whether a stopped member's WAL ends before an LSN. Raises Failed, OSError."""
+    """Return whether a stopped member's WAL ends before an LSN. Raises Failed, OSError."""
     if control.checkpoint_lsn >= lsn:
         return False
     options = ("--quiet", f"--end={format_lsn(lsn)}")
@@ -83,7 +83,7 @@ def ends_before(facts: Facts, control: Control, lsn: int) -> bool:
 
 
 def has_checkpoint(facts: Facts, control: Control) -> bool:
-    """Tell whether the WAL has the checkpoint that recovery starts from, and its redo point. Raises Failed."""
+    """Return whether the WAL has the checkpoint that recovery starts from, and its redo point. Raises Failed."""
     lsn, label = control.checkpoint_lsn, Path(facts.data, "backup_label")
     if label.exists():
         if not (location := re.search(r"CHECKPOINT LOCATION: (\w+/\w+)\n", label.read_text(errors="replace"))):
@@ -97,7 +97,7 @@ def has_checkpoint(facts: Facts, control: Control) -> bool:
 
 
 def find_awaited_segment(data: Path) -> str:
-    """Return the segment in which replay is idle, without its timeline; "" if it works, fetches, or does not run."""
+    """Return the segment in which replay is idle, without its timeline; "" if replay is busy, fetching or absent."""
     with suppress(OSError, ValueError, IndexError):
         for pid in _list_children(pid_file_number(data, PID_LINE)):
             title = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").strip("\0 ")

@@ -1,1 +1,1 @@
-"""A program for servers: how the members of a host are, as metrics."""
+"""The server-side program that exports the health of a host's members as metrics."""

@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -Es
-"""prometheus-members PROBES TEXTFILE: asks all members of this host how they are, as `holdfast status` does.
+"""prometheus-members PROBES TEXTFILE: probe all members of this host, as `holdfast status` does.
 
-PROBES: the questions, and who understands the answers. TEXTFILE: the metrics, for the node exporter.
+PROBES lists the probes and their readers. TEXTFILE receives the metrics for the node exporter.
 """
 
 import json
@@ -18,47 +18,56 @@ UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 
-def metrics(found: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator[str]:
-    """Yield the lines that the exporter reads."""
-    for member, reading in found.items():
-        own = {"member": member, "vital": str(vital[member]).lower()}
+def metrics(member_readings: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator[str]:
+    """Yield the lines of the exporter's text file."""
+    for member, reading in member_readings.items():
+        labels = {"member": member, "vital": str(vital[member]).lower()}
         # A state's value is its rank by severity.
-        yield line("state", own, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
+        yield line("state", labels, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
         if reading.role:
-            yield line("role", own | {"role": reading.role})
+            yield line("role", labels | {"role": reading.role})
         if reading.state is not State.OK:
-            yield line("reason", own | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy})
+            yield line("reason", labels | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy})
         for code, text in reading.warnings.items():
-            yield line("warning", own | {"code": code.name, "warning": text})
+            yield line("warning", labels | {"code": code.name, "warning": text})
         for name, fact in reading.facts.items():
             if NUMBER.fullmatch(fact):
-                yield line("fact", own | {"fact": name}, fact)
+                yield line("fact", labels | {"fact": name}, fact)
 
 
 def line(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
     """Return one sample in Prometheus's text format."""
-    plain = {key: "".join(sign if sign.isprintable() else " " for sign in text) for key, text in labels.items()}
-    words = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in plain.items())
-    return f"holdfast_member_{name}{{{words}}} {value}\n"
+    printable = {
+        key: "".join(character if character.isprintable() else " " for character in text)
+        for key, text in labels.items()
+    }
+    label_text = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in printable.items())
+    return f"holdfast_member_{name}{{{label_text}}} {value}\n"
 
 
-def complaints(found: Mapping[str, Reading]) -> list[str]:
-    """Return what is wrong, a sentence for each member."""
+def complaints(member_readings: Mapping[str, Reading]) -> list[str]:
+    """Return one sentence for every member that is degraded or down."""
     states = (State.DEGRADED, State.DOWN)
-    return [f"{member} is {each.state}: {each.reason}" for member, each in found.items() if each.state in states]
+    return [
+        f"{member} is {reading.state}: {reading.reason}"
+        for member, reading in member_readings.items()
+        if reading.state in states
+    ]
 
 
 def main(probes: str, target: str) -> None:
-    """Ask once, and write it down. What was well the time before is told in the journal, too."""
+    """Probe once and write the metrics. Problems that are new since the last run also go to the journal."""
     settings = json.loads(Path(probes).read_text())
-    found = readings(settings)
-    files.replace(Path(target), "".join(metrics(found, {each["member"]: each["vital"] for each in settings})))
-    known = Path(f"{target}.complaints")
-    before = known.read_text().splitlines() if known.exists() else []
-    for each in complaints(found):
-        if each not in before:
-            print(each)
-    files.replace(known, "\n".join(complaints(found)))
+    member_readings = readings(settings)
+    files.replace(
+        Path(target), "".join(metrics(member_readings, {entry["member"]: entry["vital"] for entry in settings}))
+    )
+    complaints_file = Path(f"{target}.complaints")
+    previous_complaints = complaints_file.read_text().splitlines() if complaints_file.exists() else []
+    for complaint in complaints(member_readings):
+        if complaint not in previous_complaints:
+            print(complaint)
+    files.replace(complaints_file, "\n".join(complaints(member_readings)))
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""A program for servers: files of applications, in several places."""
+"""The server-side program that backs up applications' files to several repositories."""

@@ -51,8 +51,8 @@ ARGUMENTS = {
 }
 
 
-def parse(words: list[str]) -> argparse.Namespace:
-    """Return the arguments; ``command`` is what stands behind ``--``."""
+def parse(argv: list[str]) -> argparse.Namespace:
+    """Parse the command line. ``command`` in the result holds everything after ``--``."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest="verb", required=True)
     for name, arguments in ARGUMENTS.items():
@@ -65,39 +65,39 @@ def parse(words: list[str]) -> argparse.Namespace:
     verbs.choices["keep"].add_argument("words", nargs="*")
     for name in ("list", "kept", "bring"):
         verbs.choices[name].add_argument("--from", dest="folder", default="")
-    end = words.index("--") if "--" in words else len(words)
-    return parser.parse_args(words[:end], argparse.Namespace(command=words[end + 1 :]))
+    end = argv.index("--") if "--" in argv else len(argv)
+    return parser.parse_args(argv[:end], argparse.Namespace(command=argv[end + 1 :]))
 
 
-def main(given: argparse.Namespace) -> None:
-    """Do what the arguments ask for. Raises Failed."""
-    if given.verb == "keep":
-        upload(given.repository, given.owner, given.what, given.name, given.words, given.command)
-    elif given.verb == "kept":
-        print(records.text(list_streams(given.owner, given.folder)))
-    elif given.verb == "bring":
-        download(given.repository, given.id, given.name, given.folder)
-    elif given.verb == "serve":
-        sys.exit(serve(Path(given.folder), given.command))
-    elif given.verb == "list":
-        print(records.text(list_backups(given.folder)))
-    elif given.verb == "mend":
-        repair(given.folder)
-    elif chore := {"check": verify_if_due, "state": upload_state}.get(given.verb):
-        chore()
-    elif given.verb == "restore":
+def main(args: argparse.Namespace) -> None:
+    """Run the subcommand. Raises Failed."""
+    if args.verb == "keep":
+        upload(args.repository, args.owner, args.what, args.name, args.words, args.command)
+    elif args.verb == "kept":
+        print(records.text(list_streams(args.owner, args.folder)))
+    elif args.verb == "bring":
+        download(args.repository, args.id, args.name, args.folder)
+    elif args.verb == "serve":
+        sys.exit(serve(Path(args.folder), args.command))
+    elif args.verb == "list":
+        print(records.text(list_backups(args.folder)))
+    elif args.verb == "mend":
+        repair(args.folder)
+    elif action := {"check": verify_if_due, "state": upload_state}.get(args.verb):
+        action()
+    elif args.verb == "restore":
         stop_upkeep()
         try:
-            with locks.locked(lock_of(given.application), DATA_TIMEOUT_S), exclusive():
-                restore(given.application, given.target, given.missing)
+            with locks.locked(lock_of(args.application), DATA_TIMEOUT_S), exclusive():
+                restore(args.application, args.target, args.missing)
         finally:
             start_upkeep()
-    elif given.verb == "first":
+    elif args.verb == "first":
         with exclusive():
-            first(given.application, given.empty)
-    elif given.verb == "upkeep":
+            first(args.application, args.empty)
+    elif args.verb == "upkeep":
         sys.exit(not upkeep())
-    elif failures := back_up_all(settings().places, 0 if given.shared else LATE_S):
+    elif failures := back_up_all(settings().places, 0 if args.shared else LATE_S):
         print("; ".join(failures.values()))
         start_upkeep()
         sys.exit(len(failures) == len(settings().places))

@@ -36,7 +36,7 @@ from .settings import Application, LocalCopy, Repository, in_folder, settings
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
-# The last verification of each repository, in a file of its own: one may take hours, and holds no lock.
+# The last verification of each repository. It has a separate file because it may take hours, and holds no lock.
 CHECKS = ROOT / "checks.json"
 INODES = "inodes"
 # At the top of a folder: files that a restore or an import has not put in place yet.
@@ -48,9 +48,9 @@ FOLLOW_NO_LINK = (
 
 
 def back_up(name: str, repositories: Sequence[Repository], *tags: str, wait: str) -> dict[str, str]:
-    """Back up the files of an application; return the failures, by repository. ``wait``: for somebody else's lock."""
+    """Back up an application's files; return the failures by repository. ``wait`` is a ``--retry-lock`` option."""
     failures = prepare_all(repositories)
-    ready = [each for each in repositories if each.place not in failures]
+    ready = [repository for repository in repositories if repository.place not in failures]
     return failures | {place: str(error) for place, error in back_up_to(name, ready, *tags, wait=wait).items()}
 
 
@@ -68,43 +68,43 @@ def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
 def back_up_to(
     name: str, ready: Sequence[Repository], *tags: str, wait: str, late_s: float | None = None
 ) -> dict[str, Failed]:
-    """Back up an application to repositories that are ready; return the failures.
+    """Back up an application to prepared repositories; return the failures.
 
-    ``late_s``: also shared folders whose own host has made no backup for so long.
+    With ``late_s``, also back up shared folders whose usual host has made no backup for that long.
     """
-    own, failures = settings().applications[name], dict[str, Failed]()
+    application, failures = settings().applications[name], dict[str, Failed]()
     for repository in ready:
         try:
-            back_up_one(own, settings().host, repository, wait, (name, *tags))
-            if own.standby and late_s is not None:
+            back_up_one(application, settings().host, repository, wait, (name, *tags))
+            if application.standby and late_s is not None:
                 stand_in(name, repository, wait, late_s)
         except Failed as error:
             failures[repository.place] = error
     return failures
 
 
-def back_up_one(own: Application, host: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
-    """Back up the folders that an application has by now; the first tag is its name. Raises Failed."""
-    folders = [folder for folder in own.folders if Path(folder).is_dir()]
+def back_up_one(application: Application, host: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
+    """Back up the existing folders of an application. The first tag is the application's name. Raises Failed."""
+    folders = [folder for folder in application.folders if Path(folder).is_dir()]
     if not folders:
         return
-    tagged = ",".join((*tags, *((f"{INODES}={inodes(own)}",) if own.shared else ())))
+    tag_list = ",".join((*tags, *((f"{INODES}={inodes(application)}",) if application.shared else ())))
     # The scan only serves a progress bar.
-    options = ("--no-scan", f"--exclude-larger-than={disk_bytes(folders)}", "--host", host, "--tag", tagged)
+    options = ("--no-scan", f"--exclude-larger-than={disk_bytes(folders)}", "--host", host, "--tag", tag_list)
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
     arguments = (wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
-    last_id = parent_file(repository, tags[0], host)
-    # Once a day it goes through the mount all the same, and so depends on no single disk.
-    if own.shared and not local_copy.is_mount_due(last_id) and (copy := current_copy(own)):
+    parent_id_file = parent_file(repository, tags[0], host)
+    # One backup a day still reads through the mount, so that backups do not depend on a single disk.
+    if application.shared and not local_copy.is_mount_due(parent_id_file) and (copy := current_copy(application)):
         # Inodes and times differ from those in the mount, so these snapshots have parents of their own.
-        begun, last_local_id = time.time(), parent_file(repository, tags[0], f"{host} local")
-        wrapper = local_copy.reading_from(copy, without_links(own))
-        result, snapshot_id = make_snapshot(repository, arguments, wrapper, last_local_id)
-        # One that is not sound gets no receipt, and so is no backup.
+        begun, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
+        wrapper = local_copy.reading_from(copy, without_links(application))
+        result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
+        # An unreliable snapshot gets no receipt, so it does not count as a backup.
         if is_complete_read(repository, result) and local_copy.is_sound(copy, repository, snapshot_id, begun):
             sign(repository, wait, tags[0], result, snapshot_id)
             return
-    sign(repository, wait, tags[0], *make_snapshot(repository, arguments, without_links(own), last_id))
+    sign(repository, wait, tags[0], *make_snapshot(repository, arguments, without_links(application), parent_id_file))
 
 
 def is_complete_read(repository: Repository, result: commands.Result) -> bool:
@@ -117,20 +117,20 @@ def is_complete_read(repository: Repository, result: commands.Result) -> bool:
     return True
 
 
-def current_copy(own: Application) -> LocalCopy | None:
+def current_copy(application: Application) -> LocalCopy | None:
     """Return this host's copy of an application's shared folders, if it may be read in their place now."""
-    copy = settings().local_copy if own.shared else None
+    copy = settings().local_copy if application.shared else None
     return copy if copy and local_copy.is_current(copy) else None
 
 
 def make_snapshot(
-    repository: Repository, arguments: Sequence[str], wrapper: tuple[str, ...], last_id: Path
+    repository: Repository, arguments: Sequence[str], wrapper: tuple[str, ...], parent_id_file: Path
 ) -> tuple[commands.Result, str]:
-    """Run a backup; return its result, and its snapshot or "". ``last_id`` names its parent. Raises Failed."""
+    """Run a backup; return its result and snapshot id (or ""). Updates ``parent_id_file``. Raises Failed."""
     backup = partial(run, repository, *arguments, by=wrapper)
     # restic copies unchanged files from a parent snapshot, and by itself might choose a forged one.
-    parent = records.read_or(str, last_id, "")
-    # It looks a prefix up in the repository, but takes a whole id from its cache.
+    parent = records.read_or(str, parent_id_file, "")
+    # restic looks up an id prefix in the repository, but takes a full id from its cache.
     result = backup(f"--parent={parent[:-1]}" if parent else "--force")
     if parent and not result.stdout and parent[:8] in result.stderr:
         # The repository has lost that snapshot.
@@ -139,12 +139,12 @@ def make_snapshot(
     if result.exit_code not in (0, INCOMPLETE):
         return result, ""
     snapshot_id = json.loads(result.stdout.splitlines()[-1])["snapshot_id"]
-    records.write(last_id, snapshot_id)
+    records.write(parent_id_file, snapshot_id)
     return result, snapshot_id
 
 
 def sign(repository: Repository, wait: str, name: str, result: commands.Result, snapshot_id: str) -> None:
-    """Give the snapshot of an application its receipt, if there is one. Raises Failed unless it is complete."""
+    """Add a receipt for the snapshot, if one was made. Raises Failed unless the snapshot is complete."""
     is_complete = False
     try:
         checked(repository, result)
@@ -156,8 +156,8 @@ def sign(repository: Repository, wait: str, name: str, result: commands.Result, 
 
 def add_receipt(repository: Repository, wait: str, tags: Mapping[str, str]) -> None:
     """Store a receipt. Its fixed time keeps it from being restic's "latest" snapshot. Raises Failed."""
-    tagged = ",".join(f"{name}={value}" for name, value in tags.items())
-    options = ("--quiet", "--force", "--host=receipts", "--time=2000-01-01 00:00:00", f"--tag={tagged}")
+    tag_list = ",".join(f"{name}={value}" for name, value in tags.items())
+    options = ("--quiet", "--force", "--host=receipts", "--time=2000-01-01 00:00:00", f"--tag={tag_list}")
     restic(repository, wait, "backup", *options, "--stdin-from-command", "--", "echo")
 
 
@@ -167,70 +167,79 @@ def disk_bytes(folders: Sequence[str]) -> int:
     Raises Failed.
     """
     try:
-        return max(shutil.disk_usage(each).total for each in folders)
+        return max(shutil.disk_usage(folder).total for folder in folders)
     except OSError as error:
         raise Failed(str(error)) from None
 
 
-def oversized(own: Application) -> str:
-    """Return one of the files that a backup leaves out for their size; "" if none is found."""
+def oversized(application: Application) -> str:
+    """Return the path of one file that backups exclude because of its size, or "" if none is found."""
     with suppress(Failed):
-        if there := [each for each in own.folders if Path(each).is_dir()]:
-            find = ("find", *there, "-type", "f", "-size", f"+{disk_bytes(there)}c", "-print0", "-quit")
-            copy = current_copy(own)
-            wrapper = local_copy.reading_from(copy, without_links(own)) if copy else without_links(own)
+        if folders := [folder for folder in application.folders if Path(folder).is_dir()]:
+            find = ("find", *folders, "-type", "f", "-size", f"+{disk_bytes(folders)}c", "-print0", "-quit")
+            copy = current_copy(application)
+            wrapper = (
+                local_copy.reading_from(copy, without_links(application)) if copy else without_links(application)
+            )
             return commands.run((*wrapper, *find), DATA_STALL).stdout.removesuffix("\0")
     return ""
 
 
-def without_links(own: Application) -> tuple[str, ...]:
-    """Return what runs a command so that it follows no link that an application can make.
+def without_links(application: Application) -> tuple[str, ...]:
+    """Return a command prefix that disables symlinks in all folders that the application can write to.
 
-    Else the application could have root read or write anything, by a link in the place of one of its directories.
+    Otherwise the application could make root read or write any path, by replacing a directory with a symlink.
     """
-    writable = [each for each in (f"/var/lib/{own.user}", *own.shared) if Path(each).is_dir()]
+    writable = [folder for folder in (f"/var/lib/{application.user}", *application.shared) if Path(folder).is_dir()]
     return ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
 
 
 def stand_in(name: str, repository: Repository, wait: str, late_s: float) -> None:
-    """Back up an application's shared folders if their own host has not done so for so long. Raises Failed.
+    """Back up an application's shared folders if their usual host has not done so for ``late_s``. Raises Failed.
 
-    That host must have backed up these very folders before: new ones are empty or half restored until then.
+    That host must have backed up these same folders before: until then, new ones are empty or half restored.
     """
-    own = settings().applications[name]
-    shared, found = Application(own.standby, own.user, own.standby), listed_backups(snapshots(repository))
-    regular = [each for each in found if each.application == name and not each.undo and not each.stands_in]
-    ended = [each.ended for each in regular if each.words.get(INODES) == inodes(shared)]
-    if not ended and not late_s:
+    application = settings().applications[name]
+    standby, all_snapshots = (
+        Application(application.standby, application.user, application.standby),
+        listed_backups(snapshots(repository)),
+    )
+    regular = [
+        backup for backup in all_snapshots if backup.application == name and not backup.undo and not backup.stands_in
+    ]
+    end_times = [backup.ended for backup in regular if backup.words.get(INODES) == inodes(standby)]
+    if not end_times and not late_s:
         raise Failed(
             f"{repository.place}: only the first host of {name} can make the first backup of its shared files"
         )
-    if ended and max(ended) <= time.time() - late_s:
-        back_up_one(shared, settings().host + STANDING_IN, repository, wait, (name,))
+    if end_times and max(end_times) <= time.time() - late_s:
+        back_up_one(standby, settings().host + STANDING_IN, repository, wait, (name,))
 
 
-def inodes(own: Application) -> str:
-    """Return what tells shared folders from new ones in their place. It is the same on every host."""
-    return "-".join(str(Path(each).stat().st_ino) if Path(each).is_dir() else "none" for each in sorted(own.shared))
+def inodes(application: Application) -> str:
+    """Return a fingerprint that changes when a shared folder is recreated. It is the same on every host."""
+    return "-".join(
+        str(Path(folder).stat().st_ino) if Path(folder).is_dir() else "none" for folder in sorted(application.shared)
+    )
 
 
-def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
-    """Return how many files each application has in a host's newest backup, and the most within a week."""
-    own = [each for each in listed_backups(found) if each.host == host and not each.undo]
-    recent = [each for each in own if now - each.ended < WEEK_S]
+def counts(all_snapshots: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
+    """Return, by application, the file count of a host's newest backup and the highest count within a week."""
+    host_backups = [backup for backup in listed_backups(all_snapshots) if backup.host == host and not backup.undo]
+    recent = [backup for backup in host_backups if now - backup.ended < WEEK_S]
     return {
-        name: (files, max(each.files for each in recent if each.application == name))
-        for name, files in {each.application: each.files for each in recent}.items()
+        name: (files, max(backup.files for backup in recent if backup.application == name))
+        for name, files in {backup.application: backup.files for backup in recent}.items()
     }
 
 
 def stop_upkeep() -> None:
-    """End a backup that is being made: somebody waits for a restore."""
+    """Stop the running backup, so that a restore does not have to wait for it."""
     commands.systemctl("stop", UNIT, timeout_s=STOP_TIMEOUT_S)
 
 
 def start_upkeep() -> None:
-    """Start the unit of the backups, which retries until they are made."""
+    """Start the backup unit, which retries until the backups succeed."""
     commands.systemctl("start", "--no-block", UNIT)
 
 
@@ -240,26 +249,26 @@ def read_checks() -> dict[str, RestoreTest]:
 
 
 def verify_if_due() -> None:
-    """Verify the repositories that this host keeps: once a week, and daily after a failure."""
+    """Verify the repositories that this host maintains: once a week, and daily after a failure."""
     for repository in (*settings().places, *settings().stores):
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.why else WEEK_S
-        # The same sample until it passes: another one would hide the damage.
+        # Keep the same sample until it passes: another sample would hide the damage.
         check = partial(verify, repository, int(previous.proven // WEEK_S))
         try:
             if repository.kept and is_due(time.time(), previous.at, period_s) and exists(repository):
                 result = attempt(check, previous)
-                # To restic, a lost connection or a prune in the middle looks like damage.
+                # Check twice: restic reports a lost connection or a concurrent prune as damage.
                 if result.why and not previous.why and exists(repository):
                     result = attempt(check, previous)
                 records.write(CHECKS, read_checks() | {repository.name: result})
         except Failed as error:
-            # Not damage: the backups report a repository that does not answer, and the next hour tries again.
+            # This is not damage. The backups report an unreachable repository, and the check is retried in an hour.
             print(error)
 
 
 def verify(repository: Repository, sample: int) -> str:
-    """Check the data, and return the result in a word. Raises Failed."""
+    """Check the data of a repository and return "verified". Raises Failed if it is damaged."""
     try:
         check_data(repository, sample)
     except Failed as error:
@@ -267,14 +276,14 @@ def verify(repository: Repository, sample: int) -> str:
     return "verified"
 
 
-def listed_backups(found: Sequence[Snapshot]) -> list[Snapshot]:
-    """Return the backups of files among snapshots, which are oldest first.
+def listed_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    """Return the file backups among snapshots that are sorted oldest first.
 
-    Version 1.0.0 signed none. So the lack of a signature is no fault before an application's first signed backup;
-    later such a snapshot is forged or unfinished, and is left out.
+    Version 1.0.0 did not sign backups, so a missing signature is no fault before an application's first signed
+    backup. A later unsigned snapshot is forged or unfinished, and is left out.
     """
     backups, signed = [], set[str]()
-    for snapshot in filter(lambda snapshot: snapshot.application, found):
+    for snapshot in filter(lambda snapshot: snapshot.application, all_snapshots):
         if snapshot.fault in ("", receipts.INCOMPLETE):
             signed.add(snapshot.application)
         if snapshot.fault != receipts.UNSIGNED:
@@ -287,8 +296,10 @@ def listed_backups(found: Sequence[Snapshot]) -> list[Snapshot]:
 def list_backups(folder: str = "") -> list[dict[str, object]]:
     """Return the backups of files in every repository."""
     checks, places = {} if folder else read_checks(), in_folder(settings().places, folder)
-    damage = {each.place: checks[each.name].why for each in settings().stores if each.name in checks}
-    found = ((each, checks.get(each.repository.place, RestoreTest())) for each in listings(places))
+    damage = {store.place: checks[store.name].why for store in settings().stores if store.name in checks}
+    checked_listings = (
+        (listing, checks.get(listing.repository.place, RestoreTest())) for listing in listings(places)
+    )
     return [
         {
             "place": listing.repository.place,
@@ -296,12 +307,14 @@ def list_backups(folder: str = "") -> list[dict[str, object]]:
             "error": listing.error or check.why or damage.get(listing.repository.place, ""),
             "proven": check.proven,
         }
-        for listing, check in found
+        for listing, check in checked_listings
     ]
 
 
 def differ(repository: Repository, present: Snapshot, backup: Snapshot) -> bool:
-    """Tell whether two snapshots differ in their files, or in the content of one."""
+    """Return whether two snapshots differ in their set of files or in a file's content."""
     summary = json.loads(restic(repository, "diff", "--json", "--no-lock", present.id, backup.id).splitlines()[-1])
     kinds = ("files", "dirs", "others")
-    return bool(summary["changed_files"]) or any(summary[how][kind] for how in ("added", "removed") for kind in kinds)
+    return bool(summary["changed_files"]) or any(
+        summary[change][kind] for change in ("added", "removed") for kind in kinds
+    )

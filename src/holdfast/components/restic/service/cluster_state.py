@@ -1,6 +1,6 @@
-"""The cluster's own state, sealed by its operators, goes to every storage elsewhere: a fire takes all servers.
+"""Upload the cluster's sealed state to every off-site storage, so that it survives the loss of all servers.
 
-It holds the key of the backups, so it has a repository of its own beside theirs, without a password.
+The state contains the key of the backups, so it has a separate repository without a password.
 """
 
 import json
@@ -22,7 +22,10 @@ SENT = ROOT / "state.json"
 
 @dataclass(frozen=True, slots=True)
 class Upload:
-    """The ``version`` that was last uploaded ``to`` a repository; ``why`` no newer one; whether it is ``foreign``."""
+    """The last upload to a storage: ``version`` of the state, sent ``to`` a repository.
+
+    ``why`` is the error of a later attempt. ``foreign`` means that our key does not open the storage's backups.
+    """
 
     version: float = 0
     to: str = ""
@@ -31,14 +34,14 @@ class Upload:
 
 
 def upload_state() -> None:
-    """Bring the copy up to date in every storage that this host keeps, and record the outcome."""
+    """Update the copy in every storage that this host maintains, and record the outcome."""
     if not (STATE / "current").exists():
         return
-    # Whatever changes in the folder is renamed into it, or removed.
+    # Every change to the folder is a rename or a removal, so its mtime serves as the version.
     version, uploads = STATE.stat().st_mtime, records.read_or(dict[str, Upload], SENT, {})
     for storage in settings().places:
-        last, done = uploads.get(storage.place, Upload()), Upload(version, storage.state)
-        if not storage.state or last == done:
+        last_upload, new_upload = uploads.get(storage.place, Upload()), Upload(version, storage.state)
+        if not storage.state or last_upload == new_upload:
             continue
         try:
             # Fails unless our key opens the backups: the state there may have the only key that does.
@@ -46,27 +49,27 @@ def upload_state() -> None:
                 with exclusive():
                     prepare(storage)
             upload(replace(storage, repository=storage.state, sealed=True))
-            uploads[storage.place] = done
+            uploads[storage.place] = new_upload
         except Failed as error:
-            uploads[storage.place] = replace(last, why=str(error), foreign="wrong password" in str(error))
+            uploads[storage.place] = replace(last_upload, why=str(error), foreign="wrong password" in str(error))
         records.write(SENT, uploads)
 
 
 def upload(repository: Repository) -> None:
-    """Put the state into a repository, and then remove all others: a stolen recovery key may open them.
+    """Upload the state, then remove all older snapshots, which a stolen recovery key may open.
 
     Raises Failed.
     """
     with suppress(NoRepositoryError):
-        # No other host writes here, so every lock is a dead one's.
+        # No other host writes here, so every lock is stale.
         restic(repository, "unlock", "--remove-all", timeout_s=QUERY_TIMEOUT_S)
     backup = ("backup", "--json", "--quiet", str(STATE))
     try:
-        said = restic(repository, *backup)
+        stdout = restic(repository, *backup)
     except NoRepositoryError:
         restic(repository, "init")
-        said = restic(repository, *backup)
-    new = json.loads(said.splitlines()[-1])["snapshot_id"]
-    every = json.loads(restic(repository, "snapshots", "--json"))
-    if old := [each["id"] for each in every if each["id"] != new]:
-        restic(repository, "forget", "--quiet", "--prune", "--max-unused=0", *old)
+        stdout = restic(repository, *backup)
+    new_id = json.loads(stdout.splitlines()[-1])["snapshot_id"]
+    snapshots = json.loads(restic(repository, "snapshots", "--json"))
+    if old_ids := [snapshot["id"] for snapshot in snapshots if snapshot["id"] != new_id]:
+        restic(repository, "forget", "--quiet", "--prune", "--max-unused=0", *old_ids)

@@ -1,4 +1,4 @@
-"""Putting restored files into a folder that an application may be using."""
+"""Move restored files into a folder that an application may be using."""
 
 import json
 import os
@@ -21,9 +21,9 @@ from .progress import ROOT
 from .repository import restic, run
 from .settings import Repository
 
-# Begins the name of the folder where files wait until they are moved into place.
+# Prefix of the staging folder, where files wait until they are moved into place.
 BESIDE = "restoring-"
-# In a shared folder: where a bulk load delivers them.
+# The folder inside a shared folder to which a bulk load copies the files.
 LOADED = ".import-restored"
 NOGROUP = 65534
 
@@ -37,59 +37,69 @@ class Difference(NamedTuple):
 
 
 class NoSpaceError(Failed):
-    """The files do not fit beside the folder."""
+    """There is not enough free space to stage the restored files."""
 
 
 def put_back(
     repository: Repository,
-    what: tuple[str, ...],
+    restore_args: tuple[str, ...],
     folder: Path,
-    how: tuple[str, ...],
+    options: tuple[str, ...],
     owner: os.stat_result,
     bulk_load: tuple[str, ...] = (),
     snapshot_bytes: int = 0,
 ) -> None:
-    """Put files into a folder of an application that may run: what it can turn into a link, root does not write to.
+    """Restore files into the folder of an application that may be running, without root writing to that folder.
 
-    restic only tells what differs, and restores that beside it. The application's own user moves it there.
-    ``bulk_load``: for a shared folder, the command that copies a whole directory into it. ``snapshot_bytes``: the
-    size of all folders in the snapshot, if known. Raises Failed, and NoSpaceError before any file is changed.
+    The application could redirect root with a symlink. So restic restores the differing files to a staging folder,
+    and the application's user moves them. ``bulk_load`` is the command that copies a whole directory into a shared
+    folder. ``snapshot_bytes`` is the size of all folders in the snapshot, if known.
+
+    Raises Failed; NoSpaceError is raised before any file is changed.
     """
     if bulk_load:
         # Left by a restore that was killed.
         as_owner(owner, folder, lambda: clear(Path(LOADED)))
-    # Those of a restore that was killed: only one runs at a time.
-    for left in ROOT.glob(f"{BESIDE}*"):
-        clear(left)
+    # Only one restore runs at a time, so these were left by one that was killed.
+    for leftover in ROOT.glob(f"{BESIDE}*"):
+        clear(leftover)
     # If the snapshot does not fit, this folder's part of it still may.
     is_whole = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
-    found = [] if is_whole else differences(repository, *what, "--target", str(folder), *how)
-    gone = [entry.item for entry in found if entry.action == "deleted"]
-    size_bytes = sum(entry.size_bytes for entry in found if entry.action in ("restored", "updated"))
+    changes = [] if is_whole else differences(repository, *restore_args, "--target", str(folder), *options)
+    deleted_paths = [entry.item for entry in changes if entry.action == "deleted"]
+    size_bytes = sum(entry.size_bytes for entry in changes if entry.action in ("restored", "updated"))
     if shortage := space_shortage(size_bytes, ROOT, folder):
         raise NoSpaceError(shortage)
-    patterns = wanted(found)
-    # restic needs the memory now.
-    del found
-    with TemporaryDirectory(dir=ROOT, prefix=BESIDE) as name:
-        (beside := Path(name, "files")).mkdir()
+    patterns = wanted(changes)
+    # Free the memory for restic.
+    del changes
+    with TemporaryDirectory(dir=ROOT, prefix=BESIDE) as temp_dir:
+        (staging := Path(temp_dir, "files")).mkdir()
         if is_whole:
-            restic(repository, *what, "--quiet", "--target", str(beside))
+            restic(repository, *restore_args, "--quiet", "--target", str(staging))
         elif patterns:
-            Path(name, "patterns").write_text("".join(f"{pattern}\n" for pattern in patterns))
-            restic(repository, *what, "--quiet", "--target", str(beside), "--include-file", f"{name}/patterns")
-        commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", beside), DATA_STALL)
-        is_loaded = bool(bulk_load) and not is_empty(beside) and try_bulk_load(bulk_load, beside, folder / LOADED)
+            Path(temp_dir, "patterns").write_text("".join(f"{pattern}\n" for pattern in patterns))
+            restic(
+                repository,
+                *restore_args,
+                "--quiet",
+                "--target",
+                str(staging),
+                "--include-file",
+                f"{temp_dir}/patterns",
+            )
+        commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", staging), DATA_STALL)
+        is_loaded = bool(bulk_load) and not is_empty(staging) and try_bulk_load(bulk_load, staging, folder / LOADED)
 
         def publish() -> None:
             if is_loaded:
-                # As the owner, who could have replaced it with a link.
+                # Done as the owner, who could have replaced the folder with a symlink.
                 os.chdir(folder / LOADED)
-            move_in(folder, gone, missing="--overwrite=never" in how)
+            move_in(folder, deleted_paths, missing="--overwrite=never" in options)
             if is_loaded:
                 shutil.rmtree(folder / LOADED)
 
-        as_owner(owner, beside, publish)
+        as_owner(owner, staging, publish)
 
 
 def try_bulk_load(command: tuple[str, ...], source: Path, target: Path) -> bool:
@@ -109,21 +119,21 @@ def space_shortage(size_bytes: int, *folders: Path) -> str:
     """Return why files of this size do not fit on each folder's disk, with a reserve for databases; else ""."""
     needed_mib = size_bytes // disks.MIB + disks.ROOM_MIB
     for folder in folders:
-        if size_bytes and (why := disks.lacks_room(folder, needed_mib)):
-            return f"the restore needs {needed_mib} MB in {folder}, but {why}; make room, and run it again"
+        if size_bytes and (reason := disks.lacks_room(folder, needed_mib)):
+            return f"the restore needs {needed_mib} MB in {folder}, but {reason}; make room, and run it again"
     return ""
 
 
-def differences(repository: Repository, *words: str) -> list[Difference]:
+def differences(repository: Repository, *arguments: str) -> list[Difference]:
     """Return what restic would do to each file. Raises Failed."""
-    reading, writing = os.pipe()
-    with ThreadPoolExecutor(1) as pool, os.fdopen(reading, encoding="utf-8", errors="replace") as output:
-        found = pool.submit(parse_differences, output)
+    read_fd, write_fd = os.pipe()
+    with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, encoding="utf-8", errors="replace") as output:
+        parser = pool.submit(parse_differences, output)
         # A reader that has failed must not leave restic waiting.
-        found.add_done_callback(lambda _: output.close())
-        with os.fdopen(writing, "wb") as pipe:
-            result = run(repository, *words, "--dry-run", "--json", "-vv", stdout=pipe)
-        entries = found.result()
+        parser.add_done_callback(lambda _: output.close())
+        with os.fdopen(write_fd, "wb") as pipe:
+            result = run(repository, *arguments, "--dry-run", "--json", "-vv", stdout=pipe)
+        entries = parser.result()
     errors = parse_differences(result.stderr.splitlines())
     if not result.ok and not errors:
         raise Failed(f"{repository.place}: {(result.stderr.strip() or 'no answer').splitlines()[-1]}")
@@ -133,36 +143,36 @@ def differences(repository: Repository, *words: str) -> list[Difference]:
 
 def parse_differences(lines: Iterable[str]) -> list[Difference]:
     """Return the files that the JSON lines of a dry run name."""
-    found = []
+    entries = []
     for message in (json.loads(line) for line in lines if line.startswith("{")):
         if message["message_type"] == "verbose_status":
-            found.append(Difference(sys.intern(message["action"]), message["item"], message.get("size", 0)))
+            entries.append(Difference(sys.intern(message["action"]), message["item"], message.get("size", 0)))
         elif message["message_type"] == "error" and message.get("item"):
-            # restic stumbles over a file where a directory was, and would go on.
-            found.append(Difference("restored", message["item"]))
-    return found
+            # The dry run reports an error where a file has replaced a directory, but a real restore would continue.
+            entries.append(Difference("restored", message["item"]))
+    return entries
 
 
-def wanted(found: list[Difference]) -> list[str]:
-    """Return patterns for what is to be restored.
+def wanted(entries: list[Difference]) -> list[str]:
+    """Return restic's include patterns for the files to restore.
 
-    restic tries every pattern on every file, so one pattern stands for a directory in which all files are wanted.
+    restic tries every pattern on every file, so a directory without unchanged files gets a single pattern.
     """
-    unchanged = (PurePath(entry.item) for entry in found if entry.action == "unchanged")
-    mixed = {PurePath("/"), *(parent for path in unchanged for parent in path.parents)}
-    paths = (PurePath(entry.item) for entry in found if entry.action in ("restored", "updated"))
-    tops = set[PurePath]()
+    unchanged = (PurePath(entry.item) for entry in entries if entry.action == "unchanged")
+    keeps_files = {PurePath("/"), *(parent for path in unchanged for parent in path.parents)}
+    paths = (PurePath(entry.item) for entry in entries if entry.action in ("restored", "updated"))
+    roots = set[PurePath]()
     for path in paths:
-        if path not in mixed:
-            tops.add(next(top for top in (*reversed(path.parents), path) if top not in mixed))
-    if tops and not any(entry.action == "unchanged" for entry in found):
+        if path not in keeps_files:
+            roots.add(next(root for root in (*reversed(path.parents), path) if root not in keeps_files))
+    if roots and not any(entry.action == "unchanged" for entry in entries):
         return ["/*"]
-    # Patterns have no safe way to say these characters; one that fits too much brings what was there then anyway.
-    return sorted(re.sub(r"[^\w./-]", "?", str(top)) for top in tops)
+    # These characters cannot be escaped safely. A pattern that matches too much only restores more of the backup.
+    return sorted(re.sub(r"[^\w./-]", "?", str(root)) for root in roots)
 
 
 def as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> None:
-    """Do something in a folder as somebody else, in a process of its own. Raises Failed with its reason."""
+    """Run ``work`` in a child process, as ``owner`` and inside ``folder``. Raises Failed with the child's error."""
     reader, writer = os.pipe()
     if not (child := os.fork()):
         try:
@@ -178,42 +188,42 @@ def as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> N
             os._exit(0)
     os.close(writer)
     with os.fdopen(reader, errors="replace") as output:
-        why = output.read()
-    # The owner may kill it, and so may the kernel when memory is short.
-    if os.waitpid(child, 0)[1] or why:
-        raise Failed(f"the files cannot be put in place: {why or 'the process that moves them was killed'}")
+        reason = output.read()
+    # The child can be killed by the owner, or by the kernel when memory is short.
+    if os.waitpid(child, 0)[1] or reason:
+        raise Failed(f"the files cannot be put in place: {reason or 'the process that moves them was killed'}")
 
 
-def move_in(folder: Path, gone: list[str], missing: bool) -> None:
-    """Move all that is in the current folder into another one, and remove there what is to go.
+def move_in(folder: Path, deleted_paths: list[str], missing: bool) -> None:
+    """Remove ``deleted_paths``, then move the contents of the current directory into ``folder``.
 
-    ``missing``: nothing that is there already is touched.
+    With ``missing``, existing files are left untouched.
     """
     folder.mkdir(parents=True, exist_ok=True)
-    for name in gone:
+    for name in deleted_paths:
         clear(Path(name))
-    for place, folders, files in os.walk("."):
-        # Links to directories stand among these.
-        links = [name for name in folders if Path(place, name).is_symlink()]
-        for name in [each for each in folders if each not in links]:
-            target = folder / place / name
+    for directory, folders, files in os.walk("."):
+        # os.walk lists symlinks to directories among the folders.
+        links = [name for name in folders if Path(directory, name).is_symlink()]
+        for name in [child for child in folders if child not in links]:
+            target = folder / directory / name
             if is_folder(target):
                 continue
             if missing and os.path.lexists(target):
                 folders.remove(name)
                 continue
             clear(target)
-            if try_rename(Path(place, name), target):
+            if try_rename(Path(directory, name), target):
                 folders.remove(name)
             else:
-                target.mkdir(mode=stat.S_IMODE(Path(place, name).stat().st_mode))
+                target.mkdir(mode=stat.S_IMODE(Path(directory, name).stat().st_mode))
         for name in (*files, *links):
-            target = folder / place / name
+            target = folder / directory / name
             if not (missing and os.path.lexists(target)):
-                # Also a link to one: it would be moved into that.
+                # This includes a symlink to a directory: shutil.move would move the file into it.
                 if target.is_dir():
                     clear(target)
-                shutil.move(Path(place, name), target)
+                shutil.move(Path(directory, name), target)
 
 
 def try_rename(source: Path, target: Path) -> bool:
@@ -225,12 +235,12 @@ def try_rename(source: Path, target: Path) -> bool:
 
 
 def is_folder(path: Path) -> bool:
-    """Return whether a path is a directory itself, and no link to one."""
+    """Return whether a path is a real directory, not a symlink to one."""
     return path.is_dir() and not path.is_symlink()
 
 
 def clear(path: Path) -> None:
-    """Remove what is at a path, if anything is."""
+    """Remove a file, symlink or directory tree, if it exists."""
     if is_folder(path):
         shutil.rmtree(path)
     else:

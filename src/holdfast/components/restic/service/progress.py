@@ -1,4 +1,4 @@
-"""What this host records of its backups and restores, for its next run and for the probe."""
+"""State files and locks of this host's backups and restores. The next run and the probe read the state."""
 
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
@@ -12,20 +12,20 @@ from .settings import settings
 
 ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
-# A file for each application, which says whether its files are on this host for certain.
+# Holds one file per application, which records whether its files are known to be on this host.
 KNOWN = ROOT / "known"
 BEGUN = "begun"
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """``at``: when the last backup run began.
+    """The state of this host's backups and restores. ``at`` is the start of the last backup round.
 
-    By repository: when its ``newest`` backup began, what went ``wrong``, when it was ``thinned`` (pruned).
-    By application: when its last restore saved the state to ``undo`` to, and when it was ``restored``.
-    Also when a ``slow`` backup began that has not ended, and a file that its last one has ``left_out``.
-    ``unfinished``: the application whose restore was interrupted. ``counts``: see `backups.counts`.
-    ``folders``: those of the last round that tried every repository.
+    By repository: the start of its ``newest`` backup, its last error (``wrong``), its last prune (``thinned``).
+    By application: when the backup for ``undo`` was saved, when it was last ``restored``, the start of a ``slow``
+    backup that is still running, and a file that its last backup ``left_out``. For ``counts`` see `backups.counts`.
+    ``unfinished`` is the application whose restore was interrupted.
+    ``folders`` are the folders of the last round that tried every repository.
     """
 
     at: float = 0
@@ -42,37 +42,37 @@ class Progress:
 
 
 def progress() -> Progress:
-    """Return what is recorded; nothing if the file is damaged."""
+    """Read the state file; return an empty state if it is missing or damaged."""
     return records.read_or(Progress, PROGRESS, Progress())
 
 
 def record(**changes: Any) -> None:
-    """Change fields of the record. The caller holds `exclusive`."""
+    """Update fields of the state file. The caller holds `exclusive`."""
     records.write(PROGRESS, replace(progress(), **changes))
 
 
-def mark(name: str, *coming: str) -> None:
-    """Record that the files of an application are here, or that those of some folders are being restored."""
-    files.replace(KNOWN / name, "\n".join((BEGUN, *coming)) if coming else "here")
+def mark(name: str, *restoring_folders: str) -> None:
+    """Record that an application's files are complete, or that ``restoring_folders`` are being restored."""
+    files.replace(KNOWN / name, "\n".join((BEGUN, *restoring_folders)) if restoring_folders else "here")
 
 
 def interrupted(name: str) -> list[str]:
     """Return the folders whose first restore was interrupted."""
-    how, *folders = (KNOWN / name).read_text().split("\n") if (KNOWN / name).exists() else [""]
-    # Older versions named none, and meant all.
-    return (folders or list(settings().applications[name].folders)) if how == BEGUN else []
+    status, *folders = (KNOWN / name).read_text().split("\n") if (KNOWN / name).exists() else [""]
+    # Older versions listed no folders, which meant all of them.
+    return (folders or list(settings().applications[name].folders)) if status == BEGUN else []
 
 
 def is_known(name: str) -> bool:
-    """Tell whether an application's files are here for certain: else an empty folder would be the newest backup."""
+    """Return whether an application's files are complete. If not, an empty folder could become the newest backup."""
     return (KNOWN / name).exists() and not interrupted(name)
 
 
 def lock_of(name: str) -> Path:
-    """Return the lock of an application's files: a backup that has outlasted its turn holds only that one."""
+    """Return the lock file of an application. A backup that has outlasted its turn holds only this lock."""
     return LOCK.with_name(f"lock-{name}")
 
 
 def exclusive() -> AbstractContextManager[object]:
-    """Wait until no other round of backups, and no restore of files, runs on this host. Raises Busy."""
+    """Return the lock that serialises backup rounds and restores of files on this host. Raises Busy."""
     return locks.locked(LOCK, DATA_TIMEOUT_S)

@@ -2,7 +2,7 @@
 
 A client may only add files. But it can add packs of garbage, and an index that says they hold blobs that exist
 already. Of such duplicates restic keeps any one, unread, and deletes the others. So the packs of a repository on this
-host keep a second name until it is certain that none of them was needed.
+host keep a second hard link until it is certain that none of them was needed.
 """
 
 import shutil
@@ -17,38 +17,38 @@ from .settings import Repository
 
 
 def prune(repository: Repository, *options: str) -> None:
-    """Free the room of data that no snapshot needs. Raises Failed, also when it has put the data back."""
-    words = (RETENTION_LOCK_WAIT, "prune", "--verbose", *options)
+    """Delete data that no snapshot needs. Raises Failed, also after restoring packs because of damage."""
+    arguments = (RETENTION_LOCK_WAIT, "prune", "--verbose", *options)
     if not repository.here:
-        restic(repository, *words)
+        restic(repository, *arguments)
         return
-    packs, held = Path(repository.repository, "data"), Path(f"{repository.repository}.pruned")
-    was_interrupted = held.exists()
-    link_all(packs, held)
+    packs, held_packs = Path(repository.repository, "data"), Path(f"{repository.repository}.pruned")
+    was_interrupted = held_packs.exists()
+    link_all(packs, held_packs)
     try:
-        said = restic(repository, *words)
+        stdout = restic(repository, *arguments)
     except LockedError:
-        # It has deleted nothing, so it gives the next one no cause to read all data.
+        # Nothing was deleted, so the next prune need not verify all data.
         if not was_interrupted:
-            shutil.rmtree(held)
+            shutil.rmtree(held_packs)
         raise
-    if has_duplicates(said) or was_interrupted:
+    if has_duplicates(stdout) or was_interrupted:
         try:
             check_data(repository)
         except Failed as error:
-            link_all(held, packs)
+            link_all(held_packs, packs)
             restic(repository, LONG_LOCK_WAIT, "repair", "index")
             raise Failed(f"{repository.place} is damaged, and nothing is pruned: {error}") from None
-    shutil.rmtree(held)
+    shutil.rmtree(held_packs)
 
 
-def has_duplicates(said: str) -> bool:
-    """Tell from what ``prune --verbose`` has printed whether it had duplicates to choose from."""
-    return "duplicates:" in said or "used:" not in said
+def has_duplicates(stdout: str) -> bool:
+    """Return whether the output of ``prune --verbose`` shows duplicates, or does not rule them out."""
+    return "duplicates:" in stdout or "used:" not in stdout
 
 
 def link_all(source: Path, target: Path) -> None:
-    """Give the packs of one folder a hard link in another, unless that has them. Raises OSError."""
+    """Hard-link all packs of ``source`` into ``target``, skipping existing ones. Raises OSError."""
     target.mkdir(mode=0o700, exist_ok=True)
     for pack in source.glob(f"*/{64 * '[0-9a-f]'}"):
         link = target / pack.relative_to(source)

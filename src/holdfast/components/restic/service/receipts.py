@@ -1,4 +1,4 @@
-"""Receipts prove that a snapshot was made by a host of its application, and say whether it is complete.
+"""Receipts prove that a snapshot was made by a host of its application, and record whether it is complete.
 
 All hosts with files share the repository's key, so any of them can add a snapshot under any name. Only the hosts of
 an application and those of the repositories have its signing key. A snapshot's id is the hash of all its contents,
@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 KEYS = Path("/etc/restic/signing")
-# What can be wrong with a snapshot. Each completes "backup ID …".
+# The faults of a snapshot. Each completes the sentence "backup ID …".
 INCOMPLETE = "is incomplete: some files could not be read"
 REPAIRED = "was rewritten, and may have lost damaged data"
 UNSIGNED = "is not signed by a host of its application"
@@ -24,8 +24,8 @@ def sign(application: str, snapshot_id: str, *, is_complete: bool) -> dict[str, 
 
 
 def is_genuine(application: str, tags: Mapping[str, str], *, without_key: bool) -> bool:
-    """Tell whether the tags of a receipt are signed. ``without_key``: the answer on a host that cannot know."""
-    # The name comes from the snapshot, and must not be used as a path before it is known.
+    """Return whether a receipt's signature is valid, or ``without_key`` if this host lacks the signing key."""
+    # The name comes from the snapshot, so it must be validated before it is used as a path.
     if application not in (path.name for path in KEYS.glob("*")):
         return without_key
     expected = sign(application, tags["receipt"], is_complete=tags.get("complete") == "yes")

@@ -16,17 +16,17 @@ from .progress import ROOT
 from .repository import CACHE, SHORT_LOCK_WAIT, remove_stale_locks, restic
 from .settings import Repository, settings
 
-# Damaged files; a mark that the index must be rebuilt for them; a copy of the config and keys, which all else needs.
+# The quarantine; a marker that the index must be rebuilt; a spare copy of the indispensable config and keys.
 DAMAGED, OWED, SPARE = ROOT / "damaged", ROOT / "index-owed", ROOT / "spare"
-# All but its config are called by the SHA-256 of what is in them. Small ones are read whole; of the data only those
-# that are empty are noticed here, the others when all is read once a week.
+# Every file but the config is named by the SHA-256 of its content. Small files are verified here. Data files are
+# only checked for being empty; the weekly verification finds other damage.
 SMALL, LARGE = ("keys", "locks", "snapshots", "index"), "data"
 INDEXED = ("index", LARGE)
 NAME = re.compile("[0-9a-f]{64}")
 
 
 def repair(folder: str = "") -> None:
-    """Put aside what is damaged in the repositories kept here, or in one; and remove locks of dead processes."""
+    """Quarantine damaged files and remove stale locks in all local repositories, or only the one in ``folder``."""
     for repository in (*settings().places, *settings().stores):
         root = Path(repository.repository)
         if repository.here and folder in ("", repository.repository) and root.is_dir() and any(root.iterdir()):
@@ -46,8 +46,8 @@ def remove_unused_caches() -> None:
 
 def repair_one(repository: Repository, root: Path) -> None:
     """Repair one repository. Raises Failed."""
-    owed, spare = (
-        each.with_name(f"{each.name}-databases") if repository.is_store else each for each in (OWED, SPARE)
+    rebuild_marker, spare = (
+        path.with_name(f"{path.name}-databases") if repository.is_store else path for path in (OWED, SPARE)
     )
     entry = None
     for file in damaged(root):
@@ -56,7 +56,7 @@ def repair_one(repository: Repository, root: Path) -> None:
             continue
         print(f"{file} is damaged: put aside in {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
-            files.replace(owed, "")
+            files.replace(rebuild_marker, "")
         entry = entry or quarantine.add_entry(DAMAGED)
         with suppress(FileNotFoundError):
             files.move(file.resolve(), entry / f"{file.parent.name}-{file.name}")
@@ -66,39 +66,41 @@ def repair_one(repository: Repository, root: Path) -> None:
         return
     if any((root / "locks").glob("*")):
         remove_stale_locks(repository)
-    if owed.exists():
-        # Else new backups would count on data that are gone, and old ones could not be removed.
+    if rebuild_marker.exists():
+        # Otherwise new backups would refer to lost data, and old backups could not be removed.
         restic(repository, SHORT_LOCK_WAIT, "repair", "index")
         restic(repository, SHORT_LOCK_WAIT, "repair", "snapshots", "--forget")
-        owed.unlink(missing_ok=True)
+        rebuild_marker.unlink(missing_ok=True)
 
 
 def keep_spare(root: Path, spare: Path) -> bool:
-    """Have a second copy of the config and the keys, or use it; return whether the repository has them."""
+    """Create the spare copy of the config and keys, or restore from it; return whether the repository has them."""
     config, keys = root / "config", root / "keys"
-    whole = config.exists() and config.stat().st_size > 0 and any(keys.glob("*"))
-    if whole and not spare.exists():
-        fresh = spare.with_suffix(".new")
-        shutil.rmtree(fresh, ignore_errors=True)
-        shutil.copytree(keys, fresh / "keys")
-        shutil.copy2(config, fresh)
-        files.move(fresh, spare)
-    elif not whole and spare.exists():
+    is_intact = config.exists() and config.stat().st_size > 0 and any(keys.glob("*"))
+    if is_intact and not spare.exists():
+        new_spare = spare.with_suffix(".new")
+        shutil.rmtree(new_spare, ignore_errors=True)
+        shutil.copytree(keys, new_spare / "keys")
+        shutil.copy2(config, new_spare)
+        files.move(new_spare, spare)
+    elif not is_intact and spare.exists():
         print(f"{config} or its keys were damaged: they are back from {spare}")
         shutil.copytree(spare, root, dirs_exist_ok=True)
         files.flush(root)
         return True
-    elif not whole and not any((root / "snapshots").glob("*")):
-        # It was just being made, and is recreated.
+    elif not is_intact and not any((root / "snapshots").glob("*")):
+        # The initialisation was interrupted, so the repository will be created again.
         shutil.rmtree(keys, ignore_errors=True)
         config.unlink(missing_ok=True)
-    return whole
+    return is_intact
 
 
 def damaged(root: Path) -> Iterator[Path]:
-    """Yield the files that are not what they were written as."""
-    named = (file for name in (*SMALL, LARGE) for file in (root / name).rglob("*") if NAME.fullmatch(file.name))
-    for file in named:
+    """Yield the files that are empty or fail their checksum."""
+    hashed_files = (
+        file for name in (*SMALL, LARGE) for file in (root / name).rglob("*") if NAME.fullmatch(file.name)
+    )
+    for file in hashed_files:
         try:
             if not file.stat().st_size or is_wrong(file, root):
                 yield file
@@ -108,7 +110,7 @@ def damaged(root: Path) -> Iterator[Path]:
 
 
 def is_wrong(file: Path, root: Path) -> bool:
-    """Return whether a small file has other content than its name says."""
+    """Return whether a file's SHA-256 differs from its name. Data files are not read, and always pass."""
     if file.relative_to(root).parts[0] == LARGE:
         return False
     with file.open("rb") as content:

@@ -1,4 +1,4 @@
-"""restic on a repository: running it, initialising and unlocking the repository, and listing its snapshots."""
+"""Run restic on a repository: initialise it, unlock it, and list its snapshots."""
 
 import json
 import os
@@ -29,11 +29,11 @@ KEY, STORE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 # Another host initialises the repository right after its first start.
 INIT_TIMEOUT_S = 60
-# restic's exit codes: there is no repository, somebody has locked it, not all files could be read.
+# restic's exit codes: there is no repository, it is locked, some files could not be read.
 NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
 # The tag of a backup of what a restore is about to replace.
 UNDO = "undo"
-# After the name of a host that backs up shared folders in the place of their own one.
+# Appended to the name of a host that backs up shared folders on behalf of their usual host.
 STANDING_IN = " (shared)"
 VANISHED = "no such file or directory"
 # ESTALE, with the path. A name that is not UTF-8 arrives changed, and would seem to be gone.
@@ -41,13 +41,13 @@ STALE = re.compile(
     r"error: (?:(?:incomplete metadata for|failed to save|readdirnames) /.+: |openfile for readdirnames failed: )?"
     r"(?:lstat|stat|open|read|readdirent|xattr\.list) (/[^\ufffd]+): stale NFS file handle"
 )
-# What restic prints after an error that it did not expect: a function, then its place in the source.
+# A frame of the stack trace that restic prints after an unexpected error: a function, then its source location.
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 # A backup waits while old ones are pruned. A restore does not.
 LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
 # No backup of this host's files begins while `forget` or `prune` waits. Their unit tries again.
 RETENTION_LOCK_WAIT = "--retry-lock=30s"
-# A check reads one of so many parts of an off-site repository.
+# A check reads one of this many parts of an off-site repository.
 SAMPLES = 20
 
 
@@ -56,17 +56,18 @@ class NoRepositoryError(Failed):
 
 
 class LockedError(Failed):
-    """Somebody else has locked the repository."""
+    """Another process has locked the repository."""
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """One snapshot. Either the files of an ``application``; ``undo``: as they were before a restore.
+    """A snapshot: either the files of an ``application``, or a stream ``of`` a database.
 
-    Or a stream ``of`` a database, called ``name``: ``what`` is "full" or "log". ``words``: its other tags.
+    ``undo`` marks files that were saved before a restore. A stream has a ``name``, and its kind ``what`` is "full",
+    "log" or "test". ``words`` holds the other KEY=VALUE tags.
 
-    ``fault``: why it cannot be relied on. ``tested``: when its last restore test ended, or 0. ``attachments``: the
-    ids of the snapshots that hold its receipt and test results, and expire with it.
+    ``fault`` is the reason why the snapshot is unreliable. ``tested`` is the end of its last restore test, or 0.
+    ``attachments`` are the ids of the snapshots that hold its receipt and test results, and expire with it.
     """
 
     id: str
@@ -95,7 +96,7 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The snapshots in a repository, oldest first, or the ``error`` for which they are unknown."""
+    """The snapshots in a repository, oldest first, or the ``error`` that prevented listing them."""
 
     repository: Repository
     snapshots: Sequence[Snapshot] = ()
@@ -104,25 +105,25 @@ class Listing:
 
 def run(
     repository: Repository,
-    *words: str,
+    *arguments: str,
     timeout_s: commands.Limit = DATA_STALL,
     by: tuple[str, ...] = (),
     stdout: commands.Stream = commands.PIPE,
 ) -> commands.Result:
-    """Run restic; ``by``: what runs it. Raises Failed without an answer, NoRepositoryError, LockedError."""
+    """Run restic behind the command prefix ``by``. Raises Failed if unreachable, NoRepositoryError, LockedError."""
     check_reachable(repository)
     key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
     key = "--insecure-no-password" if repository.sealed else key
     tls = map("{}={}".format, ("--cacert", "--tls-client-cert"), repository.certificates or ())
     # A repository that was copied has the id of its origin: in one cache, each would evict the files of the other.
     flags = (key, f"--cache-dir={CACHE}/{repository.place}", *tls, *repository.options)
-    argv = (*by, ENGINE, "--repo", repository.repository, *flags, *words)
+    argv = (*by, ENGINE, "--repo", repository.repository, *flags, *arguments)
     secrets = {name: Path(path).read_text().strip() for name, path in repository.secrets.items()}
     options = commands.Options(env=os.environ | repository.environment | secrets, stdout=stdout)
     try:
         result = (
             disks.run_backup(argv, timeout_s, partial(refusal, repository), **options)
-            if "backup" in words
+            if "backup" in arguments
             else commands.run(argv, timeout_s, **options)
         )
     except disks.NoRoom as error:
@@ -133,31 +134,37 @@ def run(
         raise NoRepositoryError(f"{repository.place} has no repository yet")
     if result.exit_code == LOCKED:
         lines = plain_errors(result.stderr)
-        who = next((each.partition("repository is ")[2] for each in lines if "already locked" in each), "locked")
-        raise LockedError(f"{repository.place} is {who}; the lock of a dead process expires within half an hour")
+        lock_description = next(
+            (line.partition("repository is ")[2] for line in lines if "already locked" in line), "locked"
+        )
+        raise LockedError(
+            f"{repository.place} is {lock_description}; the lock of a dead process expires within half an hour"
+        )
     return result
 
 
 def restic(
-    repository: Repository, *words: str, timeout_s: commands.Limit = DATA_STALL, by: tuple[str, ...] = ()
+    repository: Repository, *arguments: str, timeout_s: commands.Limit = DATA_STALL, by: tuple[str, ...] = ()
 ) -> str:
-    """Return what restic prints. Raises Failed, NoRepositoryError, LockedError."""
-    return checked(repository, run(repository, *words, timeout_s=timeout_s, by=by))
+    """Run restic and return its stdout. Raises Failed, NoRepositoryError, LockedError."""
+    return checked(repository, run(repository, *arguments, timeout_s=timeout_s, by=by))
 
 
 def checked(repository: Repository, result: commands.Result) -> str:
-    """Return what restic has printed. Raises Failed with its last error."""
+    """Return the stdout of a restic run. Raises Failed with the last error if the run failed."""
     lines = plain_errors(result.stderr)
-    errors = [each for each in lines if each.startswith("error: ") and not is_harmless(each)]
+    errors = [line for line in lines if line.startswith("error: ") and not is_harmless(line)]
     if not result.ok and (result.exit_code != INCOMPLETE or errors):
-        # Of a command whose output it stores, restic's own error gives only the exit code.
-        said = [each for each in lines if each.startswith("subprocess ")] if "command failed" in result.stderr else []
-        raise Failed(f"{repository.place}: {(said or errors or lines or [result.failure])[-1]}")
+        # If a command whose output is being stored fails, restic's own error gives only the exit code.
+        subprocess_errors = (
+            [line for line in lines if line.startswith("subprocess ")] if "command failed" in result.stderr else []
+        )
+        raise Failed(f"{repository.place}: {(subprocess_errors or errors or lines or [result.failure])[-1]}")
     return result.stdout
 
 
 def plain_errors(stderr: str) -> list[str]:
-    """Return the lines of restic's errors as it prints them without --json, and without its stack."""
+    """Return restic's error lines as it prints them without --json, and without stack traces."""
 
     def plain_text(line: str) -> str:
         try:
@@ -170,17 +177,17 @@ def plain_errors(stderr: str) -> list[str]:
 
 
 def is_harmless(error: str) -> bool:
-    """Tell whether a backup misses no contents despite this error. Files come and go while they are read.
+    """Return whether a backup misses no content despite this error. Files may be deleted while it runs.
 
-    A shared folder says ESTALE of a file that another host has deleted, and of an empty one whose creation failed.
+    A shared folder returns ESTALE for a file that another host has deleted, and an empty one whose creation failed.
     """
     if not (stale := STALE.fullmatch(error)):
         return VANISHED in error
     try:
-        found = Path(stale[1]).lstat()
+        file_stat = Path(stale[1]).lstat()
     except OSError as failure:
         return isinstance(failure, FileNotFoundError)
-    return stat.S_ISREG(found.st_mode) and not found.st_size
+    return stat.S_ISREG(file_stat.st_mode) and not file_stat.st_size
 
 
 def parent_file(repository: Repository, application: str, host: str) -> Path:
@@ -189,7 +196,7 @@ def parent_file(repository: Repository, application: str, host: str) -> Path:
 
 
 def check_reachable(repository: Repository) -> None:
-    """Raise Failed if nothing listens there: restic would retry for a quarter of an hour."""
+    """Raise Failed if the repository's address accepts no connection: restic would retry for 15 minutes."""
     if repository.address:
         try:
             socket.create_connection(repository.address, CONNECT_TIMEOUT_S).close()
@@ -198,7 +205,7 @@ def check_reachable(repository: Repository) -> None:
 
 
 def exists(repository: Repository) -> bool:
-    """Tell whether a repository is initialised. Raises Failed if it does not answer, or our key does not open it."""
+    """Return whether a repository is initialised. Raises Failed if it is unreachable or our key does not open it."""
     try:
         restic(repository, "cat", "config", "--no-lock", timeout_s=QUERY_TIMEOUT_S)
     except NoRepositoryError:
@@ -209,14 +216,14 @@ def exists(repository: Repository) -> bool:
 def check_data(repository: Repository, sample: int = 0) -> None:
     """Compare the data with their checksums; off-site only one sample, as reading may cost money. Raises Failed."""
     subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
-    # Others go on making backups meanwhile.
+    # Without a lock, so that backups can continue.
     restic(repository, "check", "--no-lock", "--read-data" if repository.here else subset)
 
 
 def lock_option(repository: Repository) -> str:
-    """Return how to read a repository now: without a lock if somebody else has it, who may be dead.
+    """Return the lock option for reading a repository: ``--no-lock`` if another process, maybe dead, has locked it.
 
-    If that one is alive it prunes old backups, never the one that is wanted.
+    This is safe: a live lock holder prunes old backups, never the one that is being read.
     """
     try:
         restic(repository, SHORT_LOCK_WAIT, "cat", "config")
@@ -226,25 +233,25 @@ def lock_option(repository: Repository) -> str:
 
 
 def remove_stale_locks(repository: Repository) -> None:
-    """Remove the locks of this host's dead processes, and others' that are half an hour old. Raises Failed.
+    """Remove the locks of this host's dead processes, and other locks that are half an hour old. Raises Failed.
 
-    restic tests a process of this host by a signal to its number, which may be another program's by now, and end it.
-    So it looks from where no other process is seen, unless another restic is at work here.
+    restic tests a local lock by signalling its PID, which could kill an unrelated process that has reused the PID.
+    So it runs in a new PID namespace, unless another restic is running on this host.
     """
-    alone = () if ENGINE in map(name_of, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
-    restic(repository, "unlock", timeout_s=QUERY_TIMEOUT_S, by=alone)
+    wrapper = () if ENGINE in map(name_of, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
+    restic(repository, "unlock", timeout_s=QUERY_TIMEOUT_S, by=wrapper)
 
 
-def name_of(process: Path) -> str:
-    """Return what a process is called; "" when it has ended by now."""
+def name_of(comm_file: Path) -> str:
+    """Return a process's name from its ``comm`` file, or "" if the process has exited."""
     try:
-        return process.read_text().strip()
+        return comm_file.read_text().strip()
     except OSError:
         return ""
 
 
 def prepare(repository: Repository) -> None:
-    """Return when a repository can take a backup. The host that keeps it initialises it. Raises Failed."""
+    """Wait until a repository can take a backup. The host that maintains it initialises it. Raises Failed."""
     for _ in polls(INIT_TIMEOUT_S, 1.0):
         try:
             remove_stale_locks(repository)
@@ -259,31 +266,31 @@ def prepare(repository: Repository) -> None:
 def snapshots(repository: Repository) -> list[Snapshot]:
     """Return the snapshots in a repository, oldest first. Raises Failed when it does not answer."""
     try:
-        found = json.loads(snapshots_json(repository)) or []
+        entries = json.loads(snapshots_json(repository)) or []
     except NoRepositoryError:
         return []
     backups, attached = dict[str, Snapshot](), defaultdict[str, list[Snapshot]](list)
-    for listed in found:
-        if all(listed.get(key) for key in ("tags", "summary", "paths")):
-            snapshot = snapshot_of(listed)
+    for entry in entries:
+        if all(entry.get(key) for key in ("tags", "summary", "paths")):
+            snapshot = snapshot_of(entry)
             if subject := snapshot.words.get("receipt", snapshot.name[:8] if snapshot.what == "test" else ""):
                 attached[subject].append(snapshot)
             else:
-                backups[listed["id"]] = snapshot
-    judged = (
+                backups[entry["id"]] = snapshot
+    annotated = (
         with_receipts(backup, attached[full_id], repository)
         if backup.application
         else with_tests(backup, attached[backup.id])
         for full_id, backup in backups.items()
     )
-    return sorted(judged, key=lambda backup: backup.begun)
+    return sorted(annotated, key=lambda backup: backup.begun)
 
 
 def with_receipts(backup: Snapshot, attached: Sequence[Snapshot], repository: Repository) -> Snapshot:
     """Return a backup of files with the fault that its receipt, or the lack of one, shows."""
     fault = backup.fault or receipts.UNSIGNED
     for receipt in attached:
-        # Without the key a host only lists, or expires in a storage where a forger could as well delete.
+        # A host without the key only lists snapshots, or expires them in a storage where a forger could delete too.
         if receipts.is_genuine(backup.application, receipt.words, without_key=not repository.here):
             fault = "" if receipt.words.get("complete") == "yes" else receipts.INCOMPLETE
     return replace(backup, fault=fault, attachments=tuple(receipt.id for receipt in attached))
@@ -299,10 +306,10 @@ def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
 
 
 def snapshots_json(repository: Repository) -> str:
-    """Return restic's list of snapshots, however long it takes while they keep arriving. Raises Failed.
+    """Return restic's JSON list of snapshots, retrying after a timeout while the cache grows. Raises Failed.
 
-    Each one that is not in the cache takes several round trips, and a binlog makes two a minute. A longer timeout
-    would let one repository that hangs hold up the archiving to all others.
+    Every uncached snapshot takes several round trips, and a binlog adds two a minute. A longer timeout would let
+    one hung repository delay the archiving to all others.
     """
     while True:
         before = cached_snapshots()
@@ -314,28 +321,34 @@ def snapshots_json(repository: Repository) -> str:
 
 
 def cached_snapshots() -> set[Path]:
-    """Return the snapshots that this host has read completely, of all repositories."""
-    return {each for each in Path(CACHE).glob("*/*/snapshots/*/*") if re.fullmatch("[0-9a-f]{64}", each.name)}
+    """Return the paths of the fully cached snapshots of all repositories."""
+    return {path for path in Path(CACHE).glob("*/*/snapshots/*/*") if re.fullmatch("[0-9a-f]{64}", path.name)}
 
 
-def snapshot_of(found: dict[str, Any]) -> Snapshot:
+def snapshot_of(entry: dict[str, Any]) -> Snapshot:
     """Return a snapshot from restic's JSON."""
-    summary, tags, paths = found["summary"], found["tags"], tuple(found["paths"])
-    begun, ended = (datetime.fromisoformat(each).timestamp() for each in (found["time"], summary["backup_end"]))
+    summary, tags, paths = entry["summary"], entry["tags"], tuple(entry["paths"])
+    begun, ended = (
+        datetime.fromisoformat(timestamp).timestamp() for timestamp in (entry["time"], summary["backup_end"])
+    )
     sizes = (summary["total_bytes_processed"], summary["data_added_packed"])
-    fault = receipts.REPAIRED if found.get("original") else ""
-    snapshot = Snapshot(found["short_id"], found.get("hostname", ""), begun, ended, paths, *sizes, fault=fault)
-    words = dict(tag.partition("=")[::2] for tag in tags if "=" in tag)
+    fault = receipts.REPAIRED if entry.get("original") else ""
+    snapshot = Snapshot(entry["short_id"], entry.get("hostname", ""), begun, ended, paths, *sizes, fault=fault)
+    tag_values = dict(tag.partition("=")[::2] for tag in tags if "=" in tag)
     if "=" not in tags[0]:
         files = summary.get("total_files_processed", 0)
-        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:], files=files, words=words)
+        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:], files=files, words=tag_values)
     return replace(
-        snapshot, of=words.pop("of", ""), what=words.pop("what", ""), name=paths[0].lstrip("/"), words=words
+        snapshot,
+        of=tag_values.pop("of", ""),
+        what=tag_values.pop("what", ""),
+        name=paths[0].lstrip("/"),
+        words=tag_values,
     )
 
 
 def listings(repositories: Sequence[Repository]) -> list[Listing]:
-    """Return what every repository has, asked in parallel: a dead one takes its time."""
+    """List the snapshots of all repositories, in parallel because an unreachable one is slow to fail."""
 
     def listing(repository: Repository) -> Listing:
         try:

@@ -24,9 +24,9 @@ from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock
 from .settings import Application, Repository, in_folder, settings
 
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
-# How long a new server waits for a silent repository: one on another new host is only just starting.
+# How long a new server waits for an unreachable repository, which may be starting on another new host.
 SILENT_TIMEOUT_S = 20.0
-# For so long, a restore that is given again leaves the state that --undo returns to as it is.
+# A restore that is repeated within this time does not change the state that --undo returns to.
 REPEATED_WITHIN_S = DAY_S
 # A backup, and the folders that are restored from it.
 Part = tuple[Repository, Snapshot, Application]
@@ -35,42 +35,46 @@ Part = tuple[Repository, Snapshot, Application]
 def first(name: str, may_be_empty: bool = False) -> None:
     """On a new server, restore the empty folders of an application.
 
-    Raises Failed while nobody can know whether it had files: it must not serve, or back up, an empty folder then.
+    Raises Failed while it is unknown whether backups exist: an empty folder must not be served or backed up then.
     """
-    own = settings().applications[name]
-    lacking = tuple(each for each in own.folders if each in interrupted(name) or is_empty(Path(each)))
-    if lacking and (found := last_backup(name, may_be_empty)):
-        parts = list(parts_of(name, found, replace(own, folders=lacking), math.inf))
+    application = settings().applications[name]
+    empty_folders = tuple(
+        folder for folder in application.folders if folder in interrupted(name) or is_empty(Path(folder))
+    )
+    if empty_folders and (choice := last_backup(name, may_be_empty)):
+        parts = list(parts_of(name, choice, replace(application, folders=empty_folders), math.inf))
         refuse_unverified(parts)
-        mark(name, *lacking)
-        notes = [note for each in parts for note in restore_folders(*each, missing=False, was_empty=True)]
+        mark(name, *empty_folders)
+        notes = [note for part in parts for note in restore_folders(*part, missing=False, was_empty=True)]
         notes += add_newer_files(name, parts, math.inf, missing=False)
-        print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}", *notes, sep="; ")
+        print(f"the files of {name} are those of {utc(choice[1].begun)}, from {choice[0].place}", *notes, sep="; ")
     mark(name)
     start_upkeep()
 
 
 def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
-    """Return an application's newest backup; None when every repository says that it has none. Raises Failed."""
+    """Return an application's newest backup, or None if it has none or that one was rejected. Raises Failed."""
     for _ in polls(SILENT_TIMEOUT_S, 1.0):
-        answers = listings(settings().places)
-        silent = [each.error for each in answers if each.error]
-        if not silent or may_be_empty:
+        repository_listings = listings(settings().places)
+        errors = [listing.error for listing in repository_listings if listing.error]
+        if not errors or may_be_empty:
             # The clock of a new server may be behind all backups.
-            choices = filter(None, (newest_of(name, answers, before) for before in (time.time(), math.inf)))
-            found = max(choices, key=lambda choice: preference(choice[1])[:-1], default=None)
-            return None if found and (ROOT / f"reject-{found[1].id}").exists() else found
-    way = f"to go on with what the others have, run this on {settings().host}: {PROGRAM} first {name} --empty"
-    raise Failed(f"nobody knows whether {name} has files in these backups: {'; '.join(silent)}; {way}")
+            choices = filter(
+                None, (newest_of(name, repository_listings, before) for before in (time.time(), math.inf))
+            )
+            best = max(choices, key=lambda choice: preference(choice[1])[:-1], default=None)
+            return None if best and (ROOT / f"reject-{best[1].id}").exists() else best
+    hint = f"to go on with what the others have, run this on {settings().host}: {PROGRAM} first {name} --empty"
+    raise Failed(f"nobody knows whether {name} has files in these backups: {'; '.join(errors)}; {hint}")
 
 
 def preference(backup: Snapshot) -> tuple[bool, bool, float]:
-    """Return what backups are chosen by: signed before unsigned, then complete before incomplete, then the newest."""
+    """Return the sort key for choosing a backup: signed over unsigned, complete over incomplete, then the newest."""
     return backup.fault not in (UNSIGNED, REPAIRED), backup.undo or backup.fault in ("", UNSIGNED), backup.begun
 
 
 def is_unverified(backup: Snapshot) -> bool:
-    """Tell whether a backup may be forged or damaged, and no operator has accepted it."""
+    """Return whether a backup may be forged or damaged, and no operator has accepted it."""
     may_be_forged = backup.fault == UNSIGNED and settings().applications[backup.application].has_outsiders
     return (may_be_forged or backup.fault == REPAIRED) and not (ROOT / f"accept-{backup.id}").exists()
 
@@ -87,185 +91,208 @@ def refuse_unverified(parts: Iterable[Part]) -> None:
 
 
 def add_newer_files(name: str, parts: Iterable[Part], before: float, missing: bool) -> Iterator[str]:
-    """Lay the newest incomplete backup since the restored one over it; yield remarks. Raises Failed."""
-    for repository, restored, own in parts:
+    """Restore the newest later incomplete backup on top of the restored one; yield notes. Raises Failed."""
+    for repository, restored, application in parts:
         later = (backup for backup in snapshots(repository) if restored.begun < backup.begun <= before)
-        wanted = (name, restored.host, False, INCOMPLETE)
+        expected_key = (name, restored.host, False, INCOMPLETE)
         incomplete = [
-            backup for backup in later if (backup.application, backup.host, backup.undo, backup.fault) == wanted
+            backup for backup in later if (backup.application, backup.host, backup.undo, backup.fault) == expected_key
         ]
         if incomplete:
-            restore_folders(repository, incomplete[-1], own, missing, delete=False)
+            restore_folders(repository, incomplete[-1], application, missing, delete=False)
             yield f"newer files are from the backup of {utc(incomplete[-1].begun)}, which {INCOMPLETE}"
 
 
 def newest_of(
-    name: str, answers: Iterable[Listing], before: float, undo: bool = False, own: bool = False
+    name: str, repository_listings: Iterable[Listing], before: float, undo: bool = False, own: bool = False
 ) -> tuple[Repository, Snapshot] | None:
     """Return the best backup (see `preference`) of an application that began before a time, and its repository.
 
-    ``undo``: only backups of what a restore has replaced; else only the others. ``own``: only those of this host;
-    else also those of its shared folders, which another host may have made before the hosts changed.
+    ``undo`` selects the backups made before restores instead of the regular ones. ``own`` selects only this host's;
+    otherwise backups of its shared folders count too, which another host may have made before the hosts changed.
     """
-    host, known = settings().host, settings().applications.get(name)
-    shared = set(known.shared if known else ())
-    found = (
-        (listing.repository, each)
-        for listing in answers
-        for each in listing.snapshots
-        if (each.application, each.undo) == (name, undo) and each.begun <= before
-        if each.host == host or (not own and shared.intersection(each.paths))
+    host, application = settings().host, settings().applications.get(name)
+    shared = set(application.shared if application else ())
+    candidates = (
+        (listing.repository, snapshot)
+        for listing in repository_listings
+        for snapshot in listing.snapshots
+        if (snapshot.application, snapshot.undo) == (name, undo) and snapshot.begun <= before
+        if snapshot.host == host or (not own and shared.intersection(snapshot.paths))
     )
-    return max(found, key=lambda pair: preference(pair[1]), default=None)
+    return max(candidates, key=lambda pair: preference(pair[1]), default=None)
 
 
-def parts_of(name: str, found: tuple[Repository, Snapshot], own: Application, before: float) -> Iterator[Part]:
-    """Yield which folders come from which backup: from that of another host only the shared ones."""
-    if found[1].host == settings().host:
-        yield (*found, own)
+def parts_of(
+    name: str, choice: tuple[Repository, Snapshot], application: Application, before: float
+) -> Iterator[Part]:
+    """Yield the backups to restore from, with their folders. Another host's backup supplies only shared folders."""
+    if choice[1].host == settings().host:
+        yield (*choice, application)
         return
-    yield (*found, replace(own, folders=tuple(each for each in own.folders if each in own.shared)))
-    local = tuple(each for each in own.folders if each not in own.shared)
-    if local and (mine := newest_of(name, listings(settings().places), before, found[1].undo, own=True)):
-        yield (*mine, replace(own, folders=local))
+    yield (
+        *choice,
+        replace(application, folders=tuple(folder for folder in application.folders if folder in application.shared)),
+    )
+    local_folders = tuple(folder for folder in application.folders if folder not in application.shared)
+    if local_folders and (
+        local_choice := newest_of(name, listings(settings().places), before, choice[1].undo, own=True)
+    ):
+        yield (*local_choice, replace(application, folders=local_folders))
 
 
 def restore(name: str, target: str, missing: bool) -> None:
-    """Restore the files of an application, after a backup of what is there now. Raises Failed."""
-    own = settings().applications.get(name)
-    if own is None:
+    """Back up an application's current files, then restore those of ``target``. Raises Failed."""
+    application = settings().applications.get(name)
+    if application is None:
         raise Failed(f"no files of {name} on this host")
-    undo, (target, _, folder) = progress().undo, target.partition("@")
-    if target == UNDO and name not in undo:
+    undo_times, (target, _, folder) = progress().undo, target.partition("@")
+    if target == UNDO and name not in undo_times:
         raise Failed(f"the files of {name} were never restored here")
-    until = {"latest": time.time(), UNDO: undo.get(name)}.get(target) or datetime.fromisoformat(target).timestamp()
-    repository, backup = found = backup_for(name, target, until, folder)
-    parts = list(parts_of(name, found, own, until))
+    until = {"latest": time.time(), UNDO: undo_times.get(name)}.get(target) or datetime.fromisoformat(
+        target
+    ).timestamp()
+    repository, backup = choice = backup_for(name, target, until, folder)
+    parts = list(parts_of(name, choice, application, until))
     refuse_unverified(parts)
     # Also after an interrupted restore: the application has taken uploads since.
     saved = save(name, repository, missing)
     saved_at = time.time()
-    is_recent = saved_at - undo.get(name, 0) < REPEATED_WITHIN_S
+    is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
     is_resumed = progress().unfinished == name
     if saved and not folder and not is_resumed and not differ(repository, saved, backup):
-        record(undo=undo if is_recent else undo | {name: saved_at})
+        record(undo=undo_times if is_recent else undo_times | {name: saved_at})
         finish(name, f"nothing was restored: the files of {name} are those of {utc(backup.begun)} already")
         return
     # `restic diff` cannot compare across repositories.
-    is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*each) for each in parts)))
-    # An undo that is given again must find the same backup. What an interrupted restore left is no state to undo to.
-    stays = target == UNDO or is_repeated
-    record(undo=undo if stays else undo | {name: saved_at}, unfinished=name)
-    notes = [note for each in parts for note in restore_folders(*each, missing)]
+    is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*part) for part in parts)))
+    # A repeated undo must find the same backup, and a half-restored folder must not become the state to undo to.
+    keeps_undo = target == UNDO or is_repeated
+    record(undo=undo_times if keeps_undo else undo_times | {name: saved_at}, unfinished=name)
+    notes = [note for part in parts for note in restore_folders(*part, missing)]
     notes += add_newer_files(name, parts, until, missing)
     if is_resumed and not missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
         notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
     mark(name)
     if target == UNDO:
-        record(undo=undo | {name: saved_at})
-    what = f"the files of {name} {'were compared with' if missing else 'are'} those of {utc(backup.begun)}"
-    finish(name, "; ".join((f"{what}, from {repository.place}", *notes)))
+        record(undo=undo_times | {name: saved_at})
+    message = f"the files of {name} {'were compared with' if missing else 'are'} those of {utc(backup.begun)}"
+    finish(name, "; ".join((f"{message}, from {repository.place}", *notes)))
 
 
 def backup_for(name: str, target: str, until: float, folder: str) -> tuple[Repository, Snapshot]:
-    """Return the backup that a target means; a time may also mean what a restore has saved. Raises Failed."""
-    answers = listings(in_folder(settings().places, folder))
+    """Return the backup for a target. A time may also select a backup made before a restore. Raises Failed."""
+    repository_listings = listings(in_folder(settings().places, folder))
     kinds = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
-    if found := [each for undo in kinds if (each := newest_of(name, answers, until, undo))]:
-        return max(found, key=lambda pair: preference(pair[1]))
-    errors = "".join(f"; {each.error}" for each in answers if each.error)
+    if choices := [choice for undo in kinds if (choice := newest_of(name, repository_listings, until, undo))]:
+        return max(choices, key=lambda pair: preference(pair[1]))
+    errors = "".join(f"; {listing.error}" for listing in repository_listings if listing.error)
     raise Failed(f"found no backup of the files of {name} on this host that is that old{errors}")
 
 
 def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
-    """Back up what is there now to every repository; return the snapshot in one of them.
+    """Back up the current files to every repository; return the snapshot in ``repository``, if it was made.
 
-    Raises Failed when none takes it, unless only ``missing`` files are restored: nothing is lost then.
+    Raises Failed if all repositories fail, unless only ``missing`` files are restored, which overwrites nothing.
     """
-    every = settings().places
-    failures = back_up(name, every, UNDO, wait=SHORT_LOCK_WAIT)
-    if len(failures) == len(every) and not missing:
+    repositories = settings().places
+    failures = back_up(name, repositories, UNDO, wait=SHORT_LOCK_WAIT)
+    if len(failures) == len(repositories) and not missing:
         raise Failed(f"what is there now cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
-    found = (
+    choice = (
         None if repository.place in failures else newest_of(name, listings([repository]), time.time(), True, own=True)
     )
-    return found[1] if found else None
+    return choice[1] if choice else None
 
 
-def is_in_place(repository: Repository, backup: Snapshot, own: Application) -> bool:
-    """Tell whether a restore would add, change and delete no file. Raises Failed."""
-    how = (lock_option(repository), "restore", "--overwrite=always", "--delete")
+def is_in_place(repository: Repository, backup: Snapshot, application: Application) -> bool:
+    """Return whether a restore would add, change and delete no file. Raises Failed."""
+    arguments = (lock_option(repository), "restore", "--overwrite=always", "--delete")
     return all(
         # Directories and links are always "restored".
-        each.action in ("unchanged", "restored") and os.path.lexists(folder + each.item)
-        for folder in own.folders
+        change.action in ("unchanged", "restored") and os.path.lexists(folder + change.item)
+        for folder in application.folders
         if folder in backup.paths
-        for each in differences(repository, *how, f"{backup.id}:{folder}", "--target", folder)
+        for change in differences(repository, *arguments, f"{backup.id}:{folder}", "--target", folder)
     )
 
 
-def finish(name: str, what: str) -> None:
-    """Record that a restore has ended, and say how."""
+def finish(name: str, message: str) -> None:
+    """Record that a restore has ended, and print ``message``."""
     record(unfinished="", restored=progress().restored | {name: time.time()})
-    print(what)
+    print(message)
 
 
-def before_sharing(folder: str, own: Application, paths: Iterable[str]) -> str:
-    """Return the path that a shared folder had as this host's own, or "". `model/folders.py` makes their names."""
-    name, state = PurePath(folder).name.partition("+")[2].replace("+", "/"), f"/var/lib/{own.user}/"
-    former = (each for each in paths if folder in own.shared and each.startswith(state) and each not in own.folders)
+def before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
+    """Return the local path that a shared folder had before it was shared, or "". See `model/folders.py`."""
+    name, state_dir = PurePath(folder).name.partition("+")[2].replace("+", "/"), f"/var/lib/{application.user}/"
+    former_paths = (
+        path
+        for path in paths
+        if folder in application.shared and path.startswith(state_dir) and path not in application.folders
+    )
     return next(
-        (each for each in former if PurePath(each).match(state + name if name else Path(folder).parent.name)), ""
+        (
+            path
+            for path in former_paths
+            if PurePath(path).match(state_dir + name if name else Path(folder).parent.name)
+        ),
+        "",
     )
 
 
 def restore_folders(
     repository: Repository,
     backup: Snapshot,
-    own: Application,
+    application: Application,
     missing: bool,
     was_empty: bool = False,
     delete: bool = True,
 ) -> list[str]:
-    """Put the files of a backup in place, or only the ``missing`` ones; return remarks on that. Raises Failed.
+    """Restore the files of a backup, or only the ``missing`` ones; return notes for the operator. Raises Failed.
 
-    ``was_empty``: what the folders have is from an interrupted restore, and may be half written.
+    ``was_empty``: any files in the folders come from an interrupted restore, and may be half written.
     ``delete``: remove the files that the backup lacks.
     """
-    state, notes = Path("/var/lib", own.user), list[str]()
-    for folder in own.folders:
-        if not (source := folder if folder in backup.paths else before_sharing(folder, own, backup.paths)):
+    state_dir, notes = Path("/var/lib", application.user), list[str]()
+    for folder in application.folders:
+        if not (source := folder if folder in backup.paths else before_sharing(folder, application, backup.paths)):
             notes.append(f"but that backup lacks {folder}, which is unchanged")
             continue
-        how: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always",)
+        options: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always",)
         if delete and not missing:
-            how += ("--delete",)
+            options += ("--delete",)
         if source != folder:
-            # What this backup lacks may be the files of other hosts.
-            how = ("--overwrite=always" if was_empty else "--overwrite=never",)
+            # Delete nothing: files that this backup lacks may belong to other hosts.
+            options = ("--overwrite=always" if was_empty else "--overwrite=never",)
             notes.append(f"but {source} was not shared then: only missing files that {backup.host} had are back")
-        # Holes took no room when they were backed up, and must not fill the disk now.
-        what = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
+        # Holes in sparse files took no space when they were backed up, and must not fill the disk now.
+        restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
         if missing:
-            found = differences(repository, *what, "--target", folder, *how)
-            count = sum(not os.path.lexists(folder + item) for item in {each.item for each in found})
+            changes = differences(repository, *restore_args, "--target", folder, *options)
+            count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})
             notes.append(f"restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
-        bulk_load = own.bulk_load if folder in own.shared else ()
-        if state.exists() and (owner := state.lstat()).st_uid:
-            put_back(repository, what, Path(folder), how, owner, bulk_load, backup.data_bytes)
+        bulk_load = application.bulk_load if folder in application.shared else ()
+        if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
+            put_back(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)
             continue
         # The application has never run here, but writes to a shared folder from other hosts.
         if bulk_load:
             with suppress(NoSpaceError):
-                put_back(repository, what, Path(folder), how, Path(folder).stat(), bulk_load, backup.data_bytes)
+                put_back(
+                    repository, restore_args, Path(folder), options, Path(folder).stat(), bulk_load, backup.data_bytes
+                )
                 continue
-        # In place: a new server may have no room for the whole folder beside it.
+        # Restore in place: a new server may lack the space for a staged copy of the whole folder.
         Path(folder).mkdir(parents=True, exist_ok=True)
-        restic(repository, *what, "--quiet", "--target", folder, *how, by=without_links(own))
-        # A new server may have given the user another number. Before its first start there is none:
-        # systemd gives it the whole folder then.
-        commands.run((*without_links(own), "chown", "-hR", f"{own.user}:{own.user}", "--", folder), DATA_STALL)
-    # Before any record says that they are back.
-    flush(*map(Path, own.folders))
+        restic(repository, *restore_args, "--quiet", "--target", folder, *options, by=without_links(application))
+        # The user may have another UID on a new server. Before the application's first start the user does not
+        # exist, and systemd changes the folder's owner at that start.
+        commands.run(
+            (*without_links(application), "chown", "-hR", f"{application.user}:{application.user}", "--", folder),
+            DATA_STALL,
+        )
+    # The files must be on disk before a state file records them as restored.
+    flush(*map(Path, application.folders))
     return notes

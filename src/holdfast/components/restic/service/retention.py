@@ -1,7 +1,7 @@
 """Retention: which backups of files, and which streams of databases, have expired.
 
-Clients write the times of their snapshots, and one may be an intruder's. So a snapshot whose time is not that of its
-arrival replaces no other one. Nor does one with a fault: unsigned, incomplete, repaired, or failed in a test.
+Clients write the times of their snapshots, and a client may be an intruder. So a snapshot whose time differs from
+its arrival replaces no other one. Nor does one with a fault: unsigned, incomplete, repaired, or failed in a test.
 """
 
 import time
@@ -24,94 +24,104 @@ KEEP_ALL_S = 2 * DAY_S
 
 
 def expire(repository: Repository) -> None:
-    """Forget expired snapshots; free the room once a day, and whenever it is short. Raises Failed."""
-    now, found, pruned = time.time(), snapshots(repository), progress().thinned
-    # On a full disk the pause in the backups must count: only expiry can end it.
-    clean_times = [] if refusal(repository) else [snapshot.ended for snapshot in found if not snapshot.fault]
+    """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises Failed."""
+    now, all_snapshots, prune_times = time.time(), snapshots(repository), progress().thinned
+    # On a full disk, time without backups must count towards the retention: only expiry lets backups resume.
+    clean_times = [] if refusal(repository) else [snapshot.ended for snapshot in all_snapshots if not snapshot.fault]
     keep_s = now - retention_start(clean_times, now, settings().days * DAY_S)
-    old = expired(found, arrivals(repository), now, keep_s, is_store=repository.is_store)
-    old += superseded(repository, found, now - keep_s)
-    old += [attachment for snapshot in found for attachment in snapshot.attachments if snapshot.id in old]
+    expired_ids = expired(all_snapshots, arrivals(repository), now, keep_s, is_store=repository.is_store)
+    expired_ids += superseded(repository, all_snapshots, now - keep_s)
+    expired_ids += [
+        attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
+    ]
     # In a damaged repository an old backup may be the only intact one.
-    if old and not read_checks().get(repository.name, RestoreTest()).why:
-        restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *old)
+    if expired_ids and not read_checks().get(repository.name, RestoreTest()).why:
+        restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *expired_ids)
     if refusal(repository):
-        # Repacking would need room first.
+        # Repacking would need free space first.
         prune(repository, "--max-repack-size=0")
-    elif is_due(now, pruned.get(repository.name, 0), DAY_S):
+    elif is_due(now, prune_times.get(repository.name, 0), DAY_S):
         prune(repository)
-        record(thinned=pruned | {repository.name: now})
+        record(thinned=prune_times | {repository.name: now})
 
 
-def superseded(repository: Repository, found: Sequence[Snapshot], since: float) -> list[str]:
-    """Return the streams that an earlier version kept beside the files, once the store reaches back far enough."""
-    streams = [] if repository.is_store else [each.id for each in found if each.of]
-    stores = (each for each in settings().stores if streams and each.place == repository.place)
-    fulls = (each for store in stores for each in snapshots(store) if each.what == FULL)
-    return streams if any(each.ended <= since for each in fulls) else []
+def superseded(repository: Repository, all_snapshots: Sequence[Snapshot], since: float) -> list[str]:
+    """Return the streams that an earlier version stored with the files, once the store reaches back to ``since``."""
+    streams = [] if repository.is_store else [snapshot.id for snapshot in all_snapshots if snapshot.of]
+    stores = (store for store in settings().stores if streams and store.place == repository.place)
+    fulls = (snapshot for store in stores for snapshot in snapshots(store) if snapshot.what == FULL)
+    return streams if any(snapshot.ended <= since for snapshot in fulls) else []
 
 
 def arrivals(repository: Repository) -> dict[str, float]:
-    """Return when each snapshot of a repository on this host arrived, by its short id; nothing for another one."""
-    found = Path(repository.repository, "snapshots").glob("*") if repository.here else ()
-    return {each.name[:8]: each.stat().st_mtime for each in found}
+    """Return the arrival time of every snapshot by its short id; empty unless the repository is on this host."""
+    paths = Path(repository.repository, "snapshots").glob("*") if repository.here else ()
+    return {path.name[:8]: path.stat().st_mtime for path in paths}
 
 
 def expired(
-    found: Sequence[Snapshot], arrived: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
+    all_snapshots: Sequence[Snapshot], arrived: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
 ) -> list[str]:
     """Return the ids of all snapshots that have expired. ``is_store``: the repository is that of databases."""
     since = now - keep_s
-    timely = [each for each in found if is_true(each, min(arrived.get(each.id, each.ended), now))]
-    # The times of a repository that was copied are all in doubt: its backups stay until there are newer ones.
+    timely = [
+        snapshot
+        for snapshot in all_snapshots
+        if is_true(snapshot, min(arrived.get(snapshot.id, snapshot.ended), now))
+    ]
+    # In a copied repository all times are suspect, so its backups stay until there are newer ones.
     if is_store:
         bases = stream_bases(timely, since)
-        untimely = (stream for stream in found if stream not in timely)
-        doubted = [stream.id for stream in untimely if arrived.get(stream.id, now) < bases.get(stream.of, 0)]
-        return [*expired_streams(timely, since), *doubted]
+        untimely = (stream for stream in all_snapshots if stream not in timely)
+        suspect_ids = [stream.id for stream in untimely if arrived.get(stream.id, now) < bases.get(stream.of, 0)]
+        return [*expired_streams(timely, since), *suspect_ids]
     clean = [snapshot for snapshot in timely if not snapshot.fault]
     newest = {owner_of(snapshot): snapshot.ended for snapshot in sorted(clean, key=lambda snapshot: snapshot.ended)}
-    doubted = [
+    suspect_ids = [
         snapshot.id
-        for snapshot in found
+        for snapshot in all_snapshots
         if snapshot.application and snapshot not in clean
         if arrived.get(snapshot.id, snapshot.ended) < min(since, newest.get(owner_of(snapshot), 0))
     ]
-    return [*expired_files(clean, keep_s), *doubted]
+    return [*expired_files(clean, keep_s), *suspect_ids]
 
 
 def is_true(snapshot: Snapshot, arrived: float) -> bool:
-    """Tell whether the times of a snapshot fit that of its arrival."""
+    """Return whether the times of a snapshot match the time of its arrival."""
     return snapshot.begun <= snapshot.ended + SKEW_S and abs(snapshot.ended - arrived) <= SKEW_S
 
 
 def owner_of(snapshot: Snapshot) -> tuple[str, ...]:
-    """Return what is the same in all snapshots that replace each other."""
+    """Return the key that is shared by all snapshots that replace each other."""
     return (snapshot.of,) if snapshot.of else (snapshot.application, snapshot.host, str(snapshot.undo))
 
 
-def expired_files(found: Iterable[Snapshot], keep_s: float) -> list[str]:
-    """Return the ids of expired backups of files. Ages count from their owner's newest one, which so always stays.
+def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]:
+    """Return the ids of expired file backups. Ages count from the newest backup of a series, so that one stays.
 
-    Those of a host that stood in count from the newest one that has the same folders.
+    The ages of a standby host's backups count from the newest backup that has the same folders.
     """
-    every = sorted((each for each in found if each.application), key=lambda each: each.ended)
-    newest = {owner_of(each): each.ended for each in every}
-    by_folder = {path: each.ended for each in every if not each.undo for path in each.paths}
-    newest |= {owner_of(each): min(by_folder.get(path, 0) for path in each.paths) for each in every if each.stands_in}
-    daily = {(owner_of(each), each.ended // DAY_S): each.id for each in every}
+    backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended)
+    newest = {owner_of(backup): backup.ended for backup in backups}
+    by_folder = {path: backup.ended for backup in backups if not backup.undo for path in backup.paths}
+    newest |= {
+        owner_of(backup): min(by_folder.get(path, 0) for path in backup.paths)
+        for backup in backups
+        if backup.stands_in
+    }
+    daily = {(owner_of(backup), backup.ended // DAY_S): backup.id for backup in backups}
     return [
-        each.id
-        for each in every
-        if (age_s := newest[owner_of(each)] - each.ended) > KEEP_ALL_S
-        and (age_s > keep_s or daily[owner_of(each), each.ended // DAY_S] != each.id)
+        backup.id
+        for backup in backups
+        if (age_s := newest[owner_of(backup)] - backup.ended) > KEEP_ALL_S
+        and (age_s > keep_s or daily[owner_of(backup), backup.ended // DAY_S] != backup.id)
     ]
 
 
 def stream_bases(streams: Iterable[Snapshot], since: float) -> dict[str, float]:
-    """Return when the newest clean full backup from before a time began, by database.
+    """Return, by database, the start of the newest clean full backup that ended by ``since``.
 
-    A database whose last restore test has failed has none: nobody knows which of its untested backups are clean.
+    A database whose last restore test failed is left out: it is unknown which of its untested backups are clean.
     """
     fulls = sorted((stream for stream in streams if stream.what == FULL), key=lambda full: full.begun)
     last_fault = {full.of: full.fault for full in sorted(fulls, key=lambda full: full.tested) if full.tested}
@@ -120,17 +130,22 @@ def stream_bases(streams: Iterable[Snapshot], since: float) -> dict[str, float]:
     }
 
 
-def expired_streams(found: Iterable[Snapshot], since: float) -> list[str]:
-    """Return the ids of the streams that no recovery to any time ``since`` needs.
+def expired_streams(all_snapshots: Iterable[Snapshot], since: float) -> list[str]:
+    """Return the ids of the streams that are not needed to recover to any time after ``since``.
 
-    It needs the full backup that `stream_bases` names, and all binlog from its beginning on. A binlog file is
+    Recovery needs the full backup that `stream_bases` names, and all binlog from its start on. A binlog file is
     uploaded again as it grows, and only its last upload counts.
     """
-    every = sorted((each for each in found if each.of), key=lambda each: each.begun)
-    base = stream_bases(every, since)
-    last = {(each.of, each.host, each.name): each.id for each in every if each.what != FULL and not each.fault}
+    streams = sorted((stream for stream in all_snapshots if stream.of), key=lambda stream: stream.begun)
+    bases = stream_bases(streams, since)
+    last_uploads = {
+        (stream.of, stream.host, stream.name): stream.id
+        for stream in streams
+        if stream.what != FULL and not stream.fault
+    }
     return [
-        each.id
-        for each in every
-        if each.begun < base.get(each.of, 0) or last.get((each.of, each.host, each.name), each.id) != each.id
+        stream.id
+        for stream in streams
+        if stream.begun < bases.get(stream.of, 0)
+        or last_uploads.get((stream.of, stream.host, stream.name), stream.id) != stream.id
     ]

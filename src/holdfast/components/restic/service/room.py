@@ -1,6 +1,6 @@
 """A repository on a host takes no backups while its disk is nearly full: a database may need the rest.
 
-The host of a repository watches its disk while it serves, and tells clients by a file that they can ask for.
+The repository's host watches its disk while it serves, and creates a marker file that clients can request.
 """
 
 import http.client
@@ -14,22 +14,22 @@ from holdfast.host.waiting import FOREVER, polls
 
 from .settings import Repository
 
-# The REST server takes it for the config of a repository called so, and answers 200 while it is there.
+# The REST server treats this as the config of a repository named "full", and returns 200 while it exists.
 MARK = "full/config"
 UPKEEP = "restic-upkeep.service"
 ASK_TIMEOUT_S = 2.0
 
 
 def refusal(repository: Repository) -> str:
-    """Say why a repository takes no backups now; "" if it does, or does not tell."""
+    """Return why a repository refuses backups now; "" if it accepts them or cannot be asked."""
     if repository.here:
         return disks.refuses_backups(Path(repository.repository))
     if not (repository.certificates and repository.address):
         return ""
-    authority, own = repository.certificates
+    ca_file, client_pem = repository.certificates
     try:
-        context = ssl.create_default_context(cafile=authority)
-        context.load_cert_chain(own)
+        context = ssl.create_default_context(cafile=ca_file)
+        context.load_cert_chain(client_pem)
         with closing(peers.connect("{}:{}".format(*repository.address), context, ASK_TIMEOUT_S)) as connection:
             connection.request("HEAD", f"/{MARK}")
             return disks.NO_BACKUPS if connection.getresponse().status == http.client.OK else ""
@@ -37,27 +37,27 @@ def refusal(repository: Repository) -> str:
         return ""
 
 
-def serve(folder: Path, server: Sequence[str]) -> int:
-    """Run the REST server of a folder, and keep the mark right; return its exit code. Raises OSError."""
-    mark = folder / MARK
-    with commands.started(server, FOREVER, stdout=None, stderr=None) as process:
+def serve(folder: Path, server_argv: Sequence[str]) -> int:
+    """Run a folder's REST server and keep the marker up to date; return the server's exit code. Raises OSError."""
+    marker = folder / MARK
+    with commands.started(server_argv, FOREVER, stdout=None, stderr=None) as process:
         for _ in polls(FOREVER, disks.WATCH_S):
             if process.poll() is not None:
                 break
-            if (is_full := bool(disks.refuses_backups(folder))) != mark.exists():
-                set_mark(mark, is_full=is_full)
+            if (is_full := bool(disks.refuses_backups(folder))) != marker.exists():
+                set_mark(marker, is_full=is_full)
         return process.returncode
 
 
-def set_mark(mark: Path, *, is_full: bool) -> None:
-    """Make or remove the mark. The upkeep then frees what the backup that was cut off has left."""
+def set_mark(marker: Path, *, is_full: bool) -> None:
+    """Create or remove the marker. Creating it also starts maintenance, which prunes the aborted backup's data."""
     try:
         if is_full:
-            mark.parent.mkdir(exist_ok=True)
-            mark.touch()
+            marker.parent.mkdir(exist_ok=True)
+            marker.touch()
             commands.systemctl("start", "--no-block", UPKEEP)
         else:
-            files.remove(mark)
+            files.remove(marker)
     except OSError as error:
-        # Restores must go on from a disk that is full to the last byte.
+        # Restores must keep working on a completely full disk.
         print(error, flush=True)

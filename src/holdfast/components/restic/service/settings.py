@@ -1,4 +1,4 @@
-"""What the design tells this host: its repositories, and the folders of its applications."""
+"""This host's settings from the design: its repositories, and the folders of its applications."""
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -10,13 +10,13 @@ SETTINGS = Path("/etc/restic/files.json")
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """``place``: its name for people; ``repository``: for restic, with ``options``, ``environment`` and ``secrets``.
+    """A repository. ``place`` is its display name, ``repository`` its location for restic.
 
-    ``secrets``: variable → file with its value. ``address``: where it listens. ``certificates``: the files of its
-    CA and of this host, if another host has it. ``here``: it is on this host's disk. ``kept``: this host creates,
-    prunes and verifies it. ``state``: the repository beside it for the cluster's state, which is ``sealed`` already
-    and so has no password. ``is_store``: it is the second one of its place, which has the backups of databases and a
-    key of its own.
+    ``secrets`` maps environment variables to the files with their values. ``certificates`` are the files of its CA
+    and of this host, if it is on another host. ``here``: it is on this host's disk. ``kept``: this host creates,
+    prunes and verifies it. ``state`` is the adjacent repository for the cluster's state, which is already ``sealed``
+    and so has no password. ``is_store``: it is the place's second repository, which holds the backups of databases
+    and has its own key.
     """
 
     place: str
@@ -34,15 +34,15 @@ class Repository:
 
     @property
     def name(self) -> str:
-        """What tells it from all others."""
+        """The unique name of the repository."""
         return f"{self.place} (databases)" if self.is_store else self.place
 
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """The folders that are backed up, the user who owns them, and those of them that all hosts share.
+    """An application's ``folders`` to back up, their owner ``user``, and the subset that is ``shared`` by hosts.
 
-    ``standby``: shared folders that another host backs up, and this one only while that one does not.
+    ``standby``: shared folders that this host backs up only while their usual host does not.
     ``has_outsiders``: hosts that are not trusted with these files can write to the repositories.
     ``bulk_load``: see `SharedFolderTerms`.
     """
@@ -57,7 +57,7 @@ class Application:
 
 @dataclass(frozen=True, slots=True)
 class LocalCopy:
-    """A directory on this host's disk with the files that are ``mounted``: all of them if ``is_current`` succeeds."""
+    """A local copy at ``path`` of the folder ``mounted``. It is complete if the command ``is_current`` succeeds."""
 
     path: str
     mounted: str
@@ -66,7 +66,7 @@ class LocalCopy:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """``days``: the retention. ``places``: for files. ``stores``: for databases, on hosts that may open them."""
+    """The host's settings. ``days`` is the retention; ``places`` hold files; ``stores`` (if any) hold databases."""
 
     host: str
     days: int
@@ -76,14 +76,20 @@ class Settings:
     local_copy: LocalCopy | None = None
 
 
-def in_folder(own: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:
-    """Return what another site has in its folder beside those of ours that are off-site; ``own`` for no folder."""
+def in_folder(repositories: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:
+    """Return the off-site repositories of the site that uses ``folder``; without a folder, ``repositories``."""
 
-    def theirs(each: Repository) -> Repository:
-        storage, _, name = each.repository.rsplit("/", 2)
-        return replace(each, repository=f"{storage}/{folder}/{name}", kept=False, state="")
+    def relocate(repository: Repository) -> Repository:
+        storage, _, name = repository.repository.rsplit("/", 2)
+        return replace(repository, repository=f"{storage}/{folder}/{name}", kept=False, state="")
 
-    return tuple(theirs(each) for each in own if not each.here and not each.certificates) if folder else own
+    return (
+        tuple(
+            relocate(repository) for repository in repositories if not repository.here and not repository.certificates
+        )
+        if folder
+        else repositories
+    )
 
 
 def settings() -> Settings:

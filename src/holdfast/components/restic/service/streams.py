@@ -24,22 +24,22 @@ from .repository import (
 from .settings import Repository, in_folder, settings
 
 FULL = "full"
-# Before the id of a stream that an earlier version has put beside the files.
+# The id prefix of streams that an earlier version stored with the files, and the list of the trusted ones.
 EARLIER, EARLIER_IDS = "files:", ROOT / "earlier-streams.json"
 
 
-def upload(place: str, owner: str, what: str, name: str, words: Iterable[str], command: Iterable[str]) -> None:
-    """Store what a command prints, unless it fails. ``words``: KEY=VALUE that are listed with it. Raises Failed."""
+def upload(place: str, owner: str, kind: str, name: str, extra_tags: Iterable[str], command: Iterable[str]) -> None:
+    """Store a command's output, unless the command fails. ``extra_tags`` are KEY=VALUE pairs. Raises Failed."""
     repository = repository_called(place)
-    tags = ",".join((f"of={owner}", f"what={what}", *words))
+    tags = ",".join((f"of={owner}", f"what={kind}", *extra_tags))
     source = ("--stdin-filename", name, "--stdin-from-command", "--", *command)
-    # A binlog that meets a lock is archived by the next run.
-    wait = LONG_LOCK_WAIT if what == FULL else SHORT_LOCK_WAIT
+    # If the repository is locked, the next run archives the binlog.
+    wait = LONG_LOCK_WAIT if kind == FULL else SHORT_LOCK_WAIT
     backup = ("backup", "--quiet", "--host", settings().host, "--tag", tags, *source)
     try:
         restic(repository, wait, *backup)
     except NoRepositoryError:
-        # Two that initialise a repository at once leave it with a key that does not fit.
+        # Two concurrent initialisations would leave the repository with a mismatched key.
         with exclusive():
             prepare(repository)
         restic(repository, wait, *backup)
@@ -49,47 +49,51 @@ def download(place: str, snapshot: str, name: str, folder: str = "") -> None:
     """Print a stream. Raises Failed."""
     repository = repository_called(place, folder)
     if snapshot.startswith(EARLIER):
-        repository = next(each for each in settings().places if each.place == place)
-    words = ("dump", "--quiet", "--no-lock", snapshot.removeprefix(EARLIER), f"/{name}")
-    checked(repository, run(repository, *words, stdout=None))
+        repository = next(candidate for candidate in settings().places if candidate.place == place)
+    arguments = ("dump", "--quiet", "--no-lock", snapshot.removeprefix(EARLIER), f"/{name}")
+    checked(repository, run(repository, *arguments, stdout=None))
 
 
 def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
     """Return the streams of a database in every place."""
-    found = list[dict[str, object]]()
+    places = list[dict[str, object]]()
     for store in listings(in_folder(settings().stores, folder)):
         earlier = Listing(store.repository) if store.error or folder else earlier_streams(store)
-        kept = [each for each in (*earlier.snapshots, *store.snapshots) if each.of == owner]
+        streams = [snapshot for snapshot in (*earlier.snapshots, *store.snapshots) if snapshot.of == owner]
         # A binlog that a repair has shortened counts as missing, and is archived again.
-        kept = [stream for stream in kept if stream.what == FULL or not stream.fault]
-        found.append({"place": store.repository.place, "kept": kept, "error": store.error or earlier.error})
-    return found
+        streams = [stream for stream in streams if stream.what == FULL or not stream.fault]
+        places.append({"place": store.repository.place, "kept": streams, "error": store.error or earlier.error})
+    return places
 
 
 def earlier_streams(store: Listing) -> Listing:
-    """Return the streams that an earlier version has put beside the files, in the place of a store.
+    """Return the streams that an earlier version stored in the file repository at the same place as ``store``.
 
-    Any host with files could add one there. So only those count that this host saw at its first look, and only if it
-    has run that version.
+    Any host with files could add a stream there. So only those count that existed when this host first listed them,
+    and only if it has run that version.
     """
-    place, noted = store.repository.place, records.read_or(dict[str, list[str]], EARLIER_IDS, {})
-    if not noted.get(place, is_upgraded()):
+    place, trusted_ids = store.repository.place, records.read_or(dict[str, list[str]], EARLIER_IDS, {})
+    if not trusted_ids.get(place, is_upgraded()):
         return Listing(store.repository)
-    (files,) = listings([each for each in settings().places if each.place == place])
-    streams = [each for each in files.snapshots if each.of and each.id in noted.get(place, [each.id])]
-    if not files.error and (ids := [each.id for each in streams]) != noted.get(place):
+    (file_listing,) = listings([repository for repository in settings().places if repository.place == place])
+    streams = [
+        snapshot
+        for snapshot in file_listing.snapshots
+        if snapshot.of and snapshot.id in trusted_ids.get(place, [snapshot.id])
+    ]
+    if not file_listing.error and (ids := [snapshot.id for snapshot in streams]) != trusted_ids.get(place):
         with suppress(OSError):
-            records.write(EARLIER_IDS, noted | {place: ids})
-    return replace(files, snapshots=[replace(each, id=EARLIER + each.id) for each in streams])
+            records.write(EARLIER_IDS, trusted_ids | {place: ids})
+    return replace(file_listing, snapshots=[replace(snapshot, id=EARLIER + snapshot.id) for snapshot in streams])
 
 
 def is_upgraded() -> bool:
-    """Tell whether this host made backups before it had a store."""
+    """Return whether this host made backups before it had a store."""
     return LOCK.exists() and LOCK.stat().st_mtime < Path(STORE_KEY).stat().st_mtime
 
 
 def repository_called(name: str, folder: str = "") -> Repository:
-    """Return a repository by its name. Raises Failed."""
+    """Return the database repository with this name. Raises Failed."""
     for repository in in_folder(settings().stores, folder):
         if repository.place == name:
             return repository

@@ -1,6 +1,6 @@
 """files_mirror SETTINGS: closes, mirrors or opens the shared folder, as the term demands.
 
-Every host of a site reports. The one that holds a lock in the folder does the work.
+Every host of a site reports the folder's state. The host that holds the lock in the folder does the work.
 """
 
 import os
@@ -25,25 +25,25 @@ from .steps import State, Step, latest_generation, next_step, origin_of
 # At the top of the shared folder, where only root writes.
 STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
 OPEN, CLOSED = 0o755, 0o750
-# Other hosts cache modes and small files for a second, and a write that has begun should end.
+# Other hosts cache modes and small files for a second, and writes in progress need time to finish.
 SETTLE_S = 3.0
 PAUSE_S = 5.0
 
 
 def save(state: State) -> None:
-    """Write the state down. Raises OSError, also when the folder is no longer mounted: then it has no path."""
+    """Write the state file. Raises OSError, also if the folder is no longer mounted and so has no path."""
     records.write(Path.cwd() / STATE, state)
 
 
 def look(settings: Settings) -> tuple[State, SiteView]:
-    """Report the state of the folder; return it, and what this host knows of both sites. Raises Failed, OSError."""
+    """Report the folder's state; return that state and this host's view of both sites. Raises Failed, OSError."""
     state = records.parse(State, STATE.read_text())
     sites.report(settings.layer, state.report())
     return state, sites.view()
 
 
 def set_mode(mode: int) -> None:
-    """Let the applications of all hosts into their folders, or keep them out."""
+    """Open or close the folder for the applications of all hosts."""
     if Path().stat().st_mode & 0o777 != mode:
         os.chown(".", 0, GROUP)
         Path().chmod(mode)
@@ -58,12 +58,12 @@ def take(
     term: Term,
     passes: dict[str, History],
 ) -> State:
-    """Take a step, and return the state after it. ``passes``: as for `copy`. Raises Failed, OSError."""
-    # Above all the last pass of a switch looks at every file.
+    """Perform a step and return the new state. For ``passes`` see `copy`. Raises Failed, OSError."""
+    # Force a full pass. This matters most for the last pass of a switch.
     if step is not Step.COPY or not state.follows:
         passes.clear()
 
-    def same_term() -> None:
+    def check_term_unchanged() -> None:
         if look(settings)[1].term != term:
             raise Failed("a new term began during the copy")
 
@@ -81,7 +81,7 @@ def take(
                 raise SuspectSourceError("the other site has another folder, perhaps an empty one")
             if generation < state.generation:
                 raise SuspectSourceError("the other site's folder has gone back in time")
-            copy(settings, host, same_term, passes, lost_term, may_empty=state.is_new())
+            copy(settings, host, check_term_unchanged, passes, lost_term, may_empty=state.is_new())
         except SuspectSourceError as error:
             raise Failed(
                 f"{error}: these files stay as they are. "
@@ -94,41 +94,41 @@ def take(
     return State(term.number, opened=term.number, origin=state.origin, generation=generation)
 
 
-def due(settings: Settings, copied_s: float) -> tuple[Step, Mapping[str, Report], State, Term] | None:
+def due(settings: Settings, last_step_at: float) -> tuple[Step, Mapping[str, Report], State, Term] | None:
     """Report, update the folder's mode and generation, and return the step that is due. Raises Failed, OSError."""
     state, view = look(settings)
-    far = view.reports(settings.layer, settings.far)
-    step, sources = next_step(settings.site, view.term, state, far)
+    far_reports = view.reports(settings.layer, settings.far)
+    step, sources = next_step(settings.site, view.term, state, far_reports)
     if step is not Step.CLOSE:
         set_mode(OPEN if state.is_open else CLOSED)
-    if step is Step.WAIT and state.is_copied(far.values()):
-        lost_term, passes = state.generation
+    if step is Step.WAIT and state.is_copied(far_reports.values()):
+        lost_term, pass_count = state.generation
         # A full disk must not stop the reports.
         with suppress(OSError):
-            save(replace(state, generation=(lost_term, passes + 1)))
-    if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - copied_s < PAUSE_S):
+            save(replace(state, generation=(lost_term, pass_count + 1)))
+    if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - last_step_at < PAUSE_S):
         Path(settings.run, "failure").unlink(missing_ok=True)
         return None
-    return step, {host: far[host] for host in sources}, state, view.term
+    return step, {host: far_reports[host] for host in sources}, state, view.term
 
 
 def work(settings: Settings) -> None:
-    """Take one step after the other, until one fails. Raises Failed, OSError."""
-    copied_s, passes = -PAUSE_S, dict[str, History]()
+    """Perform steps as they become due, until one fails. Raises Failed, OSError."""
+    last_step_at, passes = -PAUSE_S, dict[str, History]()
     while True:
-        step, sources, state, term = wait_until("a step", partial(due, settings, copied_s), FOREVER, TICK_S)
+        step, sources, state, term = wait_until("a step", partial(due, settings, last_step_at), FOREVER, TICK_S)
         try:
             state = take(step, sources, settings, state, term, passes)
         except (Failed, OSError):
             save(replace(state, follows=False))
             raise
         save(state)
-        copied_s = time.monotonic()
+        last_step_at = time.monotonic()
 
 
 def reconcile(settings: Settings) -> None:
-    """Work if no other host does, and else report once. Raises Failed, OSError."""
-    # Relative paths fail when the mount goes away. Whole ones would lead to the empty directory below it.
+    """Perform the steps if the lock is free; otherwise report the state once. Raises Failed, OSError."""
+    # Relative paths fail when the mount disappears. Absolute ones would lead to the empty mount point.
     os.chdir(settings.root)
     if Path().stat().st_dev == Path("..").stat().st_dev:
         raise Failed(f"{settings.root} is not mounted")
@@ -139,14 +139,14 @@ def reconcile(settings: Settings) -> None:
                 save(State(origin=uuid4().hex))
             work(settings)
     except locks.Busy:
-        # The host that works may be replacing the state right now. A report that stays away is noticed anyway.
+        # The lock holder may be replacing the state file right now. A missing report is noticed anyway.
         with suppress(Failed, OSError):
             look(settings)
         Path(settings.run, "failure").unlink(missing_ok=True)
 
 
 def main(settings: Settings) -> None:
-    """After an error the lock is free: another host may do better."""
+    """Reconcile forever. An error releases the lock, so that another host can try."""
     for _ in polls(FOREVER, TICK_S):
         try:
             reconcile(settings)

@@ -1,4 +1,4 @@
-"""What a run of rsync has changed, or would change, and how another run is limited to that. Pure."""
+"""Parse the changes that a run of rsync reports, and limit another run to those paths. Pure."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 OUT_FORMAT = "--out-format=item %i %n"
 ITEM = re.compile(rb"item (.{11}) (.+?)/?\n")
 ESCAPE = re.compile(rb"\\#([0-3][0-7]{2})")
-# rsync compares each name with every listed one. With more than these, a full pass is no slower.
+# rsync compares every name with every listed path. Above this number, a full pass is no slower.
 MAX_PATHS = 10_000
 
 
@@ -37,9 +37,9 @@ def file_list(paths: Collection[bytes]) -> bytes:
 
 def include_rules(paths: Collection[bytes]) -> bytes:
     """Return the input of ``--include-from`` with ``--from0`` that matches these paths and their directories."""
-    split = [path.split(b"/") for path in paths]
-    reached = {b"/".join(names[: depth + 1]) for names in split for depth in range(len(names))}
+    split_paths = [path.split(b"/") for path in paths]
+    paths_and_parents = {b"/".join(names[: depth + 1]) for names in split_paths for depth in range(len(names))}
     # A backslash escapes only in a pattern that has a wildcard.
     return file_list(
-        [re.sub(rb"[*?[\\]", rb"\\\g<0>", path) if re.search(rb"[*?[]", path) else path for path in reached]
+        [re.sub(rb"[*?[\\]", rb"\\\g<0>", path) if re.search(rb"[*?[]", path) else path for path in paths_and_parents]
     )

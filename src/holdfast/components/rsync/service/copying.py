@@ -21,18 +21,18 @@ from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_change
 # nogroup. It may pass through a closed folder, and no application is in it.
 GROUP = 65534
 REPLACED, LOST, RETENTION_S = Path(".replaced"), "lost-", 7 * 86400
-# What was replaced within this time gives way to a full disk only: a mass deletion must be noticed first.
+# Files replaced within this time are deleted only on a full disk, so that a mass deletion can be noticed first.
 MIN_RETENTION_S = 86400
-# An application may well delete its last few files. With this many here, an empty source has rather lost them.
+# An application may delete its last few files. With this many here, an empty source has more likely lost them.
 MANY_FILES = 10
 # rsync's exit codes when a file was deleted while it ran, and when it has skipped deletions.
 VANISHED, DELETIONS_SKIPPED = 24, 25
-# Those for trouble with single files: one cannot be written, or read.
+# The exit codes for errors that affect only some files, such as one that cannot be written or read.
 SOME_FILES = (11, 23, DELETIONS_SKIPPED)
 LIST_TIMEOUT_S = 60.0
 TICK_S = 0.5
 EVERYTHING = ("--recursive", "--delete-delay")
-# A folder whose full pass takes less has no quick ones. Any other has a full one so often, as a safety net.
+# Quick passes are used only if a full pass takes SLOW_PASS_S. A full one then runs every FULL_EVERY_S, for safety.
 SLOW_PASS_S, FULL_EVERY_S = 2.0, 6 * 3600.0
 
 
@@ -45,14 +45,15 @@ class IncompleteError(RsyncError):
 
 
 class SuspectSourceError(Failed):
-    """The other site seems to have lost files, so a copy would destroy the only ones."""
+    """The other site seems to have lost files, so mirroring would destroy their only copy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """``owners``: shared folder → number of its user. ``far``: other site's host → address. ``run``: for reports.
+    """The mirror's settings. ``run`` is the folder for reports.
 
-    ``local_copy``: a directory on this host's disk with the same files as ``root``.
+    ``owners`` maps shared folders to their users' UIDs, and ``far`` maps the other site's hosts to addresses.
+    ``local_copy`` is a directory on this host's disk with the same files as ``root``.
     """
 
     site: str
@@ -75,13 +76,13 @@ class History:
     updated: frozenset[bytes]
 
     def allows_quick_pass(self) -> bool:
-        """Tell whether the next pass may be limited to what differs between the local copies of both sites."""
+        """Return whether the next pass may be limited to the differences between both sites' local copies."""
         return self.full_s >= SLOW_PASS_S and time.monotonic() - self.full_at < FULL_EVERY_S
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How a run of rsync ended. ``changes``: None if there were too many to remember."""
+    """The result of a run of rsync. ``changes`` is None if there were too many to keep."""
 
     exit_code: int
     changes: Changes | None
@@ -89,9 +90,10 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """One folder on its way here. ``command``: rsync with the options of every run; ``backup``: of those that write.
+    """The transfer of one folder to this site.
 
-    ``source`` and ``target`` are the mounted folders, ``local_source`` and ``local_target`` their copies on disks.
+    ``command`` is rsync with the options of every run; ``backup`` holds further options for runs that write.
+    ``source`` and ``target`` are the mounted folders, ``local_source`` and ``local_target`` their copies on disk.
     """
 
     name: str
@@ -112,7 +114,7 @@ class Transfer:
         return _run(argv, self.environment, self.meanwhile, tolerated)
 
     def refuse_empty_source(self) -> None:
-        """Raise SuspectSourceError if deleting what the source lacks would empty the folder."""
+        """Raise SuspectSourceError if the source is empty while this folder has many files."""
         if not self.may_empty and _has_many_files(self.name) and _is_empty(self.source, self.environment):
             raise SuspectSourceError(f"the other site's folder {self.name} is empty")
 
@@ -120,24 +122,24 @@ class Transfer:
 def copy(
     settings: Settings,
     source: str,
-    meanwhile: Callable[[], object],
+    on_tick: Callable[[], object],
     passes: dict[str, History],
     lost_term: int = 0,
     may_empty: bool = False,
 ) -> None:
-    """Make every folder equal to that on a host of the other site. Raises Failed, OSError.
+    """Mirror every folder from ``source``, a host of the other site. Raises Failed, OSError.
 
-    ``meanwhile`` is called every `TICK_S`, and ends the copy by raising. ``passes``: by folder, kept up to date; one
-    that is not in it gets a full pass. ``lost_term``: that in which this site was given up, if it may have files that
-    the other one never got. Those are kept until somebody deletes them. ``may_empty``: even a source without any
-    file is copied; otherwise that raises SuspectSourceError.
+    ``on_tick`` is called every `TICK_S`, and aborts the copy by raising. ``passes`` is the history by folder, and is
+    updated; a folder without an entry gets a full pass. ``lost_term`` is the term in which this site was declared
+    lost, if it may have files that the other site never received; these are kept until an operator deletes them.
+    A source without any file raises SuspectSourceError unless ``may_empty`` is set.
     """
-    way = (
+    connect_command = (
         f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
     )
-    _prune_replaced(meanwhile)
-    # A second attempt must not overwrite what the first one has put aside.
-    aside = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _hour(time.time()))
+    _prune_replaced(on_tick)
+    # A second attempt must not overwrite the files that the first one has saved.
+    backup_root = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _hour(time.time()))
     incomplete = list[Failed]()
     for name, owner in settings.owners.items():
         command = (
@@ -145,26 +147,26 @@ def copy(
             # A larger file is sparse, and its holes would travel as zeros. (--sparse spares only the disk, and
             # writes every file by the kilobyte: too slow for a shared folder.)
             f"--max-size={shutil.disk_usage('.').total}",
-            # Root reads the key, but writes nothing among an application's links.
+            # Root reads the key, but must not write where an application can create symlinks.
             f"--copy-as={owner}:{GROUP}",
         )
         transfer = Transfer(
             name=name,
             command=command,
-            backup=("--backup", f"--backup-dir={settings.root}/{_own_folder(aside / name, owner)}"),
+            backup=("--backup", f"--backup-dir={settings.root}/{_own_folder(backup_root / name, owner)}"),
             source=f"rsync://{source}/{name}/",
             target=f"{settings.root}/{name}/",
             local_source=f"rsync://{source}/+{name}/",
             local_target=f"{settings.local_copy}/{name}/",
-            environment=os.environ | {"RSYNC_CONNECT_PROG": way},
-            meanwhile=meanwhile,
+            environment=os.environ | {"RSYNC_CONNECT_PROG": connect_command},
+            meanwhile=on_tick,
             may_empty=may_empty,
         )
         try:
             if history := copy_folder(transfer, passes.pop(name, None)):
                 passes[name] = history
         except (IncompleteError, SuspectSourceError) as error:
-            # An application that spoils its own copy spoils no other one.
+            # A failure in one application's folder must not stop the others.
             incomplete.append(error)
     if incomplete:
         raise incomplete[0]
@@ -175,7 +177,7 @@ def copy_folder(transfer: Transfer, history: History | None) -> History | None:
     if history and history.allows_quick_pass() and (changes := _find_changes(transfer)):
         # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
         with suppress(RsyncError):
-            # Again what the last pass has updated: the search misses a change within two seconds of another.
+            # Recopy the last pass's updates: the comparison misses a change within two seconds of another.
             copied = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated))
             return replace(history, updated=copied.updated) if copied else None
     begun = time.monotonic()
@@ -184,19 +186,19 @@ def copy_folder(transfer: Transfer, history: History | None) -> History | None:
 
 
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
-    """Look at every file through the mounts; return what that has updated, None if it is too much."""
+    """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
     # Most passes delete nothing, and so need not ask whether the source is empty.
     runs = [transfer.write(*EVERYTHING, "--max-delete=0", tolerated=SOME_FILES)]
     if runs[0].exit_code:
         transfer.refuse_empty_source()
         runs.append(transfer.write(*EVERYTHING))
-    known = [run.changes.updated for run in runs if run.changes]
-    return frozenset[bytes]().union(*known) if len(known) == len(runs) else None
+    updated_sets = [run.changes.updated for run in runs if run.changes]
+    return frozenset[bytes]().union(*updated_sets) if len(updated_sets) == len(runs) else None
 
 
 def _find_changes(transfer: Transfer) -> Changes | None:
     """Compare the local copies of both sites; None if one cannot be used, or too much differs."""
-    # The times on a disk are those at which it was written, not exactly those in the mounted folder.
+    # The times on disk are those of the local write, and differ slightly from those in the mounted folder.
     options = ("--dry-run", *EVERYTHING, "--modify-window=1", "--omit-dir-times", "--omit-link-times")
     argv = (*transfer.command, *options, transfer.local_source, transfer.local_target)
     try:
@@ -206,7 +208,7 @@ def _find_changes(transfer: Transfer) -> Changes | None:
 
 
 def _copy_only(transfer: Transfer, changes: Changes) -> Changes | None:
-    """Bring these paths up to date through the mounts; return what that has updated, None if it is too much."""
+    """Update only these paths through the mounts; return the changes, or None if there are too many."""
     with NamedTemporaryFile() as rules, NamedTemporaryFile() as names:
         for file, content in ((rules, include_rules(changes.deleted)), (names, file_list(changes.updated))):
             Path(file.name).write_bytes(content)
@@ -224,7 +226,7 @@ def _has_many_files(folder: str) -> bool:
 
 
 def _is_empty(url: str, environment: Mapping[str, str]) -> bool:
-    """Tell whether a source has nothing but directories. Raises Failed if it cannot be listed."""
+    """Return whether a source contains only directories. Raises Failed if it cannot be listed."""
     argv = ("rsync", "--recursive", "--list-only", url)
     with commands.started(argv, LIST_TIMEOUT_S, env=environment, stderr=commands.DEVNULL) as process:
         assert process.stdout
@@ -238,23 +240,23 @@ def _is_empty(url: str, environment: Mapping[str, str]) -> bool:
 def _run(
     argv: tuple[str, ...],
     environment: Mapping[str, str],
-    meanwhile: Callable[[], object],
+    on_tick: Callable[[], object],
     tolerated: Collection[int] = (),
 ) -> Outcome:
-    """Run rsync. Raises RsyncError unless it ends with 0, as ``tolerated``, or with `VANISHED`.
+    """Run rsync. Raises RsyncError unless the exit code is 0, `VANISHED` or in ``tolerated``.
 
-    That one hides `DELETIONS_SKIPPED`.
+    `VANISHED` takes precedence over `DELETIONS_SKIPPED`, and so hides it.
     """
-    # The first copy takes as long as the folder is large; rsync's own --timeout ends one that stalls.
+    # No timeout: the first copy of a large folder is slow, and rsync's own --timeout ends a stalled one.
     with (
         TemporaryFile(dir="/var/tmp") as items,
         commands.started((*argv, OUT_FORMAT), FOREVER, env=environment, stdout=items, process_group=0) as process,
     ):
         try:
             while process.returncode is None:
-                meanwhile()
+                on_tick()
                 with suppress(TimeoutExpired):
-                    _, complaint = process.communicate(timeout=TICK_S)
+                    _, stderr = process.communicate(timeout=TICK_S)
         except BaseException:
             # Not SIGKILL: rsync removes its temporary files first.
             os.killpg(process.pid, signal.SIGTERM)
@@ -262,7 +264,7 @@ def _run(
             raise
         if process.returncode not in (0, VANISHED, *tolerated):
             raise (IncompleteError if process.returncode in SOME_FILES else RsyncError)(
-                complaint.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
+                stderr.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
             )
         items.seek(0)
         return Outcome(process.returncode, parse_changes(items))
@@ -275,24 +277,24 @@ def _own_folder(folder: Path, owner: int) -> Path:
     return folder
 
 
-def _prune_replaced(meanwhile: Callable[[], object]) -> None:
+def _prune_replaced(on_tick: Callable[[], object]) -> None:
     for folder in REPLACED.glob("[0-9]*"):
         if folder.name < _hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
-    # Once an hour: it looks at every file there.
+    # Only once an hour, because trimming examines every file there.
     if not (REPLACED / _hour(time.time())).exists():
-        _trim_replaced(meanwhile)
+        _trim_replaced(on_tick)
     for folder in (*REPLACED.glob(f"{LOST}*/*/*"), *REPLACED.glob(f"{LOST}*/*")):
-        # Only those of attempts that put nothing aside.
+        # Removes only the empty folders of attempts that saved no files.
         with suppress(OSError):
             folder.rmdir()
 
 
-def _trim_replaced(meanwhile: Callable[[], object]) -> None:
-    """Delete the oldest hours until the rest fit the limit of a quarantine."""
+def _trim_replaced(on_tick: Callable[[], object]) -> None:
+    """Delete the oldest hourly folders until the rest fit the size limit of a quarantine."""
     sizes = {}
     for folder in sorted(REPLACED.glob("[0-9]*")):
-        meanwhile()
+        on_tick()
         sizes[folder] = quarantine.disk_usage_bytes(folder)
     for folder in list(sizes)[:-1]:
         is_protected = folder.name >= _hour(time.time() - MIN_RETENTION_S) and not disks.refuses_copy(Path.cwd())
@@ -302,5 +304,5 @@ def _trim_replaced(meanwhile: Callable[[], object]) -> None:
         del sizes[folder]
 
 
-def _hour(moment: float) -> str:
-    return time.strftime("%Y-%m-%dT%H", time.gmtime(moment))
+def _hour(timestamp: float) -> str:
+    return time.strftime("%Y-%m-%dT%H", time.gmtime(timestamp))

@@ -1,4 +1,4 @@
-"""site-tool SETTINGS: keeps the term and this host's gate. site-tool SETTINGS TERM: gives it a new term, as JSON."""
+"""site-tool SETTINGS: maintain the term and this host's gate. site-tool SETTINGS TERM: set a new term (JSON)."""
 
 import sys
 import time
@@ -15,7 +15,7 @@ from holdfast.model.site_state import Message, SiteView, Term
 from .gate import may_serve
 from .gossip import REPEAT_S, Gossip
 
-# Gone after a boot: an operator's order then proves no more than the term on disk.
+# A reboot removes this file, because an operator's order then proves no more than the term on disk.
 ORDER = Path(site_state.FOLDER, "order.json")
 KEPT, VIEW = Path(site_state.KEPT), Path(site_state.VIEW)
 IN_CHARGE, STANDBY = Path(site_state.IN_CHARGE), Path(site_state.STANDBY)
@@ -23,7 +23,10 @@ TICK_S = 0.2
 
 
 class Settings(NamedTuple):
-    """``sites``: both, the one that starts in charge first. ``near``, ``far``: host → address, here and there."""
+    """The service's settings. ``sites`` names both sites; the first one is in charge initially.
+
+    ``near`` and ``far`` map the hosts of this and the other site to their addresses.
+    """
 
     host: str
     site: str
@@ -41,7 +44,7 @@ def term_in(path: Path) -> Term | None:
 
 
 def set_flag(path: Path, instead_of: Path, term: Term) -> None:
-    """Have one file exist instead of the other, with no moment between. Path units watch them for changes."""
+    """Atomically replace the flag file ``instead_of`` with ``path``. Path units watch both files."""
     if not path.exists():
         with suppress(FileNotFoundError):
             files.move(instead_of, path)
@@ -49,21 +52,25 @@ def set_flag(path: Path, instead_of: Path, term: Term) -> None:
         print(f"{path.name} in term {term.number}")
 
 
-def reconcile(settings: Settings, before: Term, heard: Mapping[str, Message]) -> Message:
-    """Adopt the greatest term that anybody knows, open or close the gate, and return what to tell the others."""
+def reconcile(settings: Settings, previous_term: Term, messages: Mapping[str, Message]) -> Message:
+    """Adopt the highest known term, open or close the gate, and return this host's message for the others."""
     order = term_in(ORDER)
-    known = (order, *(each.term for each in heard.values()))
-    term = max([before, *(each for each in known if each and each.site in settings.sites)])
+    known_terms = (order, *(message.term for message in messages.values()))
+    term = max(
+        [previous_term, *(candidate for candidate in known_terms if candidate and candidate.site in settings.sites)]
+    )
     if term.site != settings.site:
-        # First: a full disk must not keep the gate open.
+        # Close the gate before writing the term: a full disk must not keep it open.
         set_flag(STANDBY, IN_CHARGE, term)
-    if term != before or not KEPT.exists():
+    if term != previous_term or not KEPT.exists():
         records.write(KEPT, term)
-    everyone = {**heard, settings.host: Message(term, IN_CHARGE.exists(), {})}
-    serves = may_serve(term, settings.site, list(settings.near), list(settings.far), everyone, order)
+    all_messages = {**messages, settings.host: Message(term, IN_CHARGE.exists(), {})}
+    serves = may_serve(term, settings.site, list(settings.near), list(settings.far), all_messages, order)
     if serves:
         set_flag(IN_CHARGE, STANDBY, term)
-    return Message(term, serves, {layer: own for layer in settings.layers if (own := sites.fresh_report(layer))})
+    return Message(
+        term, serves, {layer: report for layer in settings.layers if (report := sites.fresh_report(layer))}
+    )
 
 
 def run(settings: Settings) -> None:
@@ -72,11 +79,11 @@ def run(settings: Settings) -> None:
     others = {name: address for name, address in (settings.near | settings.far).items() if name != settings.host}
     gossip = Gossip(others, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
     for _ in polls(FOREVER, TICK_S):
-        heard = gossip.heard()
-        own = heard[settings.host] = reconcile(settings, view.term, heard)
-        gossip.tell(own)
-        if heard != view.hosts or abs(time.time() - view.at) > REPEAT_S:
-            view = SiteView(time.time(), own.term, own.in_charge, heard)
+        messages = gossip.heard()
+        message = messages[settings.host] = reconcile(settings, view.term, messages)
+        gossip.tell(message)
+        if messages != view.hosts or abs(time.time() - view.at) > REPEAT_S:
+            view = SiteView(time.time(), message.term, message.in_charge, messages)
             records.write(VIEW, view)
 
 

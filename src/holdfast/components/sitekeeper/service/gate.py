@@ -6,22 +6,27 @@ from holdfast.model.site_state import Message, Term
 
 
 def may_serve(
-    term: Term, site: str, near: Sequence[str], far: Sequence[str], heard: Mapping[str, Message], order: Term | None
+    term: Term,
+    site: str,
+    near: Sequence[str],
+    far: Sequence[str],
+    messages: Mapping[str, Message],
+    order: Term | None,
 ) -> bool:
-    """Tell whether a host's ``site`` is in charge for sure; ``near`` are its hosts, ``far`` those of the other one.
+    """Return whether a host's ``site`` is certainly in charge. ``near`` are its hosts, ``far`` the other site's.
 
-    ``heard`` includes the host itself. ``order``: the term that an operator gave it since it booted.
+    ``messages`` includes the host's own. ``order`` is the term that an operator gave the host since it booted.
 
-    The term on its own disk proves nothing: the other site may have taken over while this one was dark. That needs a
-    majority there, so any majority there would know of it.
+    The term on the host's disk proves nothing: the other site may have taken over while this one was down. A
+    takeover needs a majority there, so any majority there includes a host that has the new term.
     """
-    agreed = {host for host, message in heard.items() if message.term == term}
+    agreed = {host for host, message in messages.items() if message.term == term}
 
-    def most(hosts: Sequence[str]) -> bool:
+    def has_majority(hosts: Sequence[str]) -> bool:
         return 2 * len(agreed.intersection(hosts)) > len(hosts)
 
     if term.site != site:
         return False
-    if any(heard[host].in_charge for host in agreed.intersection(near)):
+    if any(messages[host].in_charge for host in agreed.intersection(near)):
         return True
-    return most(near) and (most(far) or (term.lost and order == term))
+    return has_majority(near) and (has_majority(far) or (term.lost and order == term))

@@ -12,10 +12,10 @@ REPEAT_S = 1.0
 
 
 class Gossip:
-    """This host's connections to all others (name → address). ``tls``: the folder of its certificates."""
+    """This host's connections to all ``others`` (name → address). ``tls`` is the folder of its certificates."""
 
-    def __init__(self, others: Mapping[str, str], port: int, tls: str, first: Message) -> None:
-        self._port, self._tls, self._own = port, tls, first
+    def __init__(self, others: Mapping[str, str], port: int, tls: str, first_message: Message) -> None:
+        self._port, self._tls, self._own = port, tls, first_message
         self._changed = threading.Condition()
         self._heard: dict[str, Message] = {}
         peers.Server(tls, self._speak, FRESH_S).listen(("", port))
@@ -23,19 +23,19 @@ class Gossip:
             peers.background(self._listen_to, name, address)
 
     def heard(self) -> dict[str, Message]:
-        """Return the last message of each host that has not fallen silent."""
+        """Return the last message of every host that is still connected."""
         return self._heard.copy()
 
     def tell(self, message: Message) -> None:
-        """Send a message to all now, if it is new, and repeat it from then on."""
+        """Send a message to all hosts at once if it has changed, and repeat it from then on."""
         with self._changed:
             if message != self._own:
                 self._own = message
                 self._changed.notify_all()
 
-    def _speak(self, link: ssl.SSLSocket) -> None:
+    def _speak(self, connection: ssl.SSLSocket) -> None:
         while True:
-            peers.send(link, sent := self._own)
+            peers.send(connection, sent := self._own)
             with self._changed:
                 if sent is self._own:
                     self._changed.wait(REPEAT_S)
@@ -44,8 +44,8 @@ class Gossip:
         # A host that is down may return at any time.
         for _ in polls(FOREVER, REPEAT_S / 2):
             try:
-                with peers.dial((address, self._port), name, peers.credentials(self._tls), REPEAT_S) as link:
-                    for message in peers.receive(Message, link, FRESH_S):
+                with peers.dial((address, self._port), name, peers.credentials(self._tls), REPEAT_S) as connection:
+                    for message in peers.receive(Message, connection, FRESH_S):
                         self._heard[name] = message
             except peers.TROUBLE as error:
                 if self._heard.pop(name, None):

@@ -1,4 +1,4 @@
-"""Empties the cache of a site that is no longer in charge: cache-tool flush FACTS"""
+"""Empty the cache of a site that is no longer in charge: cache-tool flush FACTS"""
 
 import sys
 

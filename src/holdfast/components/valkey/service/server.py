@@ -1,10 +1,10 @@
-"""This host's server: cache-tool server FACTS start|await-copy|reload
+"""Manage this host's cache server: cache-tool server FACTS start|await-copy|reload
 
-start       before it starts: write its start file, which says whom it follows
+start       before it starts: write its start file, which names the primary to follow
 await-copy  let the sentinels promote a replica that started empty, once it has the data
-reload      let it read its certificates and passwords again
+reload      make it reread its certificates and passwords
 
-Replicas take over whatever their primary has, even nothing. So a server must not become the primary without a copy,
+Replicas copy their primary's data even if it is empty. So a server must not become the primary without a copy,
 or with one that has gone back in time.
 """
 
@@ -21,14 +21,14 @@ from holdfast.host.waiting import polls
 
 from .cache import USER, Cache, carry_out, everywhere
 
-# What it could not read the last time.
+# Log messages which show that the previous start could not read the data.
 UNREADABLE = (
     "Bad file format reading|Unrecoverable error|MANIFEST FILE ERROR|Unable to obtain the AOF file"
     "|Unexpected end of file"
 )
-# How long a server that may just be replaced waits for its successor before it leads again.
+# How long a former primary waits for a running election before it leads again.
 ELECTION_TIMEOUT_S = 4.0
-# How long a server that is to lead waits for all others, and one run of await-copy for the data.
+# How long a future primary waits for all other servers, and how long one run of await-copy waits for the data.
 PEERS_TIMEOUT_S, COPY_TIMEOUT_S = 30.0, 300.0
 # The append-only file has no replication offset, so copies are compared by the time of their last write. A replica
 # publishes that as its availability zone: a free text that INFO shows, and that applications cannot set.
@@ -40,17 +40,17 @@ WRITE_TOLERANCE_S = 5
 def start(cache: Cache) -> None:
     """Write the server's start file. Raises Failed if it must not start yet; systemd then tries again."""
     facts = cache.facts
-    found, why = cache.find_primary()
-    primary = found.primary
+    leadership, reason = cache.find_primary()
+    primary = leadership.primary
     if primary == facts.own:
-        primary, why = own_turn_or_successor(cache, why)
+        primary, reason = own_turn_or_successor(cache, reason)
     if primary == facts.own and not cache.has_copy():
         require_empty_peers(cache)
         files.remove(cache.no_copy_file)
     elif primary == facts.own:
         require_current_copy(cache)
     if primary != facts.own or facts.data == [facts.own]:
-        # Who leads has them, too. One that leads itself must not begin without: its replicas would do the same.
+        # A replica can copy the data again. A primary must not start empty, as its replicas would be emptied too.
         argv = (facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir")
         commands.run(argv, DATA_STALL, stdout=None, stderr=None)
     lines = [f"include {facts.folder}/holdfast.conf", *remembered_size(cache)]
@@ -62,11 +62,11 @@ def start(cache: Cache) -> None:
             cache.put(cache.no_copy_file, "")
             lines.append("replica-priority 0")
     cache.put(cache.server_file, "\n".join(lines) + "\n")
-    print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({why})")
+    print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({reason})")
 
 
 def remembered_size(cache: Cache) -> list[str]:
-    """Return the line with the ``maxmemory`` that `sizing.py` has set last; none if the cluster file sets it."""
+    """Return the ``maxmemory`` line that `sizing.py` last saved; none if the cluster file sets the size."""
     if not cache.facts.claims or not files.is_file(cache.server_file):
         return []
     with files.reading(cache.server_file) as file:
@@ -74,7 +74,7 @@ def remembered_size(cache: Cache) -> list[str]:
 
 
 def require_empty_peers(cache: Cache) -> None:
-    """Raise Failed unless an empty server may lead: no other one has data, and with it they are a majority."""
+    """Raise Failed if another server has data or leads, or if the servers known to be empty are no majority."""
     others = [address for address in cache.facts.data if address != cache.facts.own]
     silent = others
     for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
@@ -121,9 +121,9 @@ def require_current_copy(cache: Cache) -> None:
 
 
 def _lead_s(replica: Mapping[str, str], written_at: int) -> float:
-    """Return from a replica's INFO by how much its last write is later than a Unix time.
+    """Return how many seconds after ``written_at`` a replica last wrote, given its INFO fields.
 
-    That is 0 if it has followed a primary since its start, and minus infinity if it has started empty.
+    Returns 0 if the replica has followed a primary since its start, and minus infinity if it started empty.
     """
     if replica.get("master_link_down_since_seconds") != "-1":
         return 0
@@ -135,44 +135,44 @@ def _lead_s(replica: Mapping[str, str], written_at: int) -> float:
 
 def await_copy(cache: Cache) -> None:
     """Wait until this replica has saved the primary's data, then allow its promotion. Raises Failed."""
-    own, port = cache.facts.own, cache.facts.port
+    address, port = cache.facts.own, cache.facts.port
     for _ in polls(COPY_TIMEOUT_S, interval_s=0.3):
-        fields = cache.info(own)
+        fields = cache.info(address)
         is_current = fields.get("master_link_status") == "up" or fields.get("role") == "master"
         if is_current and fields["aof_rewrite_in_progress"] == fields["aof_rewrite_scheduled"] == "0":
-            cache.ask(own, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=5)
+            cache.ask(address, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=5)
             files.remove(cache.no_copy_file)
             return
     raise Failed("this replica has no copy yet")
 
 
-def own_turn_or_successor(cache: Cache, why: str) -> tuple[str, str]:
-    """Return whom to follow when this host is said to lead: perhaps its successor is being elected now."""
+def own_turn_or_successor(cache: Cache, reason: str) -> tuple[str, str]:
+    """Wait while this host may be being replaced as primary. Return the primary to use, and the reason."""
     others = [address for address in cache.facts.data if address != cache.facts.own]
     for _ in polls(ELECTION_TIMEOUT_S, interval_s=0.2):
         answers = zip(others, everywhere(cache.info, others), strict=True)
-        leading = [address for address, answer in answers if answer.get("role") == "master"]
-        if leading:
-            return leading[0], "it leads already"
+        primaries = [address for address, answer in answers if answer.get("role") == "master"]
+        if primaries:
+            return primaries[0], "it leads already"
         if not is_being_replaced(cache):
             break
-    return cache.facts.own, why
+    return cache.facts.own, reason
 
 
 def is_being_replaced(cache: Cache) -> bool:
-    """Tell whether another sentinel holds this host's server for dead: then it is about to be replaced."""
+    """Return whether any sentinel considers the primary down or is failing it over."""
     flags = [fields.get("flags", "") for fields in everywhere(cache.sentinel_fields, cache.facts.sentinels)]
-    return any("down" in each or "failover" in each for each in flags)
+    return any("down" in primary_flags or "failover" in primary_flags for primary_flags in flags)
 
 
 def reload(cache: Cache) -> None:
-    """Setting a file name, even the same one, makes the server read the file again. Raises Failed."""
-    own, port, tls = cache.facts.own, cache.facts.port, f"{cache.facts.folder}/tls"
+    """Reload certificates and passwords. Setting a file name again makes the server reread it. Raises Failed."""
+    address, port, tls = cache.facts.own, cache.facts.port, f"{cache.facts.folder}/tls"
     tls_files = {"tls-cert-file": "host.crt", "tls-key-file": "host.key", "tls-ca-cert-file": "ca.crt"}
-    names = [word for option, name in tls_files.items() for word in (option, f"{tls}/{name}")]
-    # It still shows its old certificate, which may have expired; that nobody else answers here is sure enough.
-    cache.ask(own, port, "operator", "CONFIG", "SET", *names, timeout_s=5, options=["--insecure"])
-    cache.ask(own, port, "operator", "ACL", "LOAD", timeout_s=5)
+    arguments = [argument for option, name in tls_files.items() for argument in (option, f"{tls}/{name}")]
+    # The server still presents its old certificate, which may have expired. No other server can answer here.
+    cache.ask(address, port, "operator", "CONFIG", "SET", *arguments, timeout_s=5, options=["--insecure"])
+    cache.ask(address, port, "operator", "ACL", "LOAD", timeout_s=5)
 
 
 if __name__ == "__main__":

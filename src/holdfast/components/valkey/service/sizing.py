@@ -1,6 +1,6 @@
 """Give all servers of a cache the memory that its smallest host can spare: cache-tool sizing FACTS
 
-A replica ignores its own limit and keeps all that its primary has, so no server may be sized by itself alone. This
+A replica ignores its own limit and stores all of its primary's data, so no server may be sized on its own. This
 runs after each start of a server, which covers a host that joins or was resized.
 """
 
@@ -17,7 +17,7 @@ from holdfast.model.memory_budget import divide
 from .cache import Cache, Facts, carry_out, everywhere
 
 POLL_S, TIMEOUT_S = 5.0, 5.0
-# INFO knows nothing of a container's limit, so each server publishes its host's memory in its process title: a free
+# INFO does not reflect a container's limit, so each server publishes its host's memory in its process title: a free
 # text that applications cannot set.
 TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode} host-mb="
 
@@ -44,7 +44,7 @@ def published_total_mb(cache: Cache, address: str) -> int:
 def set_size(cache: Cache, address: str, size_mb: int) -> None:
     """Set a server's ``maxmemory``. Raises Failed."""
     configure(cache, address, "SET", "maxmemory", f"{size_mb}mb")
-    # Its next start takes the size from there, even if another host is down then.
+    # The next start reads the size from the rewritten file, even if another host is down then.
     configure(cache, address, "REWRITE")
     print(f"maxmemory of {address} is {size_mb}mb")
 

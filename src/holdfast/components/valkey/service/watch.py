@@ -1,7 +1,7 @@
-"""The role of this host's cache, for who asks several times a second: cache-tool watch FACTS
+"""Report the role of this host's cache server, for frequent polling: cache-tool watch FACTS
 
-One line for every line of standard input. "master 2": the primary, with two good replicas ("-": they do not matter);
-"slave 0"; anything else is no answer.
+Prints one line per line of standard input. "master 2" is a primary with two good replicas ("-" if it needs none),
+"slave 0" is a replica, and anything else means that the server did not answer.
 """
 
 import socket
@@ -14,26 +14,26 @@ from .cache import TIMEOUT_S, Facts, read_cache
 
 
 class Session:
-    """One connection to this host's server that stays open: a process for every question costs too much."""
+    """A persistent connection to this host's server. Starting a process for every query would cost too much."""
 
     def __init__(self, facts: Facts, context: ssl.SSLContext) -> None:
-        line = socket.create_connection((facts.own, facts.port), TIMEOUT_S)
-        self.line = context.wrap_socket(line, server_hostname=facts.own)
+        connection = socket.create_connection((facts.own, facts.port), TIMEOUT_S)
+        self.line = context.wrap_socket(connection, server_hostname=facts.own)
         self.file = self.line.makefile("rb")
         self.say(f"AUTH probe {facts.passwords['probe']}")
 
-    def say(self, words: str) -> str:
-        """Send a command; return the first line of its answer. Raises OSError, ValueError for a refusal."""
-        self.line.sendall(f"{words}\r\n".encode())
-        first = self.file.readline().decode().strip()
-        if first[:1] not in ("+", "$"):
-            raise ValueError(first or "the connection ended")
-        return first
+    def say(self, command: str) -> str:
+        """Send a command and return the reply's first line. Raises OSError, or ValueError for an error reply."""
+        self.line.sendall(f"{command}\r\n".encode())
+        first_line = self.file.readline().decode().strip()
+        if first_line[:1] not in ("+", "$"):
+            raise ValueError(first_line or "the connection ended")
+        return first_line
 
     def info(self) -> dict[str, str]:
         """Return INFO replication as a dictionary."""
-        size = int(self.say("INFO replication")[1:])
-        text = self.file.read(size + 2).decode()
+        size_bytes = int(self.say("INFO replication")[1:])
+        text = self.file.read(size_bytes + 2).decode()
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
 
 

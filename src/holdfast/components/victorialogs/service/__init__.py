@@ -1,1 +1,1 @@
-"""A program for servers: it brings lines that one of them missed."""
+"""The program that runs on log servers to fetch missing lines and archive them."""

@@ -1,10 +1,10 @@
 #!/usr/bin/python3 -BEs
-"""Get log lines from the other server that this one missed, and keep each finished hour in a file for the backups.
+"""Fetch missing log lines from the other server, and archive each finished hour as a file for the backups.
 
-A host sends its lines to each server in the order in which they were written, also those of an outage. So only what
-is older than the newest line that came from there is missing for good; the rest is still on its way.
+A host sends its lines to each server in the order they were written, even after an outage. So a line is missing
+for good only if it is older than the newest line received from that host. Later lines are still on their way.
 
-victorialogs-upkeep FOLDER [SERVER]: with a server, that one gets the lines of this one instead.
+victorialogs-upkeep FOLDER [SERVER]: with SERVER, copy this server's lines to that server instead.
 """
 
 import base64
@@ -26,27 +26,27 @@ from urllib.parse import urlencode
 from holdfast.host import files
 from holdfast.host.waiting import FOREVER, polls
 
-# What an answer says of the place of a line is rewritten.
+# Query results include the stream fields, which the receiving server derives again.
 OF_THE_ANSWER = "ignore_fields=_stream,_stream_id"
 INSERT = f"/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file&{OF_THE_ANSWER}"
 FORM = "application/x-www-form-urlencoded"
-# With any other the server answers well, and keeps nothing.
+# With any other content type, the server reports success but stores nothing.
 LINES = "application/stream+json"
-# New lines are found a moment after they were taken, and not in their order.
+# New lines become searchable after a short delay, and not in order.
 SETTLED_S = 15.0
-# Of a host that this server never heard of nothing may be on its way; of one that is dead since yesterday neither.
+# For a source that this server has no lines of, lines older than this are assumed not to be on their way.
 SILENT_S = 86400.0
-# A host tries a server every ten seconds: if nothing has come for so long, it has nothing more to send.
+# A host retries a server every ten seconds, so after this long without new lines it has nothing more to send.
 STALLED_S = 30.0
 DAY_S, HOUR_S, MINUTE_S = 86400, 3600, 60
 TIMEOUT_S = 120.0
 
-# Which host wrote a line, and from which of its files it is ("" for its journal): each has an order of its own.
+# The host that wrote a line, and the log file ("" for the journal). Lines are ordered only within a source.
 Source = tuple[str, str]
 
 
 class Server:
-    """One of the servers, by its name and port."""
+    """A client for the log server at ``address``, which is a host name and port."""
 
     def __init__(self, address: str, folder: Path) -> None:
         self.address = address
@@ -55,9 +55,9 @@ class Server:
         self._tls = ssl.create_default_context(cafile=str(folder / "tls/ca.crt"))
 
     def lines(self, query: str) -> Iterator[bytes]:
-        """Yield the answer to a query, JSON by JSON. Raises OSError, HTTPException."""
-        with self._answer("/select/logsql/query", urlencode({"query": query}), FORM) as answer:
-            yield from answer
+        """Yield the result of a query, one JSON line at a time. Raises OSError, HTTPException."""
+        with self._answer("/select/logsql/query", urlencode({"query": query}), FORM) as response:
+            yield from response
 
     def insert(self, lines: Iterable[bytes]) -> None:
         """Add lines. Raises OSError, HTTPException."""
@@ -65,26 +65,26 @@ class Server:
             pass
 
     @contextmanager
-    def _answer(self, path: str, body: str | Iterable[bytes], kind: str) -> Iterator[HTTPResponse]:
+    def _answer(self, path: str, body: str | Iterable[bytes], content_type: str) -> Iterator[HTTPResponse]:
         connection = HTTPSConnection(self.address, timeout=TIMEOUT_S, context=self._tls)
         try:
-            connection.request("POST", path, body, {**self._headers, "Content-Type": kind})
-            answer = connection.getresponse()
-            if answer.status not in (HTTPStatus.OK, HTTPStatus.NO_CONTENT):
-                raise HTTPException(f"{answer.status}: {answer.read()[:500].decode(errors='replace')}")
-            yield answer
+            connection.request("POST", path, body, {**self._headers, "Content-Type": content_type})
+            response = connection.getresponse()
+            if response.status not in (HTTPStatus.OK, HTTPStatus.NO_CONTENT):
+                raise HTTPException(f"{response.status}: {response.read()[:500].decode(errors='replace')}")
+            yield response
         finally:
             connection.close()
 
-    def counts(self, where: str, step_s: int) -> dict[tuple[Source, int], int]:
-        """Return how many lines there are of each source, by the beginning of each span of time."""
-        found = map(json.loads, self.lines(f"{where} | stats by (_time:{step_s}s, host, file) count() n"))
-        return {(source_of(each), int(timestamp(each["_time"]))): int(each["n"]) for each in found}
+    def counts(self, condition: str, step_s: int) -> dict[tuple[Source, int], int]:
+        """Return the number of matching lines per source and interval of ``step_s``, keyed by its start."""
+        rows = map(json.loads, self.lines(f"{condition} | stats by (_time:{step_s}s, host, file) count() n"))
+        return {(source_of(row), int(timestamp(row["_time"]))): int(row["n"]) for row in rows}
 
     def newest(self) -> dict[Source, float]:
         """Return when the newest line of each source was written."""
-        found = map(json.loads, self.lines("* | stats by (host, file) max(_time) newest"))
-        return {source_of(each): timestamp(each["newest"]) for each in found}
+        rows = map(json.loads, self.lines("* | stats by (host, file) max(_time) newest"))
+        return {source_of(row): timestamp(row["newest"]) for row in rows}
 
 
 def source_of(line: dict[str, Any]) -> Source:
@@ -93,23 +93,23 @@ def source_of(line: dict[str, Any]) -> Source:
 
 
 def timestamp(text: str) -> float:
-    """Return a time as the server writes it, in seconds since 1970."""
+    """Convert one of the server's timestamps to Unix time."""
     return datetime.fromisoformat(text).timestamp()
 
 
 def span(source: Source, begin_s: float, end_s: float) -> str:
-    """Return the condition for the lines of a source within a time; its end does not belong to it."""
-    begin, end = (f"{datetime.fromtimestamp(each, UTC):%FT%T.%fZ}" for each in (begin_s, end_s))
+    """Return the query condition for a source's lines from ``begin_s`` up to, but excluding, ``end_s``."""
+    begin, end = (f"{datetime.fromtimestamp(time_s, UTC):%FT%T.%fZ}" for time_s in (begin_s, end_s))
     host, file = map(json.dumps, source)
     return f"_time:[{begin}, {end}) host:={host} file:={file}"
 
 
-def missing(own: Iterable[bytes], others: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield the lines that the other server has more often."""
-    had = Counter(map(_same, own))
-    for line in others:
-        if had[_same(line)]:
-            had[_same(line)] -= 1
+def missing(local_lines: Iterable[bytes], remote_lines: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the remote lines that are missing locally. Repeated lines are matched by count."""
+    unmatched = Counter(map(_same, local_lines))
+    for line in remote_lines:
+        if unmatched[_same(line)]:
+            unmatched[_same(line)] -= 1
         else:
             yield line
 
@@ -118,71 +118,71 @@ def _same(line: bytes) -> str:
     return json.dumps(json.loads(line), sort_keys=True)
 
 
-def repair(own: Server, other: Server, ends: dict[Source, float]) -> int:
-    """Bring lines here that the other server has, of each source up to a time; return how many."""
-    had, brought = own.counts("*", HOUR_S), 0
-    for (source, begin_s), number in sorted(other.counts("*", HOUR_S).items()):
+def repair(local: Server, remote: Server, ends: dict[Source, float]) -> int:
+    """Copy missing lines from ``remote`` to ``local``, up to each source's time in ``ends``. Return the count."""
+    local_hours, copied = local.counts("*", HOUR_S), 0
+    for (source, begin_s), count in sorted(remote.counts("*", HOUR_S).items()):
         end_s = min(begin_s + HOUR_S, ends.get(source, time.time() - SILENT_S))
-        if had.get((source, begin_s), 0) >= number or end_s <= begin_s:
+        if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
         hour = span(source, begin_s, end_s)
-        mine, theirs = own.counts(hour, MINUTE_S), other.counts(hour, MINUTE_S)
-        if not mine and theirs:
-            own.insert(other.lines(hour))
-            brought += sum(theirs.values())
+        local_minutes, remote_minutes = local.counts(hour, MINUTE_S), remote.counts(hour, MINUTE_S)
+        if not local_minutes and remote_minutes:
+            local.insert(remote.lines(hour))
+            copied += sum(remote_minutes.values())
             continue
-        for key in sorted(theirs):
-            if mine.get(key, 0) < theirs[key]:
+        for key in sorted(remote_minutes):
+            if local_minutes.get(key, 0) < remote_minutes[key]:
                 minute = span(source, key[1], min(key[1] + MINUTE_S, end_s))
-                lines = list(missing(own.lines(minute), other.lines(minute)))
-                own.insert(lines)
-                brought += len(lines)
-    return brought
+                lines = list(missing(local.lines(minute), remote.lines(minute)))
+                local.insert(lines)
+                copied += len(lines)
+    return copied
 
 
 def backfill(new: Server, old: Server) -> None:
-    """Give a new server all lines of an old one, once the hosts have sent it what they still have themselves."""
+    """Copy an old server's lines to a new one, after the hosts have sent it the lines that they still have."""
     ends, reached, changed_s = old.newest(), dict[Source, float](), 0.0
-    # It ends, as journals do.
+    # The loop ends because the journals are finite.
     for elapsed_s in polls(FOREVER, SETTLED_S / 3):
         newest = new.newest()
-        if (now := {source: min(end_s, newest.get(source, 0)) for source, end_s in ends.items()}) != reached:
-            reached, changed_s = now, elapsed_s
+        if (progress := {source: min(end_s, newest.get(source, 0)) for source, end_s in ends.items()}) != reached:
+            reached, changed_s = progress, elapsed_s
         if elapsed_s - changed_s >= (SETTLED_S if reached == ends else STALLED_S):
             break
-    # The last line belongs to it.
+    # End times are exclusive, so add a millisecond to include the last line.
     repair(new, old, {source: end_s + 0.001 for source, end_s in ends.items()})
 
 
 def archive(server: Server, folder: Path, now_s: float) -> None:
-    """Write each finished hour into a file whose name has the number of lines; again when some came late."""
+    """Write each finished hour to a file with the line count in its name. Rewrite it if lines arrived late."""
     end_s = now_s // HOUR_S * HOUR_S
     hours: Counter[int] = Counter()
-    for (_, begin_s), number in server.counts("_time:2d", HOUR_S).items():
-        hours[begin_s] += number
-    for begin_s, number in sorted(hours.items()):
+    for (_, begin_s), count in server.counts("_time:2d", HOUR_S).items():
+        hours[begin_s] += count
+    for begin_s, count in sorted(hours.items()):
         begin = datetime.fromtimestamp(begin_s, UTC)
         day = folder / f"{begin:%F}"
-        path = day / f"{begin:%H}.{number}.jsonl.gz"
+        path = day / f"{begin:%H}.{count}.jsonl.gz"
         # The first hour may have been cut off by the query.
         if begin_s >= end_s or begin_s < now_s - 2 * DAY_S + HOUR_S:
             continue
-        former = list(day.glob(f"{begin:%H}.[0-9]*.jsonl.gz"))
+        old_paths = list(day.glob(f"{begin:%H}.[0-9]*.jsonl.gz"))
         # A file may come from a former host or a backup, and have lines that this server never got.
-        if any(int(each.name.split(".")[1]) >= number for each in former):
+        if any(int(old_path.name.split(".")[1]) >= count for old_path in old_paths):
             continue
-        with files.replacing(path, 0o640) as fresh, gzip.open(fresh, "wb") as file:
+        with files.replacing(path, 0o640) as temporary, gzip.open(temporary, "wb") as file:
             file.writelines(server.lines(f"_time:[{begin:%FT%TZ}, {begin + timedelta(hours=1):%FT%TZ})"))
-        for each in former:
-            each.unlink()
+        for old_path in old_paths:
+            old_path.unlink()
 
 
-def prune(folder: Path, days: int, room_bytes: int, now_s: float) -> None:
-    """Remove hours that are too old, and the oldest of those for which there is no room."""
+def prune(folder: Path, days: int, quota_bytes: int, now_s: float) -> None:
+    """Remove archived hours older than ``days``, and the oldest ones beyond ``quota_bytes``."""
     oldest = f"{datetime.fromtimestamp(now_s - days * DAY_S, UTC):%F}"
     for file in sorted(folder.glob("*/*.gz"), reverse=True):
-        room_bytes -= file.stat().st_size
-        if room_bytes < 0 or file.parent.name < oldest:
+        quota_bytes -= file.stat().st_size
+        if quota_bytes < 0 or file.parent.name < oldest:
             file.unlink()
     for day in folder.iterdir():
         if not any(day.iterdir()):
@@ -190,7 +190,7 @@ def prune(folder: Path, days: int, room_bytes: int, now_s: float) -> None:
 
 
 def main() -> None:
-    """Ask the other server; one that is dead is asked the next time. Then write what is finished."""
+    """Fetch missing lines, then archive finished hours. A dead server is tried again in the next run."""
     folder = Path(sys.argv[1])
     settings = json.loads((folder / "upkeep.json").read_text())
     server = Server(settings["own"], folder)
@@ -200,12 +200,12 @@ def main() -> None:
         except (OSError, HTTPException) as error:
             sys.exit(f"its log lines did not reach {sys.argv[2]}: {error}. Apply again when both servers run")
         return
-    for each in settings["others"]:
-        other, host = Server(each, folder), each.partition(":")[0]
+    for address in settings["others"]:
+        other, host = Server(address, folder), address.partition(":")[0]
         try:
-            settled = {source: at - SETTLED_S for source, at in server.newest().items()}
-            if brought := repair(server, other, settled):
-                print(f"{brought} lines that were missing here came from {host}", flush=True)
+            settled = {source: newest_s - SETTLED_S for source, newest_s in server.newest().items()}
+            if copied := repair(server, other, settled):
+                print(f"{copied} lines that were missing here came from {host}", flush=True)
         except (OSError, HTTPException) as error:
             print(f"the lines here cannot be compared with those of {host}: {error}", flush=True)
     if retention := settings["archive"]:

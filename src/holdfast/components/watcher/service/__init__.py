@@ -1,1 +1,1 @@
-"""The service itself: standard library only. It runs on the servers, never while a design is made."""
+"""The watcher service. It uses only the standard library and runs on servers, never while a design is made."""

@@ -1,4 +1,4 @@
-"""holdfast-watch SETTINGS [restore]: the service; with ``restore`` only a written-down fence is put into force."""
+"""holdfast-watch SETTINGS [restore]: run the service. With ``restore``, only enforce a saved fence and exit."""
 
 import os
 import signal
@@ -24,7 +24,7 @@ from .watcher import Watcher
 
 
 def main(path: str, verb: str = "run") -> None:
-    """Start the threads and work until told to stop."""
+    """Start the threads and run the main loop until SIGTERM."""
     settings = records.read(Settings, Path(path))
     contexts = {use: tls(files) for use, files in settings.tls.items()}
     heartbeats = Heartbeats(settings)
@@ -33,24 +33,24 @@ def main(path: str, verb: str = "run") -> None:
     self_fencing = SelfFencing(settings, heartbeats, local, local.say)
     watcher = Watcher(settings, dcs, heartbeats, local, self_fencing)
     watcher.restore()
-    # What an earlier service may have left.
+    # Remove rules that an earlier process may have left.
     load_rules(removal(SELF_FENCE) + removal(LOCAL_DCS))
     if verb == "restore":
         return
 
-    def leave(_number: int, _frame: FrameType | None) -> None:
+    def on_sigterm(_signal_number: int, _frame: FrameType | None) -> None:
         watcher.leaving = True
         watcher.changed.set()
 
-    def renew(_number: int, _frame: FrameType | None) -> None:
+    def on_sighup(_signal_number: int, _frame: FrameType | None) -> None:
         for use, files in settings.tls.items():
             reload_certificates(contexts[use], files)
         print("certificates reloaded", flush=True)
 
-    signal.signal(signal.SIGTERM, leave)
-    signal.signal(signal.SIGHUP, renew)
+    signal.signal(signal.SIGTERM, on_sigterm)
+    signal.signal(signal.SIGHUP, on_sighup)
     threading.excepthook = give_up
-    for work, *arguments in (
+    for thread_function, *arguments in (
         (beat, heartbeats),
         (question, heartbeats),
         (question_database, heartbeats, settings, contexts["database"]),
@@ -62,14 +62,14 @@ def main(path: str, verb: str = "run") -> None:
         (keep_manager_local, local),
         (watch_self_fencing, self_fencing),
     ):
-        peers.background(work, *arguments)
+        peers.background(thread_function, *arguments)
     watcher.report()
     watcher.run()
 
 
-def give_up(said: threading.ExceptHookArgs) -> None:
-    """End the service when one of its threads fails: half of it would mislead the others."""
-    print(f"{said.thread.name if said.thread else 'a thread'} failed: {said.exc_value!r}", flush=True)
+def give_up(failure: threading.ExceptHookArgs) -> None:
+    """Exit when a thread fails, because a partly working service would mislead its peers."""
+    print(f"{failure.thread.name if failure.thread else 'a thread'} failed: {failure.exc_value!r}", flush=True)
     os._exit(1)
 
 

@@ -1,4 +1,4 @@
-"""A database that crashes: its manager is woken at once, instead of noticing in its next loop."""
+"""Wake the database's manager as soon as the database crashes, so that it does not wait for its next loop."""
 
 import os
 import select
@@ -13,47 +13,47 @@ from holdfast.host.waiting import FOREVER, holds_within, polls
 from .local import API_S, Line, Local
 
 NEW_PID_S = 0.25
-# How long a lost connection to the manager is left alone.
+# The delay before reconnecting to the manager.
 LINE_AGAIN_S = 1.0
-# How much more of a busy processor than others those get by whom a death becomes known: about 28 times as much.
+# This niceness gives the processes that detect a crash about 28 times the usual share of a busy processor.
 FIRST_NICE, FIRST_TIMEOUT_S = -15, 2.0
-# For how long a dead process is waited for that nobody has collected yet, and how often it is looked for.
+# How long to wait for a dead process to be reaped, and how often to check.
 COLLECTED_S, COLLECTED_LOOK_S = 0.5, 0.005
 
 
 def guard_process(local: Local) -> None:
-    """Wait for the death of the database's process and wake its manager at once, for ever. A thread of its own."""
-    file = Path(local.settings.database.pid_file)
-    known = 0
+    """Wake the manager whenever the database's process dies. Runs forever in its own thread."""
+    pid_file = Path(local.settings.database.pid_file)
+    known_pid = 0
     # init reaps the dead process, and this service reports it.
     put_first(1)
     put_first(os.getpid())
     for _ in polls(FOREVER, NEW_PID_S):
-        pid = _pid(file)
-        if pid <= 0 or pid == known:
+        pid = _pid(pid_file)
+        if pid <= 0 or pid == known_pid:
             continue
         try:
             pidfd = os.pidfd_open(pid)
         except OSError:
             continue
-        known = local.pid = pid
+        known_pid = local.pid = pid
         put_first(pid)
-        line = _until_dead(local, pidfd)
-        begun = time.monotonic()
+        connection = _until_dead(local, pidfd)
+        died_at = time.monotonic()
         os.close(pidfd)
         local.pid = 0
         local.deaths += 1
         until_collected(pid)
-        _wake(local, pid, begun, line)
+        _wake(local, pid, died_at, connection)
 
 
 def put_first(pid: int, proc: Path = Path("/proc")) -> None:
-    """Let the session of a process go before others on a busy host.
+    """Raise the scheduling priority of a process's session.
 
-    Linux gives every session (each service, each process of the database) an equal share of the processors, whatever
-    the niceness of single processes. A database that dies ends with all its processes at once: it, init that collects
-    it, this service and the manager would have to wait for all of them. A kernel that does not work so has no such
-    file; one that does takes one change in 0.1 s.
+    Linux gives every session (each service, each database process) an equal share of the processors, regardless of
+    the niceness of single processes. In a crash all database processes exit at once, and the main process, init,
+    this service and the manager would have to wait for them. A kernel without autogroups has no such file. A kernel
+    with them accepts one change per 0.1 s.
     """
     for _ in polls(FIRST_TIMEOUT_S, NEW_PID_S):
         try:
@@ -66,40 +66,40 @@ def put_first(pid: int, proc: Path = Path("/proc")) -> None:
             return
 
 
-def _pid(file: Path) -> int:
+def _pid(pid_file: Path) -> int:
     try:
-        return int(file.read_text().split("\n", 1)[0])
+        return int(pid_file.read_text().split("\n", 1)[0])
     except (OSError, ValueError):
         return 0
 
 
 def _until_dead(local: Local, pidfd: int) -> Line | None:
-    """Wait for the end of a process; return a connection to its manager that is open by then, None without one.
+    """Wait for a process to exit. Return a connection to its manager that was opened meanwhile, or None.
 
-    Opening one takes both sides a handshake: 0.01 s at rest, 0.1 to 0.2 s when a database has just died and all its
-    clients come again.
+    The connection is opened in advance because the handshake takes 0.01 s on an idle host, but 0.1 to 0.2 s when a
+    database has just died and all its clients reconnect.
     """
-    line: Line | None = None
+    connection: Line | None = None
     while True:
-        line = line or _opened(local)
-        if _has_ended(pidfd, line):
-            return line
-        if line and not _stays_open(line):
-            line.close()
-            line = None
+        connection = connection or _opened(local)
+        if _has_ended(pidfd, connection):
+            return connection
+        if connection and not _stays_open(connection):
+            connection.close()
+            connection = None
             if _has_ended(pidfd, None):
                 return None
 
 
 def _opened(local: Local) -> Line | None:
-    line = local.line()
+    connection = local.line()
     try:
-        line.connect()
+        connection.connect()
     except OSError:
-        line.close()
+        connection.close()
         return None
     put_first(_manager(local.settings.database.unit))
-    return line
+    return connection
 
 
 def _manager(unit: str) -> int:
@@ -107,22 +107,22 @@ def _manager(unit: str) -> int:
     return int(pid) if pid.isdigit() else 0
 
 
-def _has_ended(pidfd: int, line: Line | None) -> bool:
-    """Wait for the end of a process, and return it; also when something came in by the line, or there is none."""
+def _has_ended(pidfd: int, connection: Line | None) -> bool:
+    """Return True once the process exits; False if the connection gets readable or it is time to reconnect."""
     poll = select.poll()
     poll.register(pidfd, select.POLLIN)
-    if line:
-        poll.register(line.sock, select.POLLIN)
-    return pidfd in {fd for fd, _ in poll.poll(None if line else 1000 * LINE_AGAIN_S)}
+    if connection:
+        poll.register(connection.sock, select.POLLIN)
+    return pidfd in {fd for fd, _ in poll.poll(None if connection else 1000 * LINE_AGAIN_S)}
 
 
-def _stays_open(line: Line) -> bool:
-    """Read what came in unasked: news of the encryption alone, or the end of the line."""
-    line.sock.settimeout(0)
+def _stays_open(connection: Line) -> bool:
+    """Read unsolicited data, and return whether it was only a TLS message and the connection is still usable."""
+    connection.sock.settimeout(0)
     try:
-        line.sock.recv(1)
+        connection.sock.recv(1)
     except (ssl.SSLWantReadError, BlockingIOError):
-        line.sock.settimeout(API_S)
+        connection.sock.settimeout(API_S)
         return True
     except OSError:
         return False
@@ -130,32 +130,32 @@ def _stays_open(line: Line) -> bool:
 
 
 def until_collected(pid: int, proc: Path = Path("/proc")) -> None:
-    """Wait until a dead process is gone, `COLLECTED_S` at most.
+    """Wait until a dead process has been reaped, for at most `COLLECTED_S`.
 
-    Patroni takes one that its parent has not collected yet for a running one (psutil's `is_running`): woken so early,
-    it asks the dead database, asks again, and comes back after a second.
+    Patroni mistakes a zombie for a running process (psutil's `is_running`). If woken that early, it queries the dead
+    database, retries, and loses a second.
     """
     holds_within(lambda: not (proc / str(pid)).exists(), COLLECTED_S, COLLECTED_LOOK_S)
 
 
-def _wake(local: Local, pid: int, begun: float, line: Line | None) -> None:
-    """Wake the manager by a request that changes nothing; ``line``: a connection that is open already."""
-    error = _woken(local, line) if line else "no line"
+def _wake(local: Local, pid: int, died_at: float, connection: Line | None) -> None:
+    """Wake the manager with a no-op request, over the open ``connection`` if possible, and log the outcome."""
+    error = _woken(local, connection) if connection else "no line"
     if error:
         error = _woken(local, local.line())
     if error:
         local.say(f"the database (process {pid}) died; its manager could not be woken: {error}")
         return
-    took_ms = 1000 * (time.monotonic() - begun)
+    took_ms = 1000 * (time.monotonic() - died_at)
     local.say(f"the database (process {pid}) died; its manager was woken after {took_ms:.0f} ms")
 
 
-def _woken(local: Local, line: Line) -> str:
-    """Ask for the change of nothing and hang up; return why that failed, "" when it did not."""
+def _woken(local: Local, connection: Line) -> str:
+    """Send the no-op request and close the connection. Return the error message, or "" on success."""
     try:
-        ask(line, "PATCH", local.settings.database.wake_path, {"holdfast": None})
+        ask(connection, "PATCH", local.settings.database.wake_path, {"holdfast": None})
     except TROUBLE as error:
         return str(error) or repr(error)
     finally:
-        line.close()
+        connection.close()
     return ""

@@ -1,9 +1,9 @@
-"""The fence: rules in the kernel, a file that outlives a reboot, and the end of what streams from the fenced host.
+"""The fence: kernel rules, a state file that survives a reboot, and stopping replication from the fenced host.
 
-What it cuts is the one direction by which an old leader gets acknowledgements: connections of *this* host to the
-database's port there, and to its API (whose silence would hold an election up). Connections of the fenced host to
-this one stay open, so it can come back as a replica: its dcs member, its API calls, its rewind and its streaming all
-begin there.
+The fence cuts the one direction in which an old leader gets acknowledgements: connections from *this* host to the
+fenced host's database port. It also cuts those to its API, where a timeout would delay an election. Connections
+from the fenced host stay open, so it can return as a replica: its dcs member, its API calls, its rewind and its
+streaming all connect from there.
 """
 
 import os
@@ -34,16 +34,16 @@ class SavedFence(NamedTuple):
 
 
 def load() -> tuple[Fence, float] | None:
-    """Return the fence that is written down and since when (seconds of the epoch); None for none.
+    """Return the saved fence and the Unix time at which it was raised, or None.
 
-    A file that cannot be read counts as none: the promise in the dcs brings the fence back.
+    An unreadable file counts as no fence, because the promise in the dcs restores the fence.
     """
     saved = records.read_or(SavedFence, FILE, None)
     return (Fence(saved.target, saved.under, saved.asked), saved.since) if saved else None
 
 
 def save(fence: Fence, since: float) -> None:
-    """Write a fence down so that it survives a power cut."""
+    """Save a fence so that it survives a power cut."""
     records.write(FILE, SavedFence(fence.target, fence.under, fence.asked, since))
 
 
@@ -53,32 +53,32 @@ def enforce(address: str, database: Database) -> None:
 
 
 def rules(address: str, port: int, api_port: int) -> str:
-    """Return the rules as nft reads them."""
-    owner = 'comment "holdfast-watch: an old leader gets no acknowledgement from here"'
+    """Return the nft script that fences an address."""
+    comment = 'comment "holdfast-watch: an old leader gets no acknowledgement from here"'
     return (
         f"{removal(TABLE)}table inet {TABLE} {{\n"
         f" chain output {{ type filter hook output priority -10; policy accept;\n"
-        # A reset ends what is open at once, and refuses what is new at once.
-        f"  ip daddr {address} tcp dport {{ {port}, {api_port} }} counter reject with tcp reset {owner}\n }}\n"
+        # A reset ends open connections and refuses new ones immediately.
+        f"  ip daddr {address} tcp dport {{ {port}, {api_port} }} counter reject with tcp reset {comment}\n }}\n"
         f" chain input {{ type filter hook input priority -10; policy accept;\n"
-        f"  ip saddr {address} tcp sport {port} counter drop {owner}\n }}\n}}\n"
+        f"  ip saddr {address} tcp sport {port} counter drop {comment}\n }}\n}}\n"
     )
 
 
 def is_enforced(address: str) -> bool:
     """Return whether the kernel has the rules against this address."""
-    done = commands.run((NFT, "list", "table", "inet", TABLE), COMMAND_TIMEOUT_S)
-    return done.ok and f"ip daddr {address} " in done.stdout and f"ip saddr {address} " in done.stdout
+    result = commands.run((NFT, "list", "table", "inet", TABLE), COMMAND_TIMEOUT_S)
+    return result.ok and f"ip daddr {address} " in result.stdout and f"ip saddr {address} " in result.stdout
 
 
 def lift() -> None:
-    """Remove the rules, then what is written down. Raises Failed."""
+    """Remove the rules, then the state file. Raises Failed."""
     load_rules(removal(TABLE))
     files.remove(FILE)
 
 
 def removal(table: str) -> str:
-    """Return what removes a table of ours, whether it is there or not."""
+    """Return the nft script that removes a table, whether or not it exists."""
     return f"add table inet {table}\ndelete table inet {table}\n"
 
 
@@ -87,26 +87,26 @@ def load_rules(text: str) -> None:
     commands.output((NFT, "-f", "-"), COMMAND_TIMEOUT_S, feed=text)
 
 
-def stop_receivers(word: str) -> bool:
-    """Stop the WAL receivers, and return whether those that ran are gone.
+def stop_receivers(keyword: str) -> bool:
+    """Stop the WAL receivers, identified by ``keyword`` in their title. Return whether they have exited.
 
-    What such a process has received it writes to the WAL before it ends. The engine starts another, which the fence
-    turns away.
+    A receiver writes all received data to the WAL before it exits. The engine starts a new one, which the fence
+    blocks.
     """
-    found = titled(word)
-    for pid in found:
+    pids = titled(keyword)
+    for pid in pids:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGTERM)
-    return holds_within(lambda: not any(Path(f"/proc/{pid}").exists() for pid in found), STOP_TIMEOUT_S, 0.005)
+    return holds_within(lambda: not any(Path(f"/proc/{pid}").exists() for pid in pids), STOP_TIMEOUT_S, 0.005)
 
 
-def titled(word: str) -> tuple[int, ...]:
-    """Return the processes whose title has a word in it: what each process of the database is for stands there."""
-    found = []
+def titled(keyword: str) -> tuple[int, ...]:
+    """Return the pids whose process title contains ``keyword``. Database processes show their job in the title."""
+    pids = []
     for folder in Path("/proc").iterdir():
-        if folder.name.isdigit() and word.encode() in _title(folder):
-            found.append(int(folder.name))
-    return tuple(pid for pid in found if pid != os.getpid())
+        if folder.name.isdigit() and keyword.encode() in _title(folder):
+            pids.append(int(folder.name))
+    return tuple(pid for pid in pids if pid != os.getpid())
 
 
 def _title(folder: Path) -> bytes:

@@ -1,11 +1,11 @@
-"""A database that hangs: its process is there, but new sessions are not served. Its manager does not notice that.
+"""Detect a hung database: its process exists but serves no new sessions, which its manager does not notice.
 
-Two questions are put to it. *Greeting*: a connection is opened and the engine's first question asked. Only a process
-that takes connections and starts sessions answers, and it does so before it looks at accounts, locks, limits or
-disks: silence is that of the process alone. *Login*: a whole login and a tiny write.
+There are two checks. The *greeting* opens a connection and sends the protocol's first message. A server that
+accepts connections and starts sessions replies before it looks at accounts, locks, limits or disks, so a timeout
+points to the process alone. The *login* is a full login with a tiny write.
 
-A database that hangs is killed with all its processes. Its manager takes that for a crash and fails over. What was
-acknowledged is on its disk and on a replica's.
+A hung database is killed with all its processes. Its manager treats that as a crash and fails over. Acknowledged
+commits are on its disk and on a replica's.
 """
 
 import os
@@ -21,18 +21,18 @@ from .local import Local
 from .settings import COMMAND_TIMEOUT_S, STATE
 from .values import DatabaseRole
 
-# A process that greets nobody for so long hangs: more than twice the 2 s that a starved host must be forgiven. Then a
-# fresh connection is given one more second.
+# A process that answers no greeting for HUNG_S is hung. That is more than twice the 2 s stall that a starved host is
+# allowed. A fresh connection then gets one more second.
 KNOCK_EVERY_S, HUNG_S, AGAIN_S = 1.0, 5.0, 1.0
-# The timeout is counted in slices: a stop of this very program (a paused machine) costs one slice and no more.
+# The timeout is counted in slices, so that a pause of this program (a paused machine) uses up only one slice.
 SLICE_S = 0.25
-# Slow answers and refusals are answers to a login, only silence counts.
+# Slow and refused logins count as answered. Only timeouts count as failures.
 LOGIN_EVERY_S, LOGIN_AGAIN_S, LOGIN_S, LOGIN_FAILS = 10.0, 0.5, 5.0, 3
-# When an empty program, less favoured than the database, or a tiny write to the disk takes longer, it is the host.
+# The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
 SLOW_S, SLOW_DISK_S = 0.5, 1.0
-# What the dcs said longer ago than this is not acted upon: without the dcs nobody could take over.
+# An older dcs snapshot is not acted upon, because no replica could take over without the dcs.
 OLD_S = 6.0
-# When it hangs again at once, killing does not help.
+# If the database hangs again so soon, killing it does not help.
 KILL_EVERY_S = 300.0
 FILE = STATE / "killed.json"
 
@@ -45,7 +45,7 @@ class Kill(NamedTuple):
 
 
 def spared(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
-    """Return why a database that hangs is left alone; "" when it is to be killed. ``now``: monotonic clock."""
+    """Return why a hung database must not be killed, or "" if it may be. ``now`` is on the monotonic clock."""
     if not role.at or now - role.at > OLD_S:
         return "the dcs does not answer, so nobody could take over"
     if role.paused:
@@ -68,17 +68,17 @@ def last_kill() -> Kill | None:
 
 
 def killed_ago_s() -> float:
-    """Return how long ago the database was killed, also by an earlier process of this service."""
-    last = last_kill()
-    # A clock that was set back must not forbid it for ever.
-    return abs(time.time() - last.at) if last else KILL_EVERY_S
+    """Return the seconds since the last kill, including kills by an earlier process of this service."""
+    previous_kill = last_kill()
+    # A clock that was set back must not prevent kills forever.
+    return abs(time.time() - previous_kill.at) if previous_kill else KILL_EVERY_S
 
 
 # Greetings
 
 
 def guard_greetings(local: Local) -> None:
-    """Knock at the database once a second, for ever; kill it when it greets nobody. A thread of its own."""
+    """Greet the database once a second, and kill it if it does not reply. Runs forever in its own thread."""
     while True:
         time.sleep(KNOCK_EVERY_S)
         pid = local.pid
@@ -89,28 +89,28 @@ def guard_greetings(local: Local) -> None:
 
 
 def greets(local: Local, pid: int, timeout_s: float) -> bool:
-    """Return whether the database answers its first question in time, or is another process by now."""
-    database, left_s = local.settings.database, timeout_s
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as call:
-        call.settimeout(SLICE_S)
-        asked = False
-        while left_s > 0 and local.pid == pid:
-            begun = time.monotonic()
+    """Return False only if the greeting times out and ``pid`` is still the database's process."""
+    database, remaining_s = local.settings.database, timeout_s
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        connection.settimeout(SLICE_S)
+        sent = False
+        while remaining_s > 0 and local.pid == pid:
+            started_at = time.monotonic()
             try:
-                if not asked:
-                    call.connect(database.socket)
-                    call.sendall(bytes.fromhex(database.knock))
-                    asked = True
-                call.recv(1)
+                if not sent:
+                    connection.connect(database.socket)
+                    connection.sendall(bytes.fromhex(database.knock))
+                    sent = True
+                connection.recv(1)
             except (BlockingIOError, TimeoutError):
-                # Too many wait already, or nobody answers yet.
-                time.sleep(max(0.0, SLICE_S - (time.monotonic() - begun)))
+                # The listen queue is full, or there is no reply yet.
+                time.sleep(max(0.0, SLICE_S - (time.monotonic() - started_at)))
             except OSError:
-                # Refused, or gone: it ends or begins, and its manager knows.
+                # Refused or gone: the database is stopping or starting, which its manager handles.
                 return True
             else:
                 return True
-            left_s -= SLICE_S
+            remaining_s -= SLICE_S
     return local.pid != pid
 
 
@@ -118,47 +118,47 @@ def greets(local: Local, pid: int, timeout_s: float) -> bool:
 
 
 def guard_logins(local: Local) -> None:
-    """Log in and write a little where the leader is, for ever; kill a database that hangs. A thread of its own."""
-    fails = known = 0
+    """Test logins while this host leads, and kill the database if they hang. Runs forever in its own thread."""
+    failures = known_pid = 0
     while True:
-        time.sleep(LOGIN_AGAIN_S if fails else LOGIN_EVERY_S)
+        time.sleep(LOGIN_AGAIN_S if failures else LOGIN_EVERY_S)
         pid = local.pid
-        asked = local.role.leads and pid and (pid == known or not fails)
-        fails, known = (fails + 1 if asked and not logs_in(local) else 0), pid
-        if fails == 0:
+        should_check = local.role.leads and pid and (pid == known_pid or not failures)
+        failures, known_pid = (failures + 1 if should_check and not logs_in(local) else 0), pid
+        if failures == 0:
             well(local, "login")
-        elif fails >= LOGIN_FAILS and local.pid == pid:
+        elif failures >= LOGIN_FAILS and local.pid == pid:
             kill(local, pid, "login", f"has served none of {LOGIN_FAILS} logins within {LOGIN_S:g} s each")
 
 
 def logs_in(local: Local) -> bool:
-    """Return whether a login with a tiny write comes to an end, whatever it is."""
+    """Return whether a login with a tiny write finishes in time, successfully or not."""
     return not commands.run((local.settings.database.login,), LOGIN_S).timed_out
 
 
-# What is done about it
+# Reacting to a hang
 
 
-def well(local: Local, question: str) -> None:
-    """Note that a question is answered, and say so when it was not before."""
-    if local.unanswered.pop(question, None):
-        local.say(f"the database answers again ({question})")
+def well(local: Local, check: str) -> None:
+    """Record that a check has passed, and log the recovery if it was failing."""
+    if local.unanswered.pop(check, None):
+        local.say(f"the database answers again ({check})")
 
 
-def kill(local: Local, pid: int, question: str, what: str) -> bool:
-    """Kill a database that is of no use any more, or say why not. ``question``: what it leaves unanswered."""
-    why = spared(local.role, time.monotonic(), killed_ago_s()) or killing.held(pid) or slow_host()
-    if why:
-        since, told = local.unanswered.get(question, (time.time(), ""))
-        local.unanswered[question] = (since, f"the database {what}, but is left alone: {why}")
-        if told != local.unanswered[question][1]:
-            local.say(local.unanswered[question][1])
+def kill(local: Local, pid: int, check: str, symptom: str) -> bool:
+    """Kill a database that fails ``check``, or log why it is spared. Return whether it was killed."""
+    reason = spared(local.role, time.monotonic(), killed_ago_s()) or killing.held(pid) or slow_host()
+    if reason:
+        since, previous_message = local.unanswered.get(check, (time.time(), ""))
+        local.unanswered[check] = (since, f"the database {symptom}, but is left alone: {reason}")
+        if previous_message != local.unanswered[check][1]:
+            local.say(local.unanswered[check][1])
         return False
-    why = f"the database (process {pid}) {what}: killing it, so that {_hope(local.role)}"
-    # Noted first: if this service ends half-way, the next one must not begin again at once.
-    _note(why)
+    reason = f"the database (process {pid}) {symptom}: killing it, so that {_hope(local.role)}"
+    # Record it first: if this service dies halfway, the next process must not kill again at once.
+    _note(reason)
     local.kills += 1
-    local.say(why)
+    local.say(reason)
     local.say(killing.end(pid, Path(local.settings.database.pid_file)))
     return True
 
@@ -167,23 +167,23 @@ def _hope(role: DatabaseRole) -> str:
     return "a replica takes over" if role.leads else "it is restarted"
 
 
-def _note(why: str) -> None:
+def _note(reason: str) -> None:
     STATE.mkdir(parents=True, exist_ok=True)
-    # Not flushed: the disk may be what hangs, and this only tells people why.
-    FILE.write_text(records.text(Kill(time.time(), why)))
+    # Not flushed, because the disk may be what hangs, and the record is only informational.
+    FILE.write_text(records.text(Kill(time.time(), reason)))
 
 
 def slow_host() -> str:
-    """Return in words what is slow about this host, "" for nothing: then silence says nothing about the database."""
-    begun = time.monotonic()
-    # This service is favoured by the scheduler; what it starts here is less so than the database.
+    """Describe what is slow on this host, or return "". On a slow host, a timeout does not prove a hang."""
+    started_at = time.monotonic()
+    # This service has a raised priority, so nice puts the test program below the database.
     commands.run(("nice", "-n", "15", "true"), COMMAND_TIMEOUT_S)
-    if time.monotonic() - begun > SLOW_S:
+    if time.monotonic() - started_at > SLOW_S:
         return "this host has no time for any program"
-    begun = time.monotonic()
+    started_at = time.monotonic()
     if not _writes():
         return "this host's disk does not take a small file"
-    return "this host's disk is slow" if time.monotonic() - begun > SLOW_DISK_S else ""
+    return "this host's disk is slow" if time.monotonic() - started_at > SLOW_DISK_S else ""
 
 
 def _writes() -> bool:
@@ -199,13 +199,15 @@ def _writes() -> bool:
 
 
 def hang_status(local: Local) -> dict[str, Any]:
-    """Return what the status says: about a hang now, and about the last kill."""
-    hang, last = next(iter(local.unanswered.copy().values()), None), last_kill()
+    """Return the status fields for a current hang and for the last kill."""
+    hang, previous_kill = next(iter(local.unanswered.copy().values()), None), last_kill()
     return {
         "hang": {"since": _iso(hang[0]), "why": hang[1]} if hang else None,
-        "killed": {"at": last.at, "since": _iso(last.at), "why": last.why} if last else None,
+        "killed": {"at": previous_kill.at, "since": _iso(previous_kill.at), "why": previous_kill.why}
+        if previous_kill
+        else None,
     }
 
 
-def _iso(at: float) -> str:
-    return datetime.fromtimestamp(at, UTC).isoformat(timespec="seconds")
+def _iso(unix_time: float) -> str:
+    return datetime.fromtimestamp(unix_time, UTC).isoformat(timespec="seconds")

@@ -1,4 +1,4 @@
-"""This host's own database: what the threads know of it, and its manager's API."""
+"""The shared state of this host's database, and a client for its manager's API."""
 
 import http.client
 import ssl
@@ -17,9 +17,9 @@ API_S = 2.0
 
 
 class Local:
-    """What the threads about this host's own database share. ``pid``: its process, 0 while none is known to run.
+    """The state of this host's database, shared between threads. ``pid`` is 0 while no process is known to run.
 
-    ``unanswered``: by question that it leaves unanswered, since when (seconds of the epoch) and why it is left alone.
+    ``unanswered``: for each failing check, the Unix time since which it fails and why the database is spared.
     """
 
     def __init__(self, settings: Settings, contexts: Mapping[str, ssl.SSLContext], say: Say) -> None:
@@ -30,11 +30,11 @@ class Local:
         self.deaths = self.kills = self.moves = self.turns = 0
 
     def line(self) -> Line:
-        """Return a connection to the database's API of this host; it is not open yet."""
+        """Return an unopened connection to the local database's API."""
         url = f"https://{self.settings.hosts[self.settings.name]}:{self.settings.database.api_port}"
         return connect(url, self.contexts["database"], API_S)
 
     def api(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
-        """Ask the database's API of this host. Raises one of `peers.TROUBLE`."""
-        with closing(self.line()) as line:
-            return ask(line, method, path, body)
+        """Send a request to the local database's API. Raises one of `peers.TROUBLE`."""
+        with closing(self.line()) as connection:
+            return ask(connection, method, path, body)

@@ -1,8 +1,8 @@
-"""Self-fencing: a leader that reaches neither a majority of the hosts nor the dcs answers no client.
+"""Self-fencing: a leader that reaches neither a majority of the hosts nor the dcs blocks its clients.
 
-The others may have deposed it. What clients read there from then on could be older than what they have read
-elsewhere, or be taken back later. Its clients wait meanwhile (packets are dropped, nothing is refused): when it leads
-on, they go on. Only the database's port is closed; its manager is on the same host and uses a socket in a folder.
+Its peers may have deposed it. Reads there could then be older than reads elsewhere, or be rolled back later. Packets
+are dropped and not refused, so clients wait, and continue if the host remains the leader. Only the database's port
+is blocked. The manager runs on the same host and uses a Unix socket.
 """
 
 import time
@@ -17,30 +17,30 @@ from .local import Local, Say
 from .settings import Settings, table
 
 TABLE = table("self_fence")
-# Less than the time after which others may act (heartbeats.GONE_S), more than a few lost datagrams.
+# Shorter than the time after which peers may act (heartbeats.GONE_S), but longer than a few lost datagrams.
 ALONE_S = 0.8
 STEP_S, ROLE_S = 0.05, 0.5
-# While all peers are heard there is no hurry.
+# The slower interval, used while all peers are reachable.
 CALM_STEP_S = 0.2
-# So long after the dcs took the lead away, the database's own manager has stopped it, if it works at all. An election
-# takes longer. A host that stood still meanwhile handed nothing over: another leads, and its database must not go on.
+# A working manager stops its database within this time of losing the leader key, and an election takes longer. A host
+# that was paused meanwhile gets no such grace: another host already leads, so its database must stop at once.
 DEPOSED_S = 1.0
-# So long without a word of anybody, while this service itself runs as it should: others are electing by now.
+# After this long self-fenced without reaching any peer, and without a local pause, the peers are electing a leader.
 HOPE_S = 0.5
-# A leader that reaches the dcs, but for so much longer no majority, gives the lead up: 3 s are no passing trouble.
+# A leader that reaches the dcs but no majority resigns after 3 s in total, which is more than a transient fault.
 ISOLATED_S = 3.0 - ALONE_S
-# It receives the WAL of a leader: what nobody else had was taken back, and it says nothing that is old for long.
+# A streaming replica has rolled back the commits that only it had, and its reads are not stale for long.
 FOLLOWS = ("replica", "streaming")
 
 
 class SelfFencing:
-    """Whether this host's database is kept from its clients, and what that depends on.
+    """The state that decides whether clients are blocked from this host's database. Times are monotonic.
 
-    ``leading``: this host's database was the leader when last heard of. ``acts``: early failover is possible at all.
-    ``confirmed``: when the last look into the dcs began that showed this host leading, on the monotonic clock.
-    ``stop_at``: when a database that another one replaced is stopped, if it is still writable; 0.0 for never.
-    ``since``: when clients were shut out, 0.0 while they are not. ``near_at``: when a majority of the hosts was last
-    reached, or this program itself was stopped.
+    ``leading``: the database was the leader when last seen. ``acts``: early failover is enabled.
+    ``confirmed``: the start of the last dcs read that showed this host as the leader.
+    ``stop_at``: when to stop a deposed database if it is still writable; 0.0 for never.
+    ``since``: when clients were blocked; 0.0 while they are not. ``near_at``: when a majority of the hosts was last
+    reached, or this program was last paused.
     """
 
     def __init__(self, settings: Settings, heartbeats: Heartbeats, local: Local, say: Say) -> None:
@@ -50,26 +50,26 @@ class SelfFencing:
         self.near_at = time.monotonic()
         self.times = self.stops = self.stops_seen = 0
 
-    def looked(self, begun: float, leader: str, acts: bool) -> None:
-        """Take note of a look into the dcs that began at a moment: who leads ("" for nobody)."""
+    def looked(self, started_at: float, leader: str, acts: bool) -> None:
+        """Record a dcs read that began at ``started_at`` and showed ``leader`` ("" for none)."""
         self.acts = acts
         if leader == self.heartbeats.name:
-            self.leading, self.deposed, self.confirmed = True, False, begun
+            self.leading, self.deposed, self.confirmed = True, False, started_at
         elif self.leading and not self.deposed:
             replaced = leader != "" and self.heartbeats.slept_since(self.confirmed)
             self.deposed, self.confirmed = True, 0.0
-            self.stop_at = begun if replaced else begun + DEPOSED_S
+            self.stop_at = started_at if replaced else started_at + DEPOSED_S
 
     def entitled(self, now: float) -> bool:
-        """Return whether nobody else can lead yet: deposing takes a majority that has long not heard this host."""
+        """Return whether no other host can lead yet. Deposing requires a majority that lost contact a while ago."""
         return self.heartbeats.reaches_majority(ALONE_S) or now - self.confirmed < ALONE_S
 
     def isolated(self, now: float) -> bool:
-        """Return whether this leader has so long not reached a majority that it is better to give the lead up."""
+        """Return whether this leader has been without a majority for long enough to resign."""
         return self.leading and now - self.near_at >= ISOLATED_S
 
     def step(self, now: float) -> None:
-        """Shut clients out or let them in again, when it is time for that."""
+        """Block or unblock clients as needed, and stop a database that is deposed or cut off."""
         if self.heartbeats.reaches_majority(ALONE_S) or self.heartbeats.stops != self.stops_seen:
             self.near_at, self.stops_seen = now, self.heartbeats.stops
         if self.deposed and self.acts and 0.0 < self.stop_at <= now:
@@ -91,8 +91,8 @@ class SelfFencing:
             self._begin(now)
 
     def _hope_s(self) -> float:
-        """A mute host notices later than one that is cut off: the others go on naming it for `NAMED_S`."""
-        is_mute = any(at > self.since for at in self.heartbeats.named.values())
+        """Return the wait before stopping. A host that can only receive notices its isolation `NAMED_S` later."""
+        is_mute = any(received_at > self.since for received_at in self.heartbeats.named.values())
         return HOPE_S - NAMED_S if is_mute else HOPE_S
 
     def _begin(self, now: float) -> None:
@@ -101,40 +101,40 @@ class SelfFencing:
         self.times += 1
         self.say("no majority of the hosts and no dcs is reached from here: another may lead, clients must wait")
 
-    def _end(self, why: str) -> None:
+    def _end(self, reason: str) -> None:
         load_rules(removal(TABLE))
         self.since, self.heartbeats.alone = 0.0, False
-        self.say(why)
+        self.say(reason)
 
-    def _stop(self, why: str) -> None:
-        """Stop a database that is still writable: another leads, or soon will. What it acknowledged is safe."""
+    def _stop(self, reason: str) -> None:
+        """Stop the database if it is writable, as another host leads or soon will. Acknowledged commits are safe."""
         database = self.settings.database
         if self.local.pid and not titled(database.recovering):
-            self.say(f"{why}: stopping the database")
+            self.say(f"{reason}: stopping the database")
             self.say(end(self.local.pid, Path(database.pid_file)))
 
     def _standing(self) -> tuple[str, str]:
-        """Return the role of this host's database, and whether it receives the WAL of a leader."""
+        """Return the role and replication state of this host's database; empty strings if its API fails."""
         try:
-            found = self.local.api("GET", self.settings.database.status_path)
-            return str(found.get("role")), str(found.get("replication_state"))
+            status = self.local.api("GET", self.settings.database.status_path)
+            return str(status.get("role")), str(status.get("replication_state"))
         except (*TROUBLE, AttributeError):
             return "", ""
 
 
 def rules(port: int) -> str:
-    """Return the rules as nft reads them."""
-    owner = 'comment "holdfast-watch: this leader may have been deposed"'
+    """Return the nft script that drops all packets to the database's port."""
+    comment = 'comment "holdfast-watch: this leader may have been deposed"'
     return (
         f"{removal(TABLE)}table inet {TABLE} {{\n"
         f" chain input {{ type filter hook input priority -10; policy accept;\n"
-        f"  tcp dport {port} counter drop {owner}\n }}\n}}\n"
+        f"  tcp dport {port} counter drop {comment}\n }}\n}}\n"
     )
 
 
-def watch_self_fencing(own: SelfFencing) -> None:
-    """Shut clients out while that is needed, for ever. A thread of its own: a silent dcs must not delay it."""
+def watch_self_fencing(self_fencing: SelfFencing) -> None:
+    """Run the self-fencing checks forever. They have their own thread, so that a dcs timeout cannot delay them."""
     while True:
-        if own.heartbeats.odd.wait(CALM_STEP_S):
+        if self_fencing.heartbeats.odd.wait(CALM_STEP_S):
             time.sleep(STEP_S)
-        own.step(time.monotonic())
+        self_fencing.step(time.monotonic())

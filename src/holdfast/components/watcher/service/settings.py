@@ -1,6 +1,6 @@
-"""What the design tells the service, and the names that follow from its unit.
+"""The watcher's settings, and the names derived from its unit.
 
-A host has one service for each database. Its folders are called like its unit: ``holdfast-watch[-NAME]``.
+A host runs one watcher per database. Its folders are named after its unit: ``holdfast-watch[-NAME]``.
 """
 
 import os
@@ -23,7 +23,7 @@ class Certificates(NamedTuple):
 
 
 class DcsSettings(NamedTuple):
-    """``near``: this host's member; "" without one, or if another watcher here looks after it. ``far``: the rest."""
+    """``near``: this host's member; "" if it has none or another watcher here handles it. ``far``: the others."""
 
     gateway: str
     endpoints: list[str]
@@ -61,6 +61,6 @@ class Settings(NamedTuple):
     database: Database
 
 
-def table(use: str, service: str = STATE.name) -> str:
-    """Return the name of a table of packet rules; its unit removes it by the same name."""
-    return f"holdfast_{use}{service.removeprefix(FIRST).replace('-', '_')}"
+def table(purpose: str, service: str = STATE.name) -> str:
+    """Return the name of an nftables table. The unit file removes the table by the same name."""
+    return f"holdfast_{purpose}{service.removeprefix(FIRST).replace('-', '_')}"

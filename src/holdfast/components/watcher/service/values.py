@@ -1,9 +1,9 @@
-"""The values of the protocol: what the dcs shows, what a host observes, what may be done. All frozen."""
+"""The protocol's immutable values: the contents of the dcs, a host's observations, and its decisions."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-# Keys of our own, below the prefix of the cluster.
+# The watchers' keys in the dcs, below the cluster's prefix.
 DOUBTS, ANSWERS, PROMISES, VERDICT = "doubt/", "answer/", "promise/", "verdict"
 
 
@@ -17,10 +17,10 @@ class Lead:
 
 @dataclass(frozen=True, slots=True)
 class Sync:
-    """What the dcs says about the acknowledging of commits, and the revision of that.
+    """The sync key: the replicas that acknowledge commits, and the key's revision.
 
-    ``quorum``: so many voters besides the candidate itself must be seen in an election; with them it has every
-    acknowledged commit. ``text``: the value as it is written, so that it can be written again.
+    ``quorum``: how many voters a candidate must see besides itself in an election. Together they have every
+    acknowledged commit. ``text``: the raw value, kept so that it can be written back.
     """
 
     leader: str
@@ -32,7 +32,7 @@ class Sync:
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """What a database member last wrote about itself: its role, state and timeline, and the revision of that."""
+    """A database member's key: the role, state and timeline that it last published, and the key's revision."""
 
     role: str
     state: str
@@ -42,7 +42,7 @@ class Standing:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """A key of ours: which leader, under which revision of its key, it is about. ``about`` "" for nobody."""
+    """A doubt, answer or promise. ``about``: the leader ("" for none). ``under``: the leader key's revision."""
 
     about: str
     under: int
@@ -54,7 +54,7 @@ NOBODY = Note("", 0, 0)
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A linearizable read of the dcs, everything of one revision. ``paused``: failover is switched off."""
+    """A linearizable read of the dcs at a single revision. ``paused``: failover is switched off."""
 
     lead: Lead | None = None
     sync: Sync | None = None
@@ -67,10 +67,10 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Fence:
-    """A fence of this host: against whom, under which revision of the leader key.
+    """A fence that this host holds against ``target``, who led at revision ``under`` of the leader key.
 
-    ``asked``: the highest revision of our own promise key at which a promise was asked for, -1 for never. Such a
-    request may still be on its way.
+    ``asked``: the highest revision of this host's promise key at which a promise was requested; -1 for never. That
+    request may still be in flight.
     """
 
     target: str
@@ -80,13 +80,13 @@ class Fence:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """What this host itself notices.
+    """This host's own observations.
 
-    ``silent``: hosts that gave no sign of life for long enough to be doubted; ``gone``: for long enough to act.
-    ``waited``: our doubt stands in the dcs for so long that the accused would have answered.
-    ``expired``: our fence is older than its time limit. ``secured``: the fence was seen in force, and the WAL of this
-    host's database can no longer grow from the fenced host. ``isolated``: this host leads, and has long not reached a
-    majority of the hosts.
+    ``silent``: hosts without a sign of life for long enough to be doubted. ``gone``: for long enough to act.
+    ``waited``: this host's doubt has been in the dcs long enough for the leader to answer.
+    ``expired``: this host's fence has exceeded its time limit. ``secured``: the fence was verified, and the local
+    database can receive no more WAL from the fenced host. ``isolated``: this host leads, but has long been unable to
+    reach a majority of the hosts.
     """
 
     silent: frozenset[str] = frozenset()
@@ -99,7 +99,7 @@ class Observed:
 
 @dataclass(frozen=True, slots=True)
 class Self:
-    """Who decides: its name, all database hosts, and whether commits wait for replicas at all."""
+    """The deciding host's name, all database hosts, and whether commits wait for replicas."""
 
     name: str
     hosts: tuple[str, ...]
@@ -108,11 +108,11 @@ class Self:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseRole:
-    """What this host's own database is to the cluster, by the last look into the dcs.
+    """The role of this host's database, according to the last dcs snapshot.
 
-    ``spare``: others can do without it: a leader has a replica that may take over, a replica's acknowledgement is not
-    the only one. ``paused``: its manager does nothing about a database that dies. ``at``: when that was seen, in
-    seconds of the monotonic clock, 0 for never.
+    ``spare``: the cluster can do without it, because as a leader it has a replica that may take over, or as a replica
+    it is not needed for commits. ``paused``: its manager does not react to a crash. ``at``: the monotonic time of the
+    snapshot; 0 for never.
     """
 
     leader: str = ""
@@ -124,7 +124,7 @@ class DatabaseRole:
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """A guard of a transaction: the key must have this revision; 0: it must not be there."""
+    """A guard of a transaction: the key must have this revision. With 0, the key must not exist."""
 
     key: str
     revision: int
@@ -132,9 +132,9 @@ class Compare:
 
 @dataclass(frozen=True, slots=True)
 class Txn:
-    """A transaction: when all guards hold, all puts and deletes are done, else nothing.
+    """A transaction: all puts and deletes are applied if all guards hold, and none otherwise.
 
-    Keys of the database begin with ``db:``, ours with ``our:``. ``leased``: the puts vanish when we fall silent.
+    The database's keys begin with ``db:``, the watchers' with ``our:``. ``leased``: the puts expire with a lease.
     """
 
     guards: tuple[Compare, ...] = ()
@@ -145,7 +145,7 @@ class Txn:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What to do next, and the sentence that says why.
+    """A host's next step, with its reason in ``why``.
 
     ``act``: ``rest``, ``fence``, ``unfence``, or the name of a transaction (``doubt``, ``withdraw``, ``answer``,
     ``resign``, ``promise``, ``retract``, ``depose``).

@@ -1,4 +1,4 @@
-"""The service's main loop: look, decide, act, and say why."""
+"""The watcher's main loop: read the dcs, decide, act, and log the reason."""
 
 import json
 import threading
@@ -23,18 +23,18 @@ from .self_fencing import SelfFencing
 from .settings import RUN, Settings
 from .values import Decision, Fence, Observed, Self, Snapshot
 
-# Nothing odd: one look in 2 s. While something is decided: as fast as the dcs answers, with a breath between.
+# The dcs is read every 2 s normally, and almost continuously while a decision is pending.
 CALM_S, BUSY_S, TICK_S = 2.0, 0.03, 0.2
-# The accused has this long to answer through the dcs after the doubt was written.
+# A doubted leader has this long to answer through the dcs after the doubt was written.
 ANSWER_S = 0.3
-# An unused fence is lifted after this; then this host does not fence again for a while.
+# A fence that deposed no leader is lifted after this timeout. This host then does not fence again for a while.
 FENCE_TIMEOUT_S, REST_S = 10.0, 20.0
-# How often the dcs is asked while a fence stands, and how often its rules are looked at.
+# How often the dcs is read while a fence stands, and how often the fence's rules are verified.
 FENCED_S, RECHECK_S = 1.0, 5.0
 REPORT_S = 5.0
-# What a leader leaves unanswered that only the dcs reaches.
+# The name of the check that a leader fails when it reaches the dcs but not its peers.
 PEERS = "peers"
-# How long the service tries, when it is stopped, to take an unused fence down.
+# How long the service tries to lift an unused fence at shutdown.
 FAREWELL_S = 2.0
 
 
@@ -60,30 +60,30 @@ class Watcher:
         self.dcs_silent_since = 0.0
 
     def say(self, text: str) -> None:
-        """Write a sentence into the journal, once until another one is said."""
+        """Log a message to the journal, unless it repeats the previous one."""
         if text != self.last:
             self.last = text
             print(text, flush=True)
 
     def restore(self) -> None:
-        """Put a fence that is written down into force, before anything else begins."""
-        found = fencing.load()
-        if found and found[0].target in self.settings.hosts:
-            self.fence, self.since = found
+        """Enforce a saved fence at startup, or lift it if its target has left the database."""
+        saved = fencing.load()
+        if saved and saved[0].target in self.settings.hosts:
+            self.fence, self.since = saved
             self.heartbeats.unasked = self.fence.target
             fencing.enforce(self.settings.hosts[self.fence.target], self.settings.database)
             self.say(f"the fence against {self.fence.target} is in force again")
-        elif found:
+        elif saved:
             fencing.lift()
-            self.say(f"the fence against {found[0].target} is lifted: it is no host of the database any more")
+            self.say(f"the fence against {saved[0].target} is lifted: it is no host of the database any more")
 
     def run(self) -> None:
-        """Work until told to leave, then take an unused fence down."""
+        """Run the loop until ``leaving`` is set, then lift a fence that deposed no leader."""
         while not self.leaving:
             self.changed.wait(BUSY_S if self._busy() else TICK_S)
             self._round()
-        until = time.monotonic() + FAREWELL_S
-        while self.fence and time.monotonic() < until and self._step(Observed()).act in ("retract", "unfence"):
+        deadline = time.monotonic() + FAREWELL_S
+        while self.fence and time.monotonic() < deadline and self._step(Observed()).act in ("retract", "unfence"):
             continue
         if self.fence:
             self.say(f"this service stops; the fence against {self.fence.target} stays, it deposed a leader")
@@ -91,16 +91,16 @@ class Watcher:
     def _busy(self) -> bool:
         lead = self.view.lead
         silent = self.heartbeats.silent(ODD_S)
-        unused = self.fence is not None and time.time() - self.since < FENCE_TIMEOUT_S + REST_S
-        # Nobody answers a leader: the dcs must say, again and again, that it leads.
-        unsure = self.self_fencing.leading and not self.heartbeats.reaches_majority(ODD_S)
-        lost = lead is not None and lead.name in silent and lead.name != self.me.name
-        return unused or unsure or (lost and not self.dcs_silent_since)
+        recent_fence = self.fence is not None and time.time() - self.since < FENCE_TIMEOUT_S + REST_S
+        # A leader without a majority needs the dcs to keep confirming that it leads.
+        leads_without_majority = self.self_fencing.leading and not self.heartbeats.reaches_majority(ODD_S)
+        leader_silent = lead is not None and lead.name in silent and lead.name != self.me.name
+        return recent_fence or leads_without_majority or (leader_silent and not self.dcs_silent_since)
 
     def _round(self) -> None:
-        due = CALM_S if not self.fence else FENCED_S
+        interval_s = CALM_S if not self.fence else FENCED_S
         now = time.monotonic()
-        if self.changed.is_set() or self._busy() or now - self.looked >= due:
+        if self.changed.is_set() or self._busy() or now - self.looked >= interval_s:
             self.changed.clear()
             if self.heartbeats.slept_since(self.looked):
                 self.dcs.leave_nearest()
@@ -109,7 +109,7 @@ class Watcher:
         if now - self.reported >= REPORT_S:
             self.report()
 
-    # Looking and deciding
+    # Observing and deciding
 
     def _observed(self) -> Observed:
         now = time.monotonic()
@@ -130,15 +130,15 @@ class Watcher:
         return self.fence is not None and time.time() - self.since > FENCE_TIMEOUT_S
 
     def _step(self, observed: Observed) -> Decision:
-        """Look, decide, act. What fails is tried again in the next round, from a fresh look."""
-        begun = time.monotonic()
+        """Read the dcs, decide and act. A failed step is retried in the next round, from a fresh snapshot."""
+        started_at = time.monotonic()
         try:
             self.view = self.dcs.look()
             self.dcs_silent_since = 0.0
             self._note_doubt()
             self.local.role = role_of(self.me, self.view, time.monotonic())
             acts = not self.view.paused and self.me.synchronous
-            self.self_fencing.looked(begun, self.local.role.leader, acts)
+            self.self_fencing.looked(started_at, self.local.role.leader, acts)
             if not observed.isolated:
                 well(self.local, PEERS)
             decision = decide(self.me, self.view, self.fence, observed)
@@ -146,10 +146,10 @@ class Watcher:
         except DcsError as error:
             self.dcs_silent_since = self.dcs_silent_since or time.monotonic()
             decision = Decision("rest", f"without the dcs nothing is decided: {error}")
-            # One line for each time that it falls silent; which member was asked last is in the status.
+            # Log one line per outage. The status shows which member was tried last.
             self.say("the dcs does not answer: until it does nothing is decided")
         except Failed as error:
-            # After a timeout nobody knows which rules the kernel has.
+            # After a timeout, the state of the kernel's rules is unknown.
             self.secured = False
             decision = Decision("rest", f"the fence could not be set: {error}")
             self.say(decision.why)
@@ -157,13 +157,13 @@ class Watcher:
         return decision
 
     def _note_doubt(self) -> None:
-        own = self.view.doubts.get(self.me.name)
-        found = (own.about, own.under) if own else ("", 0)
-        if found != self.doubted:
-            self.doubted, self.doubted_at = found, time.monotonic()
+        doubt = self.view.doubts.get(self.me.name)
+        doubted = (doubt.about, doubt.under) if doubt else ("", 0)
+        if doubted != self.doubted:
+            self.doubted, self.doubted_at = doubted, time.monotonic()
 
     def _recheck(self, now: float) -> None:
-        """See that the rules of a fence are still in force; somebody may have flushed all tables."""
+        """Reload the fence's rules if they are gone, for example because all tables were flushed."""
         if self.fence and now - self.checked >= RECHECK_S:
             self.checked = now
             address = self.settings.hosts[self.fence.target]
@@ -189,7 +189,7 @@ class Watcher:
             self._transact(decision)
 
     def _fence(self, decision: Decision) -> None:
-        """Cut this host's database off: first in writing, then in the kernel, then what streams already."""
+        """Save the fence, load its rules into the kernel, and stop running WAL receivers, in that order."""
         if self.fence is None:
             self.fence, self.since = Fence(decision.target, decision.under), time.time()
             fencing.save(self.fence, self.since)
@@ -202,7 +202,7 @@ class Watcher:
         self.changed.set()
 
     def _resign(self, decision: Decision) -> None:
-        """End the database here, and only then let the others depose it: while it runs it takes its key again."""
+        """Kill the local database before letting the peers depose it, as a running one would retake its key."""
         pid = self.local.pid
         if pid == 0 or kill(self.local, pid, PEERS, decision.why):
             self._transact(decision)
@@ -223,19 +223,19 @@ class Watcher:
     def _transact(self, decision: Decision) -> None:
         assert decision.txn is not None
         if decision.act == "promise" and self.fence:
-            # Written down before it is asked for: the request may come in later than anybody thinks.
-            own = self.view.promises.get(self.me.name)
-            asked = max(self.fence.asked, own.revision if own else 0)
-            self.fence = replace(self.fence, asked=asked)
+            # Save before sending, because the request may reach the dcs arbitrarily late.
+            promise = self.view.promises.get(self.me.name)
+            asked_revision = max(self.fence.asked, promise.revision if promise else 0)
+            self.fence = replace(self.fence, asked=asked_revision)
             fencing.save(self.fence, self.since)
-        held = self.dcs.run(decision.txn)
-        self.say(f"{decision.why}{'' if held else ' (somebody was faster)'}")
+        succeeded = self.dcs.run(decision.txn)
+        self.say(f"{decision.why}{'' if succeeded else ' (somebody was faster)'}")
         self.changed.set()
 
     # Reporting
 
     def report(self) -> None:
-        """Write what `status` and Prometheus read."""
+        """Write the status file and the metrics file."""
         self.reported = time.monotonic()
         with suppress(OSError):
             files.replace(RUN / "status.json", json.dumps(self._status(), indent=1) + "\n")
@@ -266,10 +266,13 @@ class Watcher:
         }
 
     def _metrics(self) -> list[tuple[str, str, str, float]]:
-        acts = [(f"{name}s_total", "counter", f"Times this host did: {name}.", n) for name, n in self.counts.items()]
+        action_counters = [
+            (f"{name}s_total", "counter", f"Times this host did: {name}.", count)
+            for name, count in self.counts.items()
+        ]
         local = self.local
         return [
-            *acts,
+            *action_counters,
             ("fence", "gauge", "1 while this host fences an old leader.", float(self.fence is not None)),
             ("silent_peers", "gauge", "Peers that give no sign of life.", len(self.heartbeats.silent(DOUBT_S))),
             (

@@ -1,1 +1,1 @@
-"""The program that keeps the tunnel on a server."""
+"""The program that maintains the tunnel on a server."""

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""The tunnel of this host: wireguard-tunnel make|make-next|show|start|load|check|status|greet|switch|follow
+"""Manage this host's tunnel: wireguard-tunnel make|make-next|show|start|load|check|status|greet|switch|follow
 
 An interface has one private key, and an address belongs to one public key. So during a rotation a peer is listed with
-both of its keys, and its address goes to the new one as soon as that has made a handshake.
+both of its keys, and its address moves to the new key as soon as that key has completed a handshake.
 """
 
 import json
@@ -18,20 +18,20 @@ from holdfast.host.errors import Failed
 SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
 FOLDER = Path("/var/lib/holdfast/wireguard")
 KEY, NEXT, GREETED = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
-# The hosts that the last apply has left out, as it told `make`.
+# The hosts that the last apply left out, as passed to `make`.
 LEFT_OUT = Path("/run/holdfast-wireguard.left-out")
 COMMAND_S, REACH_S, FOLLOW_EVERY_S = 20.0, 30.0, 0.02
-# Below the 30 s for which NAT and firewalls remember UDP. It also keeps the handshakes going that `status` goes by.
+# Below the 30 s for which NAT and firewalls track UDP. It also sustains the handshakes that `status` relies on.
 KEEPALIVE_S = 25
 PING_HEADERS_BYTES = 28
 
-# By public key: when it made its last handshake, in seconds since 1970. Without those that have made none.
+# The Unix time of the last handshake, by public key. Keys without a handshake are omitted.
 Handshakes = Mapping[str, int]
 
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """One end of the tunnel. ``keys``: its public keys as words, the newer one last; none before it has made one."""
+    """One end of the tunnel. ``keys``: its public keys, space-separated, newest last; empty until it has one."""
 
     name: str
     address: str
@@ -39,14 +39,14 @@ class Host:
     keys: str
 
     def key_in_use(self, handshakes: Handshakes) -> str:
-        """Return the key that its address belongs to."""
+        """Return the key that the host's address is currently assigned to."""
         keys = self.keys.split()
         return keys[-1] if keys[-1] in handshakes else keys[0]
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The tunnel as the design wants it. ``prefix``: that of the own network. ``routes``: the other site's."""
+    """The tunnel's settings. ``prefix``: this site's prefix length. ``routes``: the other site's networks."""
 
     interface: str
     port: int
@@ -58,7 +58,7 @@ class Settings:
 
 
 def allowed(settings: Settings, handshakes: Handshakes) -> dict[str, str]:
-    """Return the address that each key of a peer may use; "" for a key that is only known."""
+    """Return the allowed address for each peer key; "" for a key that is listed but not in use."""
     return {
         key: f"{peer.address}/32" if key == peer.key_in_use(handshakes) else ""
         for peer in settings.peers
@@ -67,7 +67,7 @@ def allowed(settings: Settings, handshakes: Handshakes) -> dict[str, str]:
 
 
 def configuration(settings: Settings, private_key: str, handshakes: Handshakes, call_all: bool = False) -> str:
-    """Return the interface as wg(8) reads it. Only keys in use are called, unless ``call_all``."""
+    """Return the configuration for wg(8). Only keys in use get keepalives, unless ``call_all`` is set."""
     addresses = allowed(settings, handshakes)
     lines = ["[Interface]", f"PrivateKey = {private_key}", f"ListenPort = {settings.port}"]
     for peer in settings.peers:
@@ -95,12 +95,12 @@ def _settings() -> Settings:
     return records.read(Settings, SETTINGS)
 
 
-def _public_key(private: Path) -> str:
-    return _run("wg", "pubkey", feed=private.read_text())
+def _public_key(private_key_file: Path) -> str:
+    return _run("wg", "pubkey", feed=private_key_file.read_text())
 
 
 def make(left_out: Sequence[str], *paths: Path) -> None:
-    """Make those private keys that are missing, and note which hosts will not learn of them."""
+    """Generate any missing private keys, and record the hosts that will not receive the public keys."""
     files.replace(LEFT_OUT, " ".join(left_out))
     files.make_folder(FOLDER, 0o700)
     for path in paths:
@@ -109,30 +109,30 @@ def make(left_out: Sequence[str], *paths: Path) -> None:
 
 
 def show() -> None:
-    """Print the public keys, that in use first."""
+    """Print the public keys, the current one first."""
     print(*(_public_key(path) for path in (KEY, NEXT) if path.exists()))
 
 
 def configure(call_all: bool = False) -> None:
-    """Give the interface its key and its peers. Sessions go on."""
+    """Apply the private key and the peers to the interface, without interrupting sessions."""
     with locks.locked(LOCK, COMMAND_S):
         settings = _settings()
         text = configuration(settings, KEY.read_text(), _handshakes(settings), call_all)
         _run("wg", "syncconf", settings.interface, "/dev/stdin", feed=text)
 
 
-def _set(settings: Settings, *words: str) -> None:
-    """Change one thing, where packets are lost until it is done: `configure` takes longer."""
+def _set(settings: Settings, *arguments: str) -> None:
+    """Run ``wg set``. It is faster than `configure`, for changes during which packets are lost."""
     with locks.locked(LOCK, COMMAND_S):
-        _run("wg", "set", settings.interface, *words)
+        _run("wg", "set", settings.interface, *arguments)
 
 
 def load() -> None:
-    """Bring the interface to its settings, and make it if need be: in the kernel, or else by wireguard-go."""
+    """Apply the settings to the interface. Create it if needed, in the kernel or else with wireguard-go."""
     settings = _settings()
     name = settings.interface
-    ways = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
-    if not any(commands.run(argv, COMMAND_S).ok for argv in ways):
+    attempts = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
+    if not any(commands.run(argv, COMMAND_S).ok for argv in attempts):
         _run("wireguard-go", name)
     _run("ip", "address", "replace", f"{settings.host.address}/{settings.prefix}", "dev", name)
     _run("ip", "link", "set", name, "mtu", str(settings.mtu_bytes), "up")
@@ -142,38 +142,38 @@ def load() -> None:
 
 
 def start() -> None:
-    """Load, and ask which keys the peers use: a host that boots in the middle of a rotation has forgotten that."""
+    """Load the settings and try all peer keys, as a reboot during a rotation loses track of those in use."""
     load()
     configure(call_all=True)
     configure()
 
 
 def difference(settings: Settings) -> str:
-    """Say how the interface differs from its settings; "" when it does not. Raises Failed when there is none."""
+    """Describe how the interface differs from its settings, or return "". Raises Failed if it does not exist."""
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY):
         return f"{name} does not have the host's key"
-    found, wanted = _table(settings, "allowed-ips"), allowed(settings, _handshakes(settings))
-    if strangers := sorted(found.keys() - wanted.keys()):
-        return f"{name} lets in a key that no host has: {strangers[0]}"
-    if found != wanted:
+    actual, expected = _table(settings, "allowed-ips"), allowed(settings, _handshakes(settings))
+    if unknown_keys := sorted(actual.keys() - expected.keys()):
+        return f"{name} lets in a key that no host has: {unknown_keys[0]}"
+    if actual != expected:
         return f"the peers of {name} are not as written"
     if not _run("ip", "-oneline", "address", "show", "dev", name, "up", "to", address):
         return f"{name} is down, or lacks the address {address}"
-    # The kernel drops it when the interface goes down, and does not bring it back.
-    if missing := [each for each in settings.routes if not _run("ip", "route", "show", each, "dev", name)]:
+    # The kernel drops routes when the interface goes down, and does not restore them.
+    if missing := [network for network in settings.routes if not _run("ip", "route", "show", network, "dev", name)]:
         return f"{name} lacks the route to {missing[0]}, the other site"
     return ""
 
 
 def check() -> None:
-    """Fail when the interface differs from its settings."""
-    if words := difference(_settings()):
-        raise Failed(words)
+    """Raise Failed if the interface differs from its settings."""
+    if problem := difference(_settings()):
+        raise Failed(problem)
 
 
 def status() -> None:
-    """Print the difference, and how many seconds ago each peer made a handshake."""
+    """Print as JSON any difference from the settings, and the age in seconds of each peer's last handshake."""
     settings = _settings()
     handshakes, now_s = _handshakes(settings), int(time.time())
     ages = {
@@ -184,7 +184,7 @@ def status() -> None:
 
 
 def reach(left_out: Sequence[str] = ()) -> None:
-    """Wait until every peer that is not left out has answered a packet of full size. Raises Failed."""
+    """Wait until every peer outside ``left_out`` has answered a full-size ping. Raises Failed."""
     settings = _settings()
     ping = ("ping", "-c", "1", "-W", "1", "-M", "do", "-s", str(settings.mtu_bytes - PING_HEADERS_BYTES))
     silent = [peer for peer in settings.peers if peer.keys and peer.name not in left_out]
@@ -200,7 +200,7 @@ def reach(left_out: Sequence[str] = ()) -> None:
 
 
 def greet() -> None:
-    """Reach all peers that take part in this apply, and remember that."""
+    """Wait until all peers that take part in this apply answer, and record the success."""
     reach(LEFT_OUT.read_text().split())
     files.replace(GREETED, "")
 
@@ -213,10 +213,10 @@ def switch() -> None:
 
 
 def follow() -> None:
-    """Give the address of each peer to its new key as soon as that is heard, until all have theirs."""
+    """Move each peer's address to its new key once that key completes a handshake, until all have moved."""
     settings = _settings()
     awaited = {key: peer.address for peer in settings.peers for key in peer.keys.split()[1:]}
-    # A rotation may be interrupted for any time.
+    # No timeout, because a rotation may be interrupted indefinitely.
     for _ in waiting.polls(waiting.FOREVER, FOLLOW_EVERY_S):
         for key in awaited.keys() & _handshakes(settings).keys():
             _set(settings, "peer", key, "allowed-ips", awaited.pop(key), "persistent-keepalive", str(KEEPALIVE_S))
