@@ -1,1 +1,1 @@
-"""The whole cluster as one frozen value: pure, the same bytes in, the same digest out."""
+"""The whole cluster as one frozen value. The design is pure: the same input always gives the same digest."""

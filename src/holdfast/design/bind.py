@@ -1,4 +1,4 @@
-"""Binding: needs meet offers; flows and the order of starting follow from that."""
+"""Binding: match needs to offers, and derive the network flows and the start order from the result."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -12,7 +12,7 @@ from holdfast.model.parts import Archive, File, Link, Part, Step, Unit, User, ke
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.terms import Terms
 
-# Packages and directories may be wanted by several members; these are for one. (Of users and files the same one is.)
+# Parts that belong to one member, unlike packages and directories. Identical users and files may be shared too.
 _CLAIMED = (Archive, File, Link, Step, Unit, User)
 
 Instances = Mapping[str, Instance]
@@ -20,26 +20,30 @@ Declarations = Mapping[Member, Declaration]
 
 
 class BindError(KnownError):
-    """A need that nobody meets, or components that wait for each other; says which."""
+    """An unmet need, a dependency cycle, or two members that claim the same resource."""
 
 
 def place(spec: Spec, components: Mapping[str, Component]) -> Instances:
-    """Return every use of a component that has hosts, by name and sorted."""
-    found = (
+    """Return the component instances that have at least one host, keyed and sorted by name."""
+    instances = (
         Instance(_named(component, layer), component, layer, tuple(sorted(component.place(spec, layer))))
         for component in components.values()
         for layer in _served(spec, component)
     )
-    return {each.name: each for each in sorted(found, key=lambda each: each.name) if each.hosts}
+    return {
+        instance.name: instance
+        for instance in sorted(instances, key=lambda instance: instance.name)
+        if instance.hosts
+    }
 
 
 def joined(sites: Iterable[Instances]) -> Instances:
-    """Return the uses of components at all sites, each with the hosts of all and the layer of the first."""
-    found: dict[str, Instance] = {}
-    for each in (instance for site in sites for instance in site.values()):
-        first = found.get(each.name, each)
-        found[each.name] = replace(first, hosts=tuple(sorted({*first.hosts, *each.hosts})))
-    return dict(sorted(found.items()))
+    """Merge the instances of all sites: each gets the hosts of every site, and the layer of the first."""
+    merged: dict[str, Instance] = {}
+    for site_instance in (instance for site in sites for instance in site.values()):
+        first = merged.get(site_instance.name, site_instance)
+        merged[site_instance.name] = replace(first, hosts=tuple(sorted({*first.hosts, *site_instance.hosts})))
+    return dict(sorted(merged.items()))
 
 
 def _served(spec: Spec, component: Component) -> tuple[Layer, ...]:
@@ -47,7 +51,7 @@ def _served(spec: Spec, component: Component) -> tuple[Layer, ...]:
         return spec.of_kind(component.beside)
     if component.kind and spec.of_kind(component.kind):
         return tuple(layer for layer in spec.of_kind(component.kind) if layer.engine == component.name)
-    # Without checks: an option that the user must give is none of a layer that the user did not ask for.
+    # Skip validation: required options have no value in a layer that the user did not write.
     return (Layer(component.name, component.kind, component.name, (), component.options.model_construct()),)
 
 
@@ -58,22 +62,22 @@ def _named(component: Component, layer: Layer) -> str:
 
 
 def called(layer: Layer) -> str:
-    """Return the name of a layer's members: their engine's, or the layer's own when the user has given it one."""
+    """Return the name of a layer's members: the engine's name, or the layer's if the user gave it a custom one."""
     return layer.engine if layer.name == layer.kind else layer.name
 
 
 def identities(declarations: Declarations, host: str) -> tuple[str, ...]:
-    """Return the purposes for which the members of a host must be known, sorted."""
-    own = (each.identities for member, each in declarations.items() if member.host == host)
-    return tuple(sorted({purpose for purposes in own for purpose in purposes}))
+    """Return the purposes for which the members of a host need an identity, sorted."""
+    declared = (declaration.identities for member, declaration in declarations.items() if member.host == host)
+    return tuple(sorted({purpose for purposes in declared for purpose in purposes}))
 
 
 def declare(spec: Spec, instances: Instances) -> Declarations:
     """Return what every member offers and needs, sorted."""
     return {
-        Member(name, host): each.component.declare(spec, each.layer, spec.host(host))
-        for name, each in instances.items()
-        for host in each.hosts
+        Member(name, host): instance.component.declare(spec, instance.layer, spec.host(host))
+        for name, instance in instances.items()
+        for host in instance.hosts
     }
 
 
@@ -91,7 +95,7 @@ def bindings(spec: Spec, instances: Instances, declarations: Declarations) -> tu
 def _meeting(
     spec: Spec, client: Member, need: Need, offers: Iterable[tuple[Member, Offer[Terms]]], instances: Instances
 ) -> tuple[tuple[Member, Offer[Terms]], ...]:
-    found = tuple(
+    matches = tuple(
         (server, offer)
         for server, offer in offers
         if offer.kind == need.kind
@@ -99,34 +103,38 @@ def _meeting(
         and (need.scope != "here" or server.host == client.host)
         and (need.scope == "other site") == _apart(spec, client, server)
     )
-    if not found and not need.optional:
-        wanted = f"{need.kind} of layer {need.layer}" if need.layer else need.kind
-        raise BindError(f"{client.name} needs {wanted} ({need.scope} host) and nobody offers it")
-    return found
+    if not matches and not need.optional:
+        description = f"{need.kind} of layer {need.layer}" if need.layer else need.kind
+        raise BindError(f"{client.name} needs {description} ({need.scope} host) and nobody offers it")
+    return matches
 
 
-def _apart(spec: Spec, one: Member, other: Member) -> bool:
-    """Tell whether two members are at different sites."""
-    return bool(spec.sites) and spec.host(one.host).site != spec.host(other.host).site
+def _apart(spec: Spec, member: Member, other: Member) -> bool:
+    """Return whether two members are at different sites."""
+    return bool(spec.sites) and spec.host(member.host).site != spec.host(other.host).site
 
 
 def refuse_double_claims(declarations: Declarations, parts: Mapping[Member, tuple[Part, ...]]) -> None:
-    """Raise BindError when two members of a host want the same file, unit, user, step or port for themselves."""
+    """Raise BindError if two members on a host claim the same file, unit, user, step or port."""
     owners: dict[tuple[str, str], tuple[Member, Part | None]] = {}
-    for member, own in parts.items():
-        claims: list[tuple[str, Part | None]] = [(key_of(part), part) for part in own if isinstance(part, _CLAIMED)]
+    for member, member_parts in parts.items():
+        claims: list[tuple[str, Part | None]] = [
+            (key_of(part), part) for part in member_parts if isinstance(part, _CLAIMED)
+        ]
         claims += [(f"port:{port}", None) for port in sorted(declarations[member].listens)]
         for claim, part in claims:
-            other, first = owners.setdefault((member.host, claim), (member, part))
-            if other != member and not (isinstance(part, User | File) and part == first):
+            owner, owner_part = owners.setdefault((member.host, claim), (member, part))
+            if owner != member and not (isinstance(part, User | File) and part == owner_part):
                 kind, _, name = claim.partition(":")
-                raise BindError(f"{kind} {name} belongs to {other.name} and {member.name}: they cannot share a host")
+                raise BindError(f"{kind} {name} belongs to {owner.name} and {member.name}: they cannot share a host")
 
 
 def flows(spec: Spec, declarations: Declarations, bindings: Iterable[Binding[Terms]]) -> tuple[Flow, ...]:
     """Return every connection that may be made in the cluster, sorted, each with its reason."""
-    found = {*_public_flows(spec, declarations), *_bound_flows(bindings), *_peer_flows(spec, declarations)}
-    return tuple(sorted(found, key=lambda flow: (flow.target, flow.protocol, flow.port, flow.source, flow.reason)))
+    all_flows = {*_public_flows(spec, declarations), *_bound_flows(bindings), *_peer_flows(spec, declarations)}
+    return tuple(
+        sorted(all_flows, key=lambda flow: (flow.target, flow.protocol, flow.port, flow.source, flow.reason))
+    )
 
 
 def _public_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
@@ -136,16 +144,16 @@ def _public_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
         for offer in declaration.offers:
             if offer.public:
                 yield Flow("", member.host, "tcp", offer.port, f"everybody: {offer.kind} of {member.component}")
-        for each in declaration.admissions:
-            yield Flow("", member.host, "tcp", each.port, each.reason, networks=each.networks)
+        for admission in declaration.admissions:
+            yield Flow("", member.host, "tcp", admission.port, admission.reason, networks=admission.networks)
 
 
 def _bound_flows(bindings: Iterable[Binding[Terms]]) -> Iterable[Flow]:
-    for each in bindings:
-        if each.need.flow and each.client.host != each.server.host and not each.offer.public:
-            reason = f"{each.client.component} uses {each.offer.kind} of {each.server.component}"
-            for port in each.offer.ports:
-                yield Flow(each.client.host, each.server.host, "tcp", port, reason)
+    for binding in bindings:
+        if binding.need.flow and binding.client.host != binding.server.host and not binding.offer.public:
+            reason = f"{binding.client.component} uses {binding.offer.kind} of {binding.server.component}"
+            for port in binding.offer.ports:
+                yield Flow(binding.client.host, binding.server.host, "tcp", port, reason)
 
 
 def _peer_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
@@ -156,29 +164,29 @@ def _peer_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
                     if _apart(spec, member, other) and not peer.between_sites:
                         continue
                     reason = f"{member.component} peers: {peer.reason}"
-                    more = (peer.twice, peer.sender, peer.transient, peer.outside)
-                    yield Flow(other.host, member.host, peer.protocol, peer.port, reason, *more)
+                    peer_options = (peer.twice, peer.sender, peer.transient, peer.outside)
+                    yield Flow(other.host, member.host, peer.protocol, peer.port, reason, *peer_options)
 
 
 def stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tuple[tuple[str, ...], ...]:
-    """Return groups of instances' names in the order they start; those of a group do not need each other.
+    """Return the instance names in groups, in start order. Instances in one group are independent of each other.
 
-    Components of the system come before all others. Raises BindError when components wait for each other.
+    System components come first. Raises BindError for a dependency cycle.
     """
-    system = {name for name, each in instances.items() if each.component.system}
-    waits: dict[str, set[str]] = {name: set() if name in system else set(system) for name in instances}
-    for each in bindings:
-        if each.need.first and each.client.component != each.server.component:
-            waits[each.client.component].add(each.server.component)
+    system = {name for name, instance in instances.items() if instance.component.system}
+    dependencies: dict[str, set[str]] = {name: set() if name in system else set(system) for name in instances}
+    for binding in bindings:
+        if binding.need.first and binding.client.component != binding.server.component:
+            dependencies[binding.client.component].add(binding.server.component)
     try:
-        return tuple(in_waves(waits))
+        return tuple(in_waves(dependencies))
     except CycleError as error:
         raise BindError(f"components wait for each other: {' → '.join(error.args[1])}") from error
 
 
-def in_waves(waits: Mapping[str, set[str]]) -> Iterable[tuple[str, ...]]:
-    """Yield names in sorted groups, each name after all that it waits for. Raises CycleError."""
-    sorter = TopologicalSorter(waits)
+def in_waves(dependencies: Mapping[str, set[str]]) -> Iterable[tuple[str, ...]]:
+    """Yield names in sorted groups, each name after all its dependencies. Raises CycleError."""
+    sorter = TopologicalSorter(dependencies)
     sorter.prepare()
     while sorter.is_active():
         ready = tuple(sorted(sorter.get_ready()))

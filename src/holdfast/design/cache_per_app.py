@@ -1,8 +1,8 @@
-"""What applications must not share: of a cache each one has its own, whatever the file has as one layer.
+"""Give each application its own cache, even though the cluster file has a single cache layer.
 
-A cache is what an application trusts most: sessions are in it, and objects that run when they are read. No list of
-rights tells keys of one application from those of another and leaves it what frameworks do (list all keys, empty the
-cache), so each gets servers of its own.
+An application fully trusts its cache, which holds sessions and objects that run code when they are read. No access
+control list can separate the applications' keys and still allow what frameworks need (listing all keys, flushing the
+cache), so each application gets its own servers.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,11 +14,11 @@ from holdfast.model.spec import Layer, ShardedOptions, SiteOptions
 def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
     """Return the layers with a cache for each application that uses one, sorted by name.
 
-    That of the layer ``app`` keeps the cache's name, those of others have theirs after it: ``cache.news``. So no
-    application that comes or goes changes what others have.
+    The cache of the layer ``app`` keeps the original name; the others get a suffix, as in ``cache.news``. Adding or
+    removing an application therefore never changes another one's cache.
     """
-    found = (each for layer in layers.values() for each in _parts(layer, layers))
-    return {each.name: each for each in sorted(found, key=lambda each: each.name)}
+    split = (part for layer in layers.values() for part in _parts(layer, layers))
+    return {part.name: part for part in sorted(split, key=lambda part: part.name)}
 
 
 def _parts(layer: Layer, layers: Mapping[str, Layer]) -> Iterator[Layer]:

@@ -1,4 +1,4 @@
-"""Judging: what the readings of all members together say about the cluster."""
+"""Derive the status of the cluster from the readings of all its members."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -15,11 +15,11 @@ DEGRADED = "degraded"
 DOWN = "down"
 UNSAFE = "unsafe"
 UNKNOWN = "unknown"
-# How long others wait for members that no customer depends on.
+# How long a caller waits for members that no customer depends on.
 NOT_VITAL_S = 15.0
-# The facts of a reading of which only is known that its host does not answer.
+# The facts of a reading whose host does not answer.
 UNREACHABLE = {"host": "unreachable"}
-# Its host was left out on purpose.
+# The reading of a member whose host was deliberately skipped.
 NOT_ASKED = Reading(State.UNKNOWN, reason="not asked")
 
 
@@ -27,8 +27,8 @@ NOT_ASKED = Reading(State.UNKNOWN, reason="not asked")
 class Status:
     """The state of a cluster at one moment, compared with its design.
 
-    ``serving``: all that customers depend on runs as designed, whatever ails the rest.
-    With two sites, ``term`` says which is in charge, and ``behind_s`` how far the other one is behind, by layer.
+    ``serving``: everything that customers depend on runs as designed, regardless of the other members.
+    With two sites, ``term`` names the site in charge, and ``behind_s`` is the standby site's lag for each layer.
     """
 
     cluster: str
@@ -43,7 +43,7 @@ class Status:
     behind_s: Mapping[str, float] = field(default_factory=dict)
 
     def good_after(self, waited_s: float) -> bool:
-        """Tell whether somebody who has waited for so long can go on, though what no customer needs may be sick."""
+        """Return whether a caller may stop waiting. Non-vital members are only waited for until `NOT_VITAL_S`."""
         return self.health == HEALTHY or (self.serving and waited_s > NOT_VITAL_S)
 
     def as_json(self) -> dict[str, Any]:
@@ -77,49 +77,51 @@ class Status:
 
 def judge(design: Design, readings: Mapping[Member, Reading]) -> Status:
     """Return the status of a cluster from the reading of every member; a missing one counts as unknown."""
-    whole = {each: readings.get(each, NOT_ASKED) for each in design.members}
+    all_readings = {member: readings.get(member, NOT_ASKED) for member in design.members}
     if design.spec.sites and not design.spec.site:
-        return _of_sites(design, whole)
+        return _of_sites(design, all_readings)
     violations = tuple(
-        sentence
+        violation
         for name, component in design.components.items()
-        for sentence in component.leading.violations({each: whole[each] for each in design.of(name)})
+        for violation in component.leading.violations({member: all_readings[member] for member in design.of(name)})
     )
-    vital = {each: reading for each, reading in whole.items() if design.components[each.component].vital}
+    vital = {member: reading for member, reading in all_readings.items() if design.components[member.component].vital}
     health = UNSAFE if violations else _health(design, vital)
-    well = all(reading.state is State.OK and GRAVE.isdisjoint(reading.warnings) for reading in whole.values())
+    all_ok = all(
+        reading.state is State.OK and GRAVE.isdisjoint(reading.warnings) for reading in all_readings.values()
+    )
     return Status(
         cluster=design.spec.name,
         digest=design.digest,
-        health=DEGRADED if health == HEALTHY and not well else health,
+        health=DEGRADED if health == HEALTHY and not all_ok else health,
         serving=health == HEALTHY,
         vip=design.spec.entry.vip or "",
-        vip_holder=next((each.host for each, reading in whole.items() if reading.role == "holder"), ""),
-        members=tuple(whole.items()),
+        vip_holder=next((member.host for member, reading in all_readings.items() if reading.role == "holder"), ""),
+        members=tuple(all_readings.items()),
         violations=violations,
     )
 
 
 def newest_term(readings: Mapping[Member, Reading]) -> Term:
-    """Return the greatest term that a reading names; one of no site when none does."""
-    told = (each.facts for each in readings.values() if SITE in each.facts)
-    return max((Term(int(facts[TERM]), facts[SITE]) for facts in told), default=Term(0, ""))
+    """Return the highest term in any reading, or term 0 without a site if no reading has one."""
+    term_facts = (reading.facts for reading in readings.values() if SITE in reading.facts)
+    return max((Term(int(facts[TERM]), facts[SITE]) for facts in term_facts), default=Term(0, ""))
 
 
 def _of_sites(design: Design, readings: Mapping[Member, Reading]) -> Status:
-    """Return the status of the site in charge. What ails the other one makes it degraded, unless that is unsafe."""
+    """Return the status of the site in charge. Problems at the standby make it degraded, violations unsafe."""
     term = newest_term(readings)
-    names = sorted((each.name for each in design.spec.sites), key=lambda name: name != term.site)
+    names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
     active, standby = (judge(design.at(name), readings) for name in names)
-    here, there = (
-        {layer for _, reading in each.members for layer in reading.facts.get(WRITING, "").split(", ") if layer}
-        for each in (active, standby)
+    active_writes, standby_writes = (
+        {layer for _, reading in status.members for layer in reading.facts.get(WRITING, "").split(", ") if layer}
+        for status in (active, standby)
     )
-    both = (f"both sites write to {layer}" for layer in sorted(here & there))
-    violations = (*active.violations, *standby.violations, *both)
-    ready = standby.health == HEALTHY and not any(each.facts.get(NOT_READY) for each in readings.values())
+    double_writes = (f"both sites write to {layer}" for layer in sorted(active_writes & standby_writes))
+    violations = (*active.violations, *standby.violations, *double_writes)
+    ready = standby.health == HEALTHY and not any(reading.facts.get(NOT_READY) for reading in readings.values())
     health = DEGRADED if active.health == HEALTHY and not ready else active.health
-    facts = (each for _, reading in standby.members for each in reading.facts.items())
+    facts = (fact for _, reading in standby.members for fact in reading.facts.items())
     return replace(
         active,
         digest=design.digest,
@@ -133,48 +135,48 @@ def _of_sites(design: Design, readings: Mapping[Member, Reading]) -> Status:
 
 
 def irreplaceable(design: Design, host: str, readings: Mapping[Member, Reading]) -> tuple[str, ...]:
-    """Say why an empty machine cannot take the place of a host now, a sentence for each engine that objects."""
-    found, design = [], design.at(design.spec.host(host).site)
+    """Return why an empty machine cannot replace a host now: one sentence for each engine that objects."""
+    reasons, design = [], design.at(design.spec.host(host).site)
     for member in design.on(host):
-        others = {each: readings[each] for each in design.of(member.component) if each != member}
+        others = {peer: readings[peer] for peer in design.of(member.component) if peer != member}
         if reason := design.components[member.component].leading.irreplaceable(others):
-            found.append(f"{member.name}: {reason}")
-    return tuple(found)
+            reasons.append(f"{member.name}: {reason}")
+    return tuple(reasons)
 
 
 def _health(design: Design, readings: Mapping[Member, Reading]) -> str:
     """Return the health that follows from the members that customers depend on."""
     if all(reading.state is State.UNKNOWN or reading.facts == UNREACHABLE for reading in readings.values()):
-        # Nobody answers: that may be our own network as well.
+        # No host answers, which may also be a fault in the operator's network.
         return UNKNOWN
     components = {member.component for member in readings}
     if any(_all_in(design, name, readings, State.DOWN) for name in components):
         return DOWN
     if any(_all_in(design, name, readings, State.DOWN, State.UNKNOWN) for name in components):
-        # Who is late with an answer may serve all the same.
+        # A member that answers too late may still be serving.
         return UNKNOWN
-    # Every member may be well while nobody holds the floating address: just after a start, or by a fault.
-    held = not design.spec.entry.vip or any(reading.role == "holder" for reading in readings.values())
-    return HEALTHY if held and all(reading.state is State.OK for reading in readings.values()) else DEGRADED
+    # All members may be healthy while none holds the floating address: just after a start, or through a fault.
+    vip_ok = not design.spec.entry.vip or any(reading.role == "holder" for reading in readings.values())
+    return HEALTHY if vip_ok and all(reading.state is State.OK for reading in readings.values()) else DEGRADED
 
 
 def _all_in(design: Design, component: str, readings: Mapping[Member, Reading], *states: State) -> bool:
-    return all(readings[each].state in states for each in design.of(component))
+    return all(readings[member].state in states for member in design.of(component))
 
 
 def what_is_wrong(status: Status | None) -> str:
-    """Return what is wrong in a few words, for somebody who waits; None: no answer has come yet."""
+    """Summarize the cluster's problems for a progress message. ``status`` is None before the first answer."""
     if status is None:
         return "nobody has answered yet"
-    sick = [
+    problems = [
         f"{member.name}: {reading.reason or reading.state}"
         for member, reading in status.members
         if reading.state is not State.OK
     ]
-    warnings = ((member, each) for member, reading in status.members for each in reading.warnings.items())
-    sick += [f"{member.name}: {text}" for member, (code, text) in warnings if code in GRAVE]
-    more = f" and {len(sick) - 2} more" if len(sick) > 2 else ""
-    return "; ".join([*status.violations, *sick[:2]]) + more or status.health
+    warnings = ((member, warning) for member, reading in status.members for warning in reading.warnings.items())
+    problems += [f"{member.name}: {text}" for member, (code, text) in warnings if code in GRAVE]
+    suffix = f" and {len(problems) - 2} more" if len(problems) > 2 else ""
+    return "; ".join([*status.violations, *problems[:2]]) + suffix or status.health
 
 
 def warned(reading: Reading, code: Code, text: str) -> Reading:
@@ -184,5 +186,5 @@ def warned(reading: Reading, code: Code, text: str) -> Reading:
 
 def unreachable(members: Iterable[Member], reason: str) -> Mapping[Member, Reading]:
     """Return the readings of members whose host does not answer."""
-    silent = Reading(State.DOWN, reason=f"host unreachable: {reason}", facts=UNREACHABLE)
-    return dict.fromkeys(members, silent)
+    reading = Reading(State.DOWN, reason=f"host unreachable: {reason}", facts=UNREACHABLE)
+    return dict.fromkeys(members, reading)

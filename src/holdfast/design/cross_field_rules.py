@@ -1,4 +1,4 @@
-"""Rules between the fields of ``cluster.yaml``: addresses, the hosts of layers, promises. For sites: `sites`."""
+"""Rules that span fields of ``cluster.yaml``: addresses, layer hosts, promises. Rules for sites are in `sites`."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -15,7 +15,7 @@ Addresses = Mapping[str, str]
 
 
 def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
-    """Yield what does not fit together in a document; ``data``: as it was written."""
+    """Yield a fault for each inconsistency between a document's fields. ``data`` is the document as written."""
     for key in ("hosts", "layers"):
         if data.get(key) == {}:
             yield FieldError((key,), f"{key} is empty", f"a cluster needs at least one {key[:-1]}")
@@ -27,8 +27,10 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
         message = f"duplicate address {address}: host {owner} has it already"
         hint = "give it another address inside the tunnel" if document.wireguard else "every host has its own"
         yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
-    # A host that names a site may lie in another network: what is missing then is `sites`.
-    if not document.sites and not any(isinstance(each, HostEntry) and each.site for each in document.hosts.values()):
+    # A host that names a site may be in another network; the real fault then is the missing `sites` key.
+    if not document.sites and not any(
+        isinstance(entry, HostEntry) and entry.site for entry in document.hosts.values()
+    ):
         yield from misplaced(network, document.network is not None, addresses)
     if document.mail and bool(document.mail.user) != bool(document.mail.password):
         yield FieldError(("mail",), "mail: a user needs a password, and a password a user", "give both or none")
@@ -39,34 +41,36 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
 
 def addresses_of(document: Document) -> Addresses:
     """Return the address of each host, in whichever form it is written."""
-    found = {name: entry.address if isinstance(entry, HostEntry) else entry for name, entry in document.hosts.items()}
-    return {name: address for name, address in found.items() if address}
+    addresses = {
+        name: entry.address if isinstance(entry, HostEntry) else entry for name, entry in document.hosts.items()
+    }
+    return {name: address for name, address in addresses.items() if address}
 
 
 def network_of(given: IPv4Network | None, addresses: Addresses) -> IPv4Network:
-    """Return the network of the cluster: the one given, when a host is in it, else the /24 of most hosts.
+    """Return the cluster's network: ``given`` if a host is in it, otherwise the /24 with the most hosts.
 
-    In a good file that is the /24 of every host; in another one the stranger is found, and not all others.
+    In a valid file all hosts are in that /24. In an invalid one, only the outlier is reported, not all other hosts.
     """
-    if given is not None and (not addresses or any(IPv4Address(each) in given for each in addresses.values())):
+    if given is not None and (not addresses or any(IPv4Address(address) in given for address in addresses.values())):
         return given
-    found = Counter(IPv4Network(f"{addresses[name]}/24", strict=False) for name in sorted(addresses))
-    return found.most_common(1)[0][0] if found else IPv4Network("192.0.2.0/24")
+    subnet_counts = Counter(IPv4Network(f"{addresses[name]}/24", strict=False) for name in sorted(addresses))
+    return subnet_counts.most_common(1)[0][0] if subnet_counts else IPv4Network("192.0.2.0/24")
 
 
-def misplaced(network: IPv4Network, given: bool, addresses: Addresses) -> Iterator[FieldError]:
-    """Yield a fault for every address that is not one of a host in the network."""
+def misplaced(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldError]:
+    """Yield a fault for each address that is not a usable host address in the network."""
     for name, text in sorted(addresses.items()):
         address, path, subject = IPv4Address(text), ("hosts", name, "address"), f"address {text} of host {name}"
         if address not in network:
-            yield FieldError(path, f"{subject} is outside the network {network}", _wider(given, addresses))
+            yield FieldError(path, f"{subject} is outside the network {network}", _wider(is_explicit, addresses))
         elif address in (network.network_address, network.broadcast_address):
             kind = "network" if address == network.network_address else "broadcast"
             yield FieldError(path, f"{subject} is the {kind} address of {network}", "take another one")
 
 
-def _wider(given: bool, addresses: Addresses) -> str:
-    if given:
+def _wider(is_explicit: bool, addresses: Addresses) -> str:
+    if is_explicit:
         return "every host must lie inside network"
     low, high = min(map(IPv4Address, addresses.values())), max(map(IPv4Address, addresses.values()))
     bits = (int(low) ^ int(high)).bit_length()
@@ -75,12 +79,12 @@ def _wider(given: bool, addresses: Addresses) -> str:
     return f"by default it is the /24 of the hosts; write network: {IPv4Network((int(low), 32 - bits), strict=False)}"
 
 
-def unknown_hosts(layer: str, hosts: tuple[str, ...], known: frozenset[str]) -> Iterator[FieldError]:
-    """Yield a fault for every host of a layer that the document does not know, or that is listed twice."""
+def unknown_hosts(layer: str, hosts: tuple[str, ...], known_hosts: frozenset[str]) -> Iterator[FieldError]:
+    """Yield a fault for each host of a layer that is not defined in the document, or is listed twice."""
     for index, name in enumerate(hosts):
         path = ("layers", layer, "hosts", index)
-        if name not in known:
+        if name not in known_hosts:
             message = f"host {name!r} of layer {layer} is not in hosts"
-            yield FieldError(path, message, did_you_mean(name, known), about=name)
+            yield FieldError(path, message, did_you_mean(name, known_hosts), about=name)
         elif name in hosts[:index]:
             yield FieldError(path, f"host {name} is listed twice in layer {layer}", "remove one")

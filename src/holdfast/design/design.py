@@ -1,4 +1,4 @@
-"""Design: the whole cluster as one frozen value, named by the digest of its content."""
+"""Design: the whole cluster as one frozen value, identified by the digest of its content."""
 
 import json
 from collections.abc import Callable, Mapping
@@ -44,10 +44,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Design:
-    """Members, bindings, flows, order and parts of a cluster. Asks no server anything; holds no secret.
+    """The members, bindings, flows, start order and parts of a cluster. It contacts no server and holds no secret.
 
-    ``components``: what the members of a name are. They are called like their component, or like their layer when the
-    file gives that a name of its own. ``registry``: all components that it could have used.
+    ``components`` maps a member name to its component. Members are named after their component, or after their layer
+    if that has a custom name. ``registry`` has all available components, used or not.
     """
 
     spec: Spec
@@ -76,10 +76,10 @@ class Design:
         return self.digest[:12]
 
     def as_json(self) -> dict[str, Any]:
-        """Return the design as plain data (what the digest is taken of)."""
+        """Return the design as plain data, from which the digest is computed."""
         return {
             "cluster": self.spec.name,
-            "hosts": [{key: each for key, each in asdict(host).items() if each} for host in self.spec.hosts],
+            "hosts": [{key: value for key, value in asdict(host).items() if value} for host in self.spec.hosts],
             "promises": plain(self.spec.promises),
             "stages": [list(stage) for stage in self.stages],
             "flows": [asdict(flow) for flow in self.flows],
@@ -90,52 +90,57 @@ class Design:
         """Return the part of the design that runs at one site; the same design for ""."""
         if not site:
             return self
-        own = {member: context for member, context in self.contexts.items() if context.host.site == site}
-        names, hosts = {member.component for member in own}, {member.host for member in own}
+        contexts = {member: context for member, context in self.contexts.items() if context.host.site == site}
+        names, hosts = {member.component for member in contexts}, {member.host for member in contexts}
         stages = (tuple(name for name in stage if name in names) for stage in self.stages)
         return replace(
             self,
             spec=self.spec.at(site),
-            components={name: each for name, each in self.components.items() if name in names},
-            declarations={member: self.declarations[member] for member in own},
-            bindings=tuple(each for each in self.bindings if each.client in own and each.server in own),
+            components={name: component for name, component in self.components.items() if name in names},
+            declarations={member: self.declarations[member] for member in contexts},
+            bindings=tuple(
+                binding for binding in self.bindings if binding.client in contexts and binding.server in contexts
+            ),
             flows=tuple(flow for flow in self.flows if flow.target in hosts),
             stages=tuple(filter(None, stages)),
-            contexts=own,
-            parts={member: self.parts[member] for member in own},
+            contexts=contexts,
+            parts={member: self.parts[member] for member in contexts},
         )
 
     def on(self, host: str) -> tuple[Member, ...]:
         """Return the members of a host in the order they start."""
         order = {name: index for index, stage in enumerate(self.stages) for name in stage}
-        found = (member for member in self.members if member.host == host)
-        return tuple(sorted(found, key=lambda member: (order[member.component], member)))
+        members = (member for member in self.members if member.host == host)
+        return tuple(sorted(members, key=lambda member: (order[member.component], member)))
 
     def of(self, component: str) -> tuple[Member, ...]:
         """Return the members of a component, sorted by host."""
         return tuple(member for member in self.members if member.component == component)
 
     def serving(self, layer: str) -> str:
-        """Return what the members are called that serve a layer, or the first of a kind; "" when there is none."""
-        found = self.spec.layers.get(layer) or next(iter(self.spec.of_kind(layer)), None)
-        return bind.called(found) if found else ""
+        """Return the name of the members that serve a layer, or the first layer of a kind; "" if there is none."""
+        match = self.spec.layers.get(layer) or next(iter(self.spec.of_kind(layer)), None)
+        return bind.called(match) if match else ""
 
-    def by_host(self, power: Callable[[Component], Callable[[Context], T | None] | None]) -> dict[str, T]:
-        """Return what members make by a power that few have, by host; without those that make nothing."""
-        makers = ((context, power(self.components[member.component])) for member, context in self.contexts.items())
-        found = {context.host.name: make(context) for context, make in makers if make}
-        return {host: made for host, made in found.items() if made is not None}
+    def by_host(self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]) -> dict[str, T]:
+        """Call an optional component hook for each member that has it; return the results by host, except None."""
+        hooks = ((context, get_hook(self.components[member.component])) for member, context in self.contexts.items())
+        results = {context.host.name: hook(context) for context, hook in hooks if hook}
+        return {host: result for host, result in results.items() if result is not None}
 
     def state_copies(self) -> tuple[StateCopy, ...]:
-        """Return where the cluster's own state is kept outside of it."""
-        one = {(member.component, each.host.site): each for member, each in self.contexts.items()}
-        found = (self.components[name].backups.state_copies(each.spec, each.layer) for (name, _), each in one.items())
-        return tuple(copy for each in found for copy in each)
+        """Return the off-site locations of the cluster's state."""
+        per_site = {(member.component, context.host.site): context for member, context in self.contexts.items()}
+        copy_groups = (
+            self.components[name].backups.state_copies(context.spec, context.layer)
+            for (name, _), context in per_site.items()
+        )
+        return tuple(copy for copies in copy_groups for copy in copies)
 
     def packages(self) -> tuple[str, ...]:
         """Return the names of the Debian packages that any machine needs for the design, sorted."""
-        found = (part for parts in self.parts.values() for part in parts if isinstance(part, Package))
-        return tuple(sorted({each.name for each in found if not each.physical_only}))
+        packages = (part for parts in self.parts.values() for part in parts if isinstance(part, Package))
+        return tuple(sorted({package.name for package in packages if not package.physical_only}))
 
     def commands_ahead(self) -> tuple[tuple[str, ...], ...]:
         """Return the commands of steps that need nothing but Debian's packages, each once, sorted."""
@@ -144,52 +149,52 @@ class Design:
 
     def secrets(self) -> tuple[Secret, ...]:
         """Return every generated password that the design names, each once."""
-        found = {part for parts in self.parts.values() for part in parts if isinstance(part, Secret)}
-        return tuple(sorted(found, key=lambda part: part.name))
+        secrets = {part for parts in self.parts.values() for part in parts if isinstance(part, Secret)}
+        return tuple(sorted(secrets, key=lambda part: part.name))
 
     def key_pairs(self) -> tuple[KeyPair, ...]:
-        """Return the keys that hosts make for themselves."""
+        """Return the key pairs that hosts generate themselves."""
         return tuple(part for parts in self.parts.values() for part in parts if isinstance(part, KeyPair))
 
     def certificates(self) -> tuple[Certificate, ...]:
         """Return every certificate of the cluster's own CAs, each once."""
-        found = {part for parts in self.parts.values() for part in parts if isinstance(part, Certificate)}
-        return tuple(sorted(found, key=lambda part: part.name))
+        certificates = {part for parts in self.parts.values() for part in parts if isinstance(part, Certificate)}
+        return tuple(sorted(certificates, key=lambda part: part.name))
 
 
 _JSON = {str, int, float, bool, type(None)}
 
 
-def plain(thing: Any) -> Any:
-    """Return a value as JSON data; a part says its kind."""
-    if type(thing) in _JSON:
-        # Nearly all of a design is that, and the questions below take longer.
-        return thing
-    if isinstance(thing, Enum):
-        return thing.name.lower()
-    if is_dataclass(thing) and not isinstance(thing, type):
-        data = {field.name: plain(getattr(thing, field.name)) for field in fields(thing)}
-        return {"kind": type(thing).__name__.lower()} | data
-    if isinstance(thing, Mapping):
-        return {str(key): plain(each) for key, each in sorted(thing.items())}
-    return [plain(each) for each in thing] if isinstance(thing, (tuple, list)) else thing
+def plain(value: Any) -> Any:
+    """Convert a value to JSON data. A dataclass gets its class name under ``kind``."""
+    if type(value) in _JSON:
+        # Fast path: nearly all values in a design are scalars.
+        return value
+    if isinstance(value, Enum):
+        return value.name.lower()
+    if is_dataclass(value) and not isinstance(value, type):
+        data = {field.name: plain(getattr(value, field.name)) for field in fields(value)}
+        return {"kind": type(value).__name__.lower()} | data
+    if isinstance(value, Mapping):
+        return {str(key): plain(item) for key, item in sorted(value.items())}
+    return [plain(item) for item in value] if isinstance(value, (tuple, list)) else value
 
 
 def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -> Design:
-    """Design a cluster. Raises BindError when needs and offers do not meet, ValueError for a broken component."""
-    known = registry() if components is None else components
-    sites = [(each, bind.place(each, known)) for each in spec.by_site]
+    """Design a cluster. Raises BindError if needs and offers do not match, ValueError for a broken component."""
+    available = registry() if components is None else components
+    sites = [(site_spec, bind.place(site_spec, available)) for site_spec in spec.by_site]
     instances = bind.joined(placed for _, placed in sites)
-    declarations = dict(sorted(each for site in sites for each in bind.declare(*site).items()))
-    homes = {host.name: site for site in sites for host in site[0].hosts}
+    declarations = dict(sorted(item for site in sites for item in bind.declare(*site).items()))
+    site_by_host = {host.name: site for site in sites for host in site[0].hosts}
     bindings = bind.bindings(spec, instances, declarations)
     flows = bind.flows(spec, declarations, bindings)
     rules = {host.name: outgoing(spec, host.name, declarations, bindings) for host in spec.hosts}
-    by_client = grouped((each.client, each) for each in bindings)
-    accounts = grouped((each.server, each.need.account) for each in bindings if each.need.account)
+    by_client = grouped((binding.client, binding) for binding in bindings)
+    accounts = grouped((binding.server, binding.need.account) for binding in bindings if binding.need.account)
     contexts = {
         member: Context(
-            spec=own,
+            spec=site_spec,
             host=spec.host(member.host),
             member=member,
             layer=placed[member.component].layer,
@@ -201,7 +206,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             identities=bind.identities(declarations, member.host),
         )
         for member in declarations
-        for own, placed in (homes[member.host],)
+        for site_spec, placed in (site_by_host[member.host],)
     }
     stages = bind.stages(instances, bindings)
     parts = _build(instances, contexts, stages)
@@ -209,26 +214,28 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     _refuse_unknown_values(parts)
     return Design(
         spec=spec,
-        components=MappingProxyType({name: each.component for name, each in instances.items()}),
+        components=MappingProxyType({name: instance.component for name, instance in instances.items()}),
         declarations=MappingProxyType(declarations),
         bindings=bindings,
         flows=flows,
         stages=stages,
         contexts=MappingProxyType(contexts),
         parts=MappingProxyType(parts),
-        registry=known,
+        registry=available,
     )
 
 
 def _build(
     instances: bind.Instances, contexts: Mapping[Member, Context], stages: tuple[tuple[str, ...], ...]
 ) -> dict[Member, tuple[Part, ...]]:
-    """Return the parts of every member: its own, and those by which it looks after the others on its host."""
+    """Return the parts of every member, including those that monitor the other members on its host."""
     parts = {member: instances[member.component].component.build(context) for member, context in contexts.items()}
     neighbours: dict[str, list[Neighbour]] = {}
-    for each in (instances[name] for stage in stages for name in stage):
-        for member in (Member(each.name, host) for host in each.hosts):
-            neighbours.setdefault(member.host, []).append(_neighbour(each.component, contexts[member], parts[member]))
+    for instance in (instances[name] for stage in stages for name in stage):
+        for member in (Member(instance.name, host) for host in instance.hosts):
+            neighbours.setdefault(member.host, []).append(
+                _neighbour(instance.component, contexts[member], parts[member])
+            )
     for member, context in contexts.items():
         if look_after := instances[member.component].component.monitoring.look_after:
             parts[member] += look_after(context, tuple(neighbours[member.host]))
@@ -252,32 +259,36 @@ def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> 
 
 
 def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
-    known = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
-    for part in (part for own in parts.values() for part in own):
+    declared = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
+    for part in (part for member_parts in parts.values() for part in member_parts):
         if isinstance(part, Secret):
-            known |= {part.name, old(part.name), new(part.name)}
+            declared |= {part.name, old(part.name), new(part.name)}
         elif isinstance(part, KeyPair):
-            known.add(part.name)
+            declared.add(part.name)
         elif isinstance(part, Certificate):
-            known |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
-    for member, own in parts.items():
-        for part in own:
-            if isinstance(part, File) and (missing := values_in(part.content) - known):
+            declared |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
+    for member, member_parts in parts.items():
+        for part in member_parts:
+            if isinstance(part, File) and (missing := values_in(part.content) - declared):
                 raise ValueError(f"{part.path} of {member.name} names values nobody declares: {sorted(missing)}")
 
 
 def problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:
-    """Return the faults of a spec that only the engines know."""
-    known = registry() if components is None else components
-    placed = ((site, each) for site in spec.by_site for each in bind.place(site, known).values())
-    return tuple(fault for site, each in placed for fault in each.component.rules.check(site, each.layer))
+    """Return the faults that the engines' own rules find in a spec."""
+    available = registry() if components is None else components
+    placed = ((site, instance) for site in spec.by_site for instance in bind.place(site, available).values())
+    return tuple(fault for site, instance in placed for fault in instance.component.rules.check(site, instance.layer))
 
 
 def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
-    """Return the weaknesses of a valid spec, as every engine sees them; with sites, those of the first one."""
-    known = registry() if components is None else components
-    general, spec = general_weaknesses(spec, known), spec.by_site[0]
-    instances = bind.place(spec, known)
-    own = (finding for each in instances.values() for finding in each.component.rules.weaknesses(spec, each.layer))
-    # Engines say the same of each layer that is one in the file.
-    return tuple(dict.fromkeys((*own, *unreachable_layers(spec, instances), *general)))
+    """Return the general and engine-specific weaknesses of a valid spec. Engines check only the first site."""
+    available = registry() if components is None else components
+    general, spec = general_weaknesses(spec, available), spec.by_site[0]
+    instances = bind.place(spec, available)
+    engine_findings = (
+        finding
+        for instance in instances.values()
+        for finding in instance.component.rules.weaknesses(spec, instance.layer)
+    )
+    # A layer that was split for each application yields the same finding several times.
+    return tuple(dict.fromkeys((*engine_findings, *unreachable_layers(spec, instances), *general)))

@@ -1,4 +1,4 @@
-"""The form of ``cluster.yaml``: the one source of its checks, its JSON Schema and its reference page."""
+"""The models of ``cluster.yaml``: the single source of its validation, its JSON Schema and its reference page."""
 
 import math
 import re
@@ -16,7 +16,7 @@ from holdfast.model.ssh_keys import public_key
 CLUSTER_NAME = "[a-z][a-z0-9-]{0,30}"
 HOST_NAME = "[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
 LAYER_NAME = "[a-z]([a-z0-9-]{0,22}[a-z0-9])?"
-# What the hosts file of every machine says already.
+# Names that every machine's hosts file already defines.
 LOCAL_NAMES = {"localhost", "ip6-localhost", "ip6-loopback", "ip6-allnodes", "ip6-allrouters"}
 DURATION = r"([0-9]+(\.[0-9]+)?) *(ms|s|m|h)"
 YEAR_S = 366 * 86400.0
@@ -24,19 +24,19 @@ _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 def seconds(value: Any) -> float:
-    """Return a duration in seconds: a number of them, or text with a unit (ms, s, m, h). Raises ValueError."""
+    """Parse a duration into seconds: a number of seconds, or text with a unit (ms, s, m, h). Raises ValueError."""
     value_s = math.nan
     if isinstance(value, int | float) and not isinstance(value, bool):
         value_s = float(value)
-    elif isinstance(value, str) and (found := re.fullmatch(DURATION, value)):
-        value_s = float(found[1]) * _UNIT_S[found[3]]
+    elif isinstance(value, str) and (match := re.fullmatch(DURATION, value)):
+        value_s = float(match[1]) * _UNIT_S[match[3]]
     if not 0 <= value_s <= YEAR_S:
         raise WordError("must be a duration such as 30s, 500ms or 2m" + ", a year at most" * (value_s > YEAR_S))
     return value_s
 
 
 def duration(value_s: float) -> str:
-    """Return seconds as the shortest text that `seconds` reads back: ``30s``, ``500ms``, ``4h``."""
+    """Format seconds as short text that `seconds` can parse: ``30s``, ``500ms``, ``4h``."""
     if math.isinf(value_s):
         return "unbounded"
     if value_s and value_s % _UNIT_S["h"] == 0:
@@ -45,29 +45,29 @@ def duration(value_s: float) -> str:
 
 
 def network(value: Any) -> IPv4Network:
-    """Return an IPv4 network of 4 to 2^24 addresses. Raises ValueError in words."""
+    """Parse an IPv4 network of 4 to 2^24 addresses. Raises ValueError with a message for the user."""
     try:
-        found = IPv4Network(value if isinstance(value, str) else "", strict=False)
+        parsed = IPv4Network(value if isinstance(value, str) else "", strict=False)
     except ValueError:
         raise ValueError("must be an IPv4 network such as 10.0.0.0/24") from None
-    if not 8 <= found.prefixlen <= 30:
-        raise ValueError(f"must have a prefix from /8 to /30, not /{found.prefixlen}")
-    if str(found) != value:
-        raise ValueError(f"must be written as the network itself: {found}")
-    return found
+    if not 8 <= parsed.prefixlen <= 30:
+        raise ValueError(f"must have a prefix from /8 to /30, not /{parsed.prefixlen}")
+    if str(parsed) != value:
+        raise ValueError(f"must be written as the network itself: {parsed}")
+    return parsed
 
 
 def cluster_name(value: str) -> str:
-    """Return the name of a cluster. Raises WordError."""
+    """Validate and return a cluster name. Raises WordError."""
     if re.fullmatch(CLUSTER_NAME, value):
         return value
-    near = re.sub("[^a-z0-9]+", "-", value.lower()).strip("-")[:31]
-    hint = f"write {near}" if re.fullmatch(CLUSTER_NAME, near) else ""
+    suggestion = re.sub("[^a-z0-9]+", "-", value.lower()).strip("-")[:31]
+    hint = f"write {suggestion}" if re.fullmatch(CLUSTER_NAME, suggestion) else ""
     raise WordError(f"must be at most 31 of a-z, 0-9 and '-', beginning with a letter, not {shown(value)}", hint)
 
 
 def host_name(value: str) -> str:
-    """Return a name that a server can have in the cluster. Raises WordError."""
+    """Validate and return a host name. Raises WordError."""
     if value in ("layers", "promises", "drills"):
         raise WordError("is a section of the file, not a host", "begin it in the first column")
     if value in LOCAL_NAMES:
@@ -80,27 +80,27 @@ def host_name(value: str) -> str:
 
 
 def layer_name(value: str) -> str:
-    """Return a name that a layer can have; units, users and folders are named after it. Raises WordError."""
+    """Validate and return a layer name, after which units, users and folders are named. Raises WordError."""
     if re.fullmatch(LAYER_NAME, value):
         return value
-    near = re.sub("[^a-z0-9]+", "-", value.lower())[:24].strip("-")
-    hint = f"write {near}" if re.fullmatch(LAYER_NAME, near) else ""
+    suggestion = re.sub("[^a-z0-9]+", "-", value.lower())[:24].strip("-")
+    hint = f"write {suggestion}" if re.fullmatch(LAYER_NAME, suggestion) else ""
     raise WordError("must be at most 24 of a-z, 0-9 and '-', beginning with a letter", hint)
 
 
 def durability(value: Any) -> Durability:
-    """Return a durability by its name, also as ``maximum availability``. Raises ValueError in words."""
-    word = re.sub(r"^max(imum)?[ _-]", "", value.strip().lower()) if isinstance(value, str) else ""
-    if word not in set(Durability):
-        given = f", not {shown(value)}" if isinstance(value, str) else ""
-        raise ValueError(f"must be one of {', '.join(Durability)}{given}")
-    return Durability(word)
+    """Parse a durability name, also in the form ``maximum availability``. Raises ValueError."""
+    name = re.sub(r"^max(imum)?[ _-]", "", value.strip().lower()) if isinstance(value, str) else ""
+    if name not in set(Durability):
+        suffix = f", not {shown(value)}" if isinstance(value, str) else ""
+        raise ValueError(f"must be one of {', '.join(Durability)}{suffix}")
+    return Durability(name)
 
 
-def _positive(why: str) -> Callable[[float], float]:
+def _positive(reason: str) -> Callable[[float], float]:
     def check(value_s: float) -> float:
         if value_s <= 0:
-            raise ValueError(f"must be more than 0: {why}")
+            raise ValueError(f"must be more than 0: {reason}")
         return value_s
 
     return check
@@ -115,7 +115,7 @@ Duration = Annotated[float, PlainValidator(seconds), WithJsonSchema(_DURATION_SC
 Rto = Annotated[Duration, AfterValidator(_positive("every failover takes some time"))]
 StopAfter = Annotated[Duration, AfterValidator(_positive("every drill would be stopped at once"))]
 Network = Annotated[IPv4Network, PlainValidator(network), WithJsonSchema({"type": "string"})]
-_DURABILITIES = [*map(str, Durability), *(f"maximum {each}" for each in Durability)]
+_DURABILITIES = [*map(str, Durability), *(f"maximum {level}" for level in Durability)]
 DurabilityName = Annotated[
     Durability, PlainValidator(durability), WithJsonSchema({"type": "string", "enum": _DURABILITIES})
 ]
@@ -134,7 +134,7 @@ Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rac
 User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
 KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ stands for your own folder only")]
-# These reach the command line of ssh, and by a ProxyCommand a shell.
+# These values reach ssh's command line, and a shell through ProxyCommand.
 _SSH_NAME = r"\w[\w.-]*"
 Destination = Annotated[
     str,

@@ -1,4 +1,4 @@
-"""What can be understood of a document, good or not, so that all of its faults are found at once."""
+"""Interpret as much of a document as possible, valid or not, so that all its faults are reported at once."""
 
 import math
 import re
@@ -28,9 +28,9 @@ _STAND_INS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}}
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """The spec as far as it goes, the faults found so far, and the layers that could not be understood.
+    """A possibly incomplete spec, the faults found so far, and the layers that could not be parsed (``broken``).
 
-    A host whose entry is faulty stands in the spec with an unused address.
+    A host with a faulty entry gets an unused placeholder address in the spec.
     """
 
     spec: Spec
@@ -40,14 +40,14 @@ class Draft:
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """What a document may name: components, the engines of every layer, and the keys of every mapping."""
+    """The names that a document may use: components, the engines of each kind, and the keys of each mapping."""
 
     components: Mapping[str, Component]
     engines: Mapping[str, tuple[str, ...]]
     known: Known
 
     def known_in(self, layer: str, engine: Component) -> Known:
-        """Return what tells the keys of every mapping; those of one layer are the options of its engine."""
+        """Return a lookup of each mapping's valid keys, in which ``layer`` has the options of ``engine``."""
 
         def known(path: Path) -> frozenset[str]:
             if path == ("layers", layer):
@@ -57,129 +57,143 @@ class Served:
         return known
 
     def called(self, word: str) -> Component | None:
-        """Return the engine that a word stands for, whatever its capitals and its version."""
+        """Return the engine that a word refers to, ignoring case and any version suffix."""
         name = re.split("[^a-z]", word.lower())[0]
         return next(
-            (each for each in self.components.values() if each.kind and name in (each.name, *each.aliases)), None
+            (
+                component
+                for component in self.components.values()
+                if component.kind and name in (component.name, *component.aliases)
+            ),
+            None,
         )
 
 
 def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
-    """Return what a document's plain data amounts to."""
-    served = _served(components)
-    document, formal = validate(Document, data, (), served.known, _STAND_INS)
+    """Return the draft of a document, given as plain data."""
+    catalog = _served(components)
+    document, field_faults = validate(Document, data, (), catalog.known, _STAND_INS)
     assert document is not None, "stand-ins make a document of anything"
     document = tunnelled(document)
-    names, declared = frozenset(_mapping(data, "hosts")), _mapping(data, "layers")
-    found = {
-        name: _layer(name, declared[name], document.layers.get(name), names, served) for name in sorted(declared)
+    host_names, raw_layers = frozenset(_mapping(data, "hosts")), _mapping(data, "layers")
+    parsed = {
+        name: _layer(name, raw_layers[name], document.layers.get(name), host_names, catalog)
+        for name in sorted(raw_layers)
     }
-    layers = {name: layer for name, (layer, _) in found.items() if layer}
-    of_layers = (fault for _, faults in found.values() for fault in faults)
-    spec, of_sites = _spec(document, names, layers), tuple(site_faults(document))
-    if document.sites and not of_sites:
+    layers = {name: layer for name, (layer, _) in parsed.items() if layer}
+    layer_faults = (fault for _, faults in parsed.values() for fault in faults)
+    spec, site_errors = _spec(document, host_names, layers), tuple(site_faults(document))
+    if document.sites and not site_errors:
         spec = with_sites(spec, document)
-        of_sites = tuple(unfit(spec, document, components))
-    # Public addresses lie in no common network either, which would only hide the cause.
-    between = tuple(unencrypted_traffic(document)) or (*of_sites, *violations(document, data))
-    every = once((*formal, *of_layers, *tunnel_faults(document, data), *vips_inside_tunnel(spec), *between))
-    return Draft(spec, every, frozenset(declared) - frozenset(layers))
+        site_errors = tuple(unfit(spec, document, components))
+    # Public addresses also share no network, but reporting that would only hide the cause.
+    cross_faults = tuple(unencrypted_traffic(document)) or (*site_errors, *violations(document, data))
+    all_faults = once(
+        (*field_faults, *layer_faults, *tunnel_faults(document, data), *vips_inside_tunnel(spec), *cross_faults)
+    )
+    return Draft(spec, all_faults, frozenset(raw_layers) - frozenset(layers))
 
 
 def _mapping(data: Mapping[str, Any], key: str) -> Mapping[str, Any]:
-    found = data.get(key)
-    return found if isinstance(found, dict) else {}
+    value = data.get(key)
+    return value if isinstance(value, dict) else {}
 
 
 def _served(components: Mapping[str, Component]) -> Served:
     @cache
-    def made() -> Mapping[str, Any]:
-        # A good file needs no schema: it is made at the first fault.
+    def cached_schema() -> Mapping[str, Any]:
+        # Built at the first fault, because a valid file needs no schema.
         return schema(components)
 
-    return Served(components, engines(components), lambda path: keys_at(made(), path))
+    return Served(components, engines(components), lambda path: keys_at(cached_schema(), path))
 
 
 def _layer(
-    name: str, raw: Any, entry: LayerEntry | None, names: frozenset[str], served: Served
+    name: str, raw: Any, entry: LayerEntry | None, host_names: frozenset[str], catalog: Served
 ) -> tuple[Layer | None, list[FieldError]]:
-    given = raw.get("kind") if isinstance(raw, dict) else None
-    said = entry.kind if entry else given
-    if given is not None and not isinstance(said, str):
-        # A kind that is no text is a fault of form, which is told already.
+    raw_kind = raw.get("kind") if isinstance(raw, dict) else None
+    explicit_kind = entry.kind if entry else raw_kind
+    if raw_kind is not None and not isinstance(explicit_kind, str):
+        # Field validation has already reported a kind that is not a string.
         return None, []
-    kind = said or name
-    if wrong := list(_wrong_kind(name, kind, bool(said), served)):
-        return None, wrong
+    kind = explicit_kind or name
+    if kind_faults := list(_wrong_kind(name, kind, bool(explicit_kind), catalog)):
+        return None, kind_faults
     if not isinstance(raw, dict):
         return None, []
-    # Without any host the fault is not in the layer.
-    unknown = list(unknown_hosts(name, entry.hosts, names)) if entry and names else []
-    chosen = entry.engine if entry else raw.get("engine")
-    engine = served.engines[kind][0] if chosen is None else chosen
-    if engine not in served.engines[kind]:
-        return None, [*unknown, *_unknown_engine(name, kind, engine, served)]
-    own = {key: each for key, each in raw.items() if key not in LayerEntry.model_fields}
-    component = served.components[engine]
-    options, faults = validate(component.options, own, ("layers", name), served.known_in(name, component), {})
-    faults = [_of_another_engine(each, component, served) for each in faults]
-    if entry is None or options is None or not names.issuperset(entry.hosts):
-        return None, [*unknown, *faults]
-    hosts = tuple(sorted(set(entry.hosts) or names))
-    return Layer(name, kind, engine, hosts, options), [*unknown, *faults]
+    # If the file has no hosts at all, the fault is not the layer's.
+    host_faults = list(unknown_hosts(name, entry.hosts, host_names)) if entry and host_names else []
+    explicit_engine = entry.engine if entry else raw.get("engine")
+    engine = catalog.engines[kind][0] if explicit_engine is None else explicit_engine
+    if engine not in catalog.engines[kind]:
+        return None, [*host_faults, *_unknown_engine(name, kind, engine, catalog)]
+    raw_options = {key: value for key, value in raw.items() if key not in LayerEntry.model_fields}
+    component = catalog.components[engine]
+    options, faults = validate(
+        component.options, raw_options, ("layers", name), catalog.known_in(name, component), {}
+    )
+    faults = [_of_another_engine(fault, component, catalog) for fault in faults]
+    if entry is None or options is None or not host_names.issuperset(entry.hosts):
+        return None, [*host_faults, *faults]
+    hosts = tuple(sorted(set(entry.hosts) or host_names))
+    return Layer(name, kind, engine, hosts, options), [*host_faults, *faults]
 
 
-def _wrong_kind(name: str, kind: str, said: bool, served: Served) -> Iterator[FieldError]:
-    """Yield what is wrong with the name and the kind of a layer; names of kinds and engines mean just these."""
-    known = served.engines
-    # People call an application staging, and such a one cannot be confused with a copy: see `obstacle` there.
-    reserved = [each.name for each in served.components.values() if each.beside != "app"]
-    engine = served.called(kind)
+def _wrong_kind(name: str, kind: str, is_explicit: bool, catalog: Served) -> Iterator[FieldError]:
+    """Yield the faults in a layer's name and kind. The names of kinds and engines are reserved."""
+    kinds = catalog.engines
+    # "staging" is not reserved: it is a common application name, and `obstacle` prevents confusion with a copy.
+    reserved = [component.name for component in catalog.components.values() if component.beside != "app"]
+    engine = catalog.called(kind)
     choice = f"engine: {engine.name}" if engine and not engine.default else ""
-    if kind not in known and said:
-        hint = f"write kind: {engine.kind}{choice and f', {choice}'}" if engine else did_you_mean(kind, known)
+    if kind not in kinds and is_explicit:
+        hint = f"write kind: {engine.kind}{choice and f', {choice}'}" if engine else did_you_mean(kind, kinds)
         yield FieldError(("layers", name, "kind"), f"unknown kind {shown(kind)} of layer {name}", hint)
-    elif said and name != kind and (name in known or name in reserved):
+    elif is_explicit and name != kind and (name in kinds or name in reserved):
         message = f"a layer of kind {kind} cannot be called {name}"
         yield FieldError(("layers", name), message, "take another name", on_key=True)
-    elif kind not in known and engine and name in (engine.name, *engine.aliases):
+    elif kind not in kinds and engine and name in (engine.name, *engine.aliases):
         hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (choice and f": {{{choice}}}")
         yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
-    elif name in reserved and name not in known:
+    elif name in reserved and name not in kinds:
         hint = "take another name"
         yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
-    elif kind not in known:
-        hint = did_you_mean(name, known) if nearest(name, known) else f"say what it is by kind: {', '.join(known)}"
+    elif kind not in kinds:
+        hint = did_you_mean(name, kinds) if nearest(name, kinds) else f"say what it is by kind: {', '.join(kinds)}"
         yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
 
 
-def _unknown_engine(layer: str, kind: str, engine: object, served: Served) -> Iterator[FieldError]:
-    # An engine that is no text is a fault of form, which is told already.
+def _unknown_engine(layer: str, kind: str, engine: object, catalog: Served) -> Iterator[FieldError]:
+    # Field validation has already reported an engine that is not a string.
     if not isinstance(engine, str):
         return
-    hint = did_you_mean(engine, served.engines[kind])
-    if meant := served.called(engine):
-        elsewhere = f"that belongs in a layer of kind {meant.kind}; known here: {', '.join(served.engines[kind])}"
-        hint = f"the engine for that is {meant.name}: write {meant.name}" if meant.kind == kind else elsewhere
+    hint = did_you_mean(engine, catalog.engines[kind])
+    if intended := catalog.called(engine):
+        elsewhere = f"that belongs in a layer of kind {intended.kind}; known here: {', '.join(catalog.engines[kind])}"
+        hint = (
+            f"the engine for that is {intended.name}: write {intended.name}" if intended.kind == kind else elsewhere
+        )
     yield FieldError(("layers", layer, "engine"), f"unknown engine {shown(engine)} of layer {layer}", hint)
 
 
-def _of_another_engine(fault: FieldError, engine: Component, served: Served) -> FieldError:
+def _of_another_engine(fault: FieldError, engine: Component, catalog: Served) -> FieldError:
     """Return a fault with a better hint, if its unknown key is an option of another engine of the same kind."""
-    for other in served.engines[engine.kind] if fault.on_key and len(fault.path) == 3 else ():
-        if fault.path[2] in served.components[other].options.model_fields:
+    for other in catalog.engines[engine.kind] if fault.on_key and len(fault.path) == 3 else ():
+        if fault.path[2] in catalog.components[other].options.model_fields:
             return replace(fault, hint=f"it is only for engine {other}, and this layer has {engine.name}: remove it")
     return fault
 
 
-def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
+def _spec(document: Document, host_names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
     addresses = addresses_of(document)
     network = network_of(document.network, addresses)
-    spare = _unused(network, {*addresses.values(), *(getattr(each.options, "vip", None) for each in layers.values())})
+    spare = _unused(
+        network, {*addresses.values(), *(getattr(layer.options, "vip", None) for layer in layers.values())}
+    )
     return Spec(
         name=document.name,
         network=network,
-        hosts=tuple(_host(name, addresses.get(name) or next(spare), document) for name in sorted(names)),
+        hosts=tuple(_host(name, addresses.get(name) or next(spare), document) for name in sorted(host_names)),
         layers=split_caches(layers),
         promises=_promises(document.promises),
         ssh=_ssh(document.ssh),
@@ -225,5 +239,5 @@ def _ssh(entry: SshEntry) -> Ssh:
 
 
 def _promises(entry: PromisesEntry) -> Promises:
-    loss = math.inf if entry.durability is Durability.PERFORMANCE else 0.0
-    return Promises(entry.rto, loss if entry.rpo is None else entry.rpo, entry.durability)
+    default_rpo_s = math.inf if entry.durability is Durability.PERFORMANCE else 0.0
+    return Promises(entry.rto, default_rpo_s if entry.rpo is None else entry.rpo, entry.durability)

@@ -1,4 +1,4 @@
-"""What follows from needs and offers for the programs on one host: who may connect to what."""
+"""Derive a host's rules for outgoing connections from needs and offers: which user may connect to which port."""
 
 from collections.abc import Sequence
 
@@ -13,52 +13,54 @@ LOCAL = "127.0.0.1"
 
 
 def outgoing(spec: Spec, host: str, declarations: Declarations, bindings: Sequence[Binding[Terms]]) -> Outgoing:
-    """Return the rules of one host."""
-    ports = {port for each in declarations.values() for port in each.listens}
-    public = {offer.port for each in declarations.values() for offer in each.offers if offer.public}
-    peers = (peer for each in declarations.values() for peer in each.peers)
-    # Not a tunnel's: the kernel sends its packets in the name of the user whose data they carry.
-    datagrams = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
-    here = {member: each for member, each in declarations.items() if member.host == host}
-    own = [each for each in bindings if each.client.host == host]
+    """Return the rules for outgoing connections on one host."""
+    ports = {port for declaration in declarations.values() for port in declaration.listens}
+    public_ports = {
+        offer.port for declaration in declarations.values() for offer in declaration.offers if offer.public
+    }
+    peers = (peer for declaration in declarations.values() for peer in declaration.peers)
+    # Exclude a tunnel's port: the kernel attributes its packets to the user whose data they carry.
+    udp_ports = {peer.port for peer in peers if peer.protocol == "udp" and not peer.outside}
+    host_declarations = {member: declaration for member, declaration in declarations.items() if member.host == host}
+    host_bindings = [binding for binding in bindings if binding.client.host == host]
     reaches = {
-        untrusted.user.name: _reach(member, untrusted, here[member], own)
-        for member in here
-        for untrusted in here[member].untrusted
+        untrusted.user.name: _reach(member, untrusted, host_declarations[member], host_bindings)
+        for member in host_declarations
+        for untrusted in host_declarations[member].untrusted
     }
     return Outgoing(
         tuple(reaches[name] for name in sorted(reaches)),
-        _trusting(spec, declarations, own),
+        _trusting(spec, declarations, host_bindings),
         tuple(sorted(ports)),
-        tuple(sorted((ports | datagrams) - public)),
+        tuple(sorted((ports | udp_ports) - public_ports)),
     )
 
 
 def _reach(
-    member: Member, untrusted: UntrustedUser, declared: Declaration, bindings: Sequence[Binding[Terms]]
+    member: Member, untrusted: UntrustedUser, declaration: Declaration, bindings: Sequence[Binding[Terms]]
 ) -> Reach:
-    used = [each for each in bindings if each.client == member and each.offer.kind in untrusted.uses]
-    found = {
-        (LOCAL if each.need.scope == "here" else each.host.address, port)
-        for each in used
-        for port in each.offer.ports
+    used = [binding for binding in bindings if binding.client == member and binding.offer.kind in untrusted.uses]
+    endpoints = {
+        (LOCAL if binding.need.scope == "here" else binding.host.address, port)
+        for binding in used
+        for port in binding.offer.ports
     }
-    return Reach(untrusted, tuple(sorted(declared.listens)) if untrusted.uses else (), tuple(sorted(found)))
+    return Reach(untrusted, tuple(sorted(declaration.listens)) if untrusted.uses else (), tuple(sorted(endpoints)))
 
 
 def _trusting(spec: Spec, declarations: Declarations, bindings: Sequence[Binding[Terms]]) -> tuple[Trusting, ...]:
-    """Return the ports of all hosts that ask nobody who it is, and who connects to them from this one."""
+    """Return the cluster's ports without authentication, each with the users on this host that connect to it."""
     users: dict[tuple[Member, int], set[str]] = {
         (member, offer.port): set()
-        for member, each in declarations.items()
-        for offer in each.offers
+        for member, declaration in declarations.items()
+        for offer in declaration.offers
         if offer.trusting
     }
-    for each in bindings:
-        if each.offer.trusting and each.need.flow:
-            users[each.server, each.offer.port].add(declarations[each.client].user)
+    for binding in bindings:
+        if binding.offer.trusting and binding.need.flow:
+            users[binding.server, binding.offer.port].add(declarations[binding.client].user)
     ports = (
-        Trusting(spec.host(member.host).address, port, tuple(sorted(found - {""})))
-        for (member, port), found in users.items()
+        Trusting(spec.host(member.host).address, port, tuple(sorted(port_users - {""})))
+        for (member, port), port_users in users.items()
     )
-    return tuple(sorted(ports, key=lambda each: (each.address, each.port)))
+    return tuple(sorted(ports, key=lambda trusting: (trusting.address, trusting.port)))

@@ -1,4 +1,4 @@
-"""What is wrong with a cluster file, and where: one line for each fault."""
+"""Errors in a cluster file, with their positions: one line for each fault."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from holdfast.model.errors import KnownError
 
 @dataclass(frozen=True, slots=True)
 class Located:
-    """A fault with its place; ``line`` and ``column`` count from 1."""
+    """A fault with its position in a file; ``line`` and ``column`` count from 1."""
 
     file: str
     line: int
@@ -26,14 +26,22 @@ class SpecError(KnownError):
     """A cluster file that cannot be used; ``problems`` are all its faults, from top to bottom."""
 
     def __init__(self, problems: Iterable[Located]) -> None:
-        self.problems = tuple(sorted(set(problems), key=lambda each: (each.line, each.column, each.message)))
+        self.problems = tuple(
+            sorted(set(problems), key=lambda problem: (problem.line, problem.column, problem.message))
+        )
         super().__init__("\n".join(map(str, self.problems)))
 
     def faults(self) -> list[dict[str, Any]]:
-        """Return every fault of the file with its place."""
+        """Return every fault of the file with its position, as JSON data."""
         return [
-            {"file": each.file, "line": each.line, "column": each.column, "text": each.message, "hint": each.hint}
-            for each in self.problems
+            {
+                "file": problem.file,
+                "line": problem.line,
+                "column": problem.column,
+                "text": problem.message,
+                "hint": problem.hint,
+            }
+            for problem in self.problems
         ]
 
 
@@ -48,14 +56,14 @@ class SourceError(KnownError):
 
 def nearest(word: str, known: Iterable[str]) -> str:
     """Return the known word that was probably meant, or ""."""
-    found = get_close_matches(word.lower(), sorted(known), n=1, cutoff=0.6)
-    return found[0] if found else ""
+    matches = get_close_matches(word.lower(), sorted(known), n=1, cutoff=0.6)
+    return matches[0] if matches else ""
 
 
 def did_you_mean(word: str, known: Iterable[str]) -> str:
-    """Return a hint: the probable word, else all that are known."""
-    words = sorted(known)
-    near = nearest(word, words)
-    if near:
-        return f"did you mean {near!r}?"
-    return f"known: {', '.join(words)}" if words else ""
+    """Return a hint that suggests the closest known word, or else lists all known words."""
+    candidates = sorted(known)
+    match = nearest(word, candidates)
+    if match:
+        return f"did you mean {match!r}?"
+    return f"known: {', '.join(candidates)}" if candidates else ""

@@ -1,4 +1,4 @@
-"""Every setting of a spec, those nobody wrote included: value, origin, meaning."""
+"""List every setting of a spec, including defaults, with its value, origin and meaning."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ from holdfast.model.spec import Promises, SitePromises, Spec
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One setting: path of keys, value as JSON data, who chose it, and what it means."""
+    """One setting: its path of keys, its value as JSON data, whether it is given or a default, and its meaning."""
 
     path: tuple[str, ...]
     value: Any
@@ -38,39 +38,51 @@ class Setting:
 
 
 def settings(spec: Spec, given: frozenset[Path]) -> tuple[Setting, ...]:
-    """Return every setting of a spec; ``given`` are the paths that its file gives a value."""
+    """Return every setting of a spec. ``given`` has the paths that are set in the cluster file."""
     return tuple(
-        Setting((*at, key), value, _origin((*at, key), given), model.model_fields[key].description or "")
-        for at, model, values in _sections(spec)
+        Setting(
+            (*section_path, key),
+            value,
+            _origin((*section_path, key), given),
+            model.model_fields[key].description or "",
+        )
+        for section_path, model, values in _sections(spec)
         for key, value in values.items()
     )
 
 
 def _origin(path: tuple[str, ...], given: frozenset[Path]) -> Literal["given", "default"]:
-    # An address may stand for its whole host, as its value.
+    # A host may be written as just its address, without the key.
     is_address = path[0] == "hosts" and path[2] == "address"
     return "given" if path in given or is_address else "default"
 
 
-def as_json(found: Iterable[Setting]) -> list[dict[str, Any]]:
+def as_json(all_settings: Iterable[Setting]) -> list[dict[str, Any]]:
     """Return settings as JSON data."""
-    return [{"key": each.name, "value": each.value, "origin": each.origin, "doc": each.doc} for each in found]
+    return [
+        {"key": setting.name, "value": setting.value, "origin": setting.origin, "doc": setting.doc}
+        for setting in all_settings
+    ]
 
 
 def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
     """Yield every mapping of the file: its path, the model that describes its keys, and their values."""
-    clock = {"time_servers": list(spec.time_servers)} if spec.time_servers else {}
-    rare = clock | ({"site_number": spec.site_number} if spec.site_number > 1 else {})
-    rare |= {"standby_number": spec.standby_number} if spec.standby_number > spec.site_number + 1 else {}
-    yield (), Document, {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard, **rare}
+    time_servers = {"time_servers": list(spec.time_servers)} if spec.time_servers else {}
+    optional_keys = time_servers | ({"site_number": spec.site_number} if spec.site_number > 1 else {})
+    optional_keys |= {"standby_number": spec.standby_number} if spec.standby_number > spec.site_number + 1 else {}
+    yield (
+        (),
+        Document,
+        {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard, **optional_keys},
+    )
     for host in spec.hosts:
         optional = {"public": host.public, "ssh": host.ssh, "host_key": host.host_key, "site": host.site}
-        given = {key: each for key, each in optional.items() if each}
+        given = {key: value for key, value in optional.items() if value}
         yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **given}
     for site in spec.sites:
         values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
         yield ("sites", site.name), SiteEntry, values
-    # As the file has them: what is one layer there may be one for each application.
+    # List layers as written in the file: the spec may have split a layer for each application.
     for name, layer in {layer.written: layer for layer in spec.layers.values()}.items():
         yield ("layers", name), LayerEntry, {"kind": layer.kind, "engine": layer.engine, "hosts": list(layer.hosts)}
         yield ("layers", name), type(layer.options), layer.options.model_dump(mode="json")

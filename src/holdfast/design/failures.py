@@ -1,4 +1,4 @@
-"""Every failure of a design by the rules that its engines follow: who is not served, for how long, what is lost."""
+"""The failure model: for each failure of a design, which services stop, for how long, and which data is lost."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -14,7 +14,10 @@ from holdfast.model.spec import Finding, Host, Spec
 
 @dataclass(frozen=True, slots=True, order=True)
 class Failure:
-    """What fails at once and stays so: hosts, and components on all their hosts; ``parts``: the names of the two."""
+    """Hosts, and components on all their hosts, that fail together and stay down.
+
+    For a double failure, ``parts`` has the names of the two single failures.
+    """
 
     name: str
     hosts: frozenset[str] = frozenset()
@@ -22,53 +25,53 @@ class Failure:
     parts: tuple[str, ...] = ()
 
     def __or__(self, other: "Failure") -> "Failure":
-        """Return both as one."""
+        """Combine two failures into one."""
         hosts, components = self.hosts | other.hosts, self.components | other.components
         return Failure(f"{self.name} and {other.name}", hosts, components, (self.name, other.name))
 
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What a failure costs: the outage of each component that has one."""
+    """The cost of a failure: the outage of each affected component."""
 
     failure: Failure
     outages: Mapping[str, Outage]
 
     @property
     def lasts(self) -> bool:
-        """Whether something stays away until what failed is back."""
-        return any(each.lasts for each in self.outages.values())
+        """Whether any outage lasts until the failure is repaired."""
+        return any(outage.lasts for outage in self.outages.values())
 
     @property
     def noticed(self) -> Mapping[Impact, float]:
-        """What visitors notice and for how many seconds, the worst first; without what a worse impact outlasts."""
-        found: dict[Impact, float] = {}
-        for each in sorted(self.outages.values(), key=lambda each: (-each.impact, -each.seconds)):
-            if each.impact and each.seconds > max(found.values(), default=0.0):
-                found[each.impact] = each.seconds
-        return found
+        """Seconds of each impact on visitors, worst first. Omits an impact if a worse one lasts at least as long."""
+        durations: dict[Impact, float] = {}
+        for outage in sorted(self.outages.values(), key=lambda outage: (-outage.impact, -outage.seconds)):
+            if outage.impact and outage.seconds > max(durations.values(), default=0.0):
+                durations[outage.impact] = outage.seconds
+        return durations
 
     @property
     def noticed_s(self) -> float:
-        """How long visitors notice anything; infinite: until what failed is back."""
+        """How long visitors notice any impact; infinite if that is until the failure is repaired."""
         return max(self.noticed.values(), default=0.0)
 
     def as_json(self) -> dict[str, Any]:
-        """Return it as stable JSON data; ``seconds`` is null for an outage that lasts."""
+        """Return the cost as stable JSON data; ``seconds`` is null for an outage that lasts until the repair."""
         outages = {
             name: {
-                "seconds": None if each.lasts else each.seconds,
-                "what": each.what,
-                "lost": each.lost,
-                "impact": each.impact.name.lower(),
+                "seconds": None if outage.lasts else outage.seconds,
+                "what": outage.what,
+                "lost": outage.lost,
+                "impact": outage.impact.name.lower(),
             }
-            for name, each in self.outages.items()
+            for name, outage in self.outages.items()
         }
         return {"failure": self.failure.name, "outages": outages}
 
 
 def single_failures(design: Design) -> Iterator[Failure]:
-    """Yield each host, each zone of several hosts, and each component that customers depend on."""
+    """Yield the failure of each host, each zone with several hosts, and each component that customers depend on."""
     zones: dict[str, list[str]] = {}
     for host in design.spec.hosts:
         yield Failure(host.name, frozenset({host.name}))
@@ -82,95 +85,101 @@ def single_failures(design: Design) -> Iterator[Failure]:
 
 
 def double_failures(design: Design) -> Iterator[Failure]:
-    """Yield every two of them, but for those of which one is part of the other."""
-    for one, other in combinations(single_failures(design), 2):
-        if not (one.hosts and other.hosts and (one.hosts <= other.hosts or other.hosts <= one.hosts)):
-            yield one | other
+    """Yield every pair of single failures, except pairs in which one contains the other."""
+    for first, second in combinations(single_failures(design), 2):
+        if not (first.hosts and second.hosts and (first.hosts <= second.hosts or second.hosts <= first.hosts)):
+            yield first | second
 
 
 def cost_of(design: Design, failure: Failure) -> Cost:
-    """Return what a failure costs. Engines are asked in the order in which they need one another."""
+    """Return the cost of a failure. Engines are evaluated in dependency order."""
     missing: set[str] = set()
-    found: dict[str, Outage] = {}
+    outages: dict[str, Outage] = {}
     for name in (name for stage in design.stages for name in stage):
         component, members = design.components[name], design.of(name)
-        here = frozenset(member.host for member in members)
-        left = here - failure.hosts if name not in failure.components else frozenset[str]()
+        hosts = frozenset(member.host for member in members)
+        surviving = hosts - failure.hosts if name not in failure.components else frozenset[str]()
         lacking = _needs(design, name) & missing if missing else frozenset[str]()
-        if left == here and not lacking:
+        if surviving == hosts and not lacking:
             continue
-        outage = component.rules.outage(design.contexts[members[0]], Loss(left, lacking))
+        outage = component.rules.outage(design.contexts[members[0]], Loss(surviving, lacking))
         if outage.lasts:
             missing |= {offer.kind for member in members for offer in design.declarations[member].offers}
         if component.vital and not component.system and outage != NONE:
-            found[name] = outage
-    return Cost(failure, found)
+            outages[name] = outage
+    return Cost(failure, outages)
 
 
 def failure_findings(design: Design) -> Iterator[Finding]:
     """Yield the single points of failure of one site, and failovers that take longer than promised.
 
-    Engines name causes. This asks the failure model, as the design document does, so that none is overlooked.
+    Engines report causes. This uses the failure model, like the design document, so that no case is overlooked.
     """
-    costs = [cost_of(design, each) for each in single_failures(design) if each.hosts]
-    noticed = [(cost.failure, each) for cost in costs for each in cost.outages.values() if each.impact]
-    lasting = grouped((failure.name, each) for failure, each in noticed if each.lasts)
-    worst = grouped((max(own, key=lambda each: each.impact), name) for name, own in lasting.items())
+    costs = [cost_of(design, failure) for failure in single_failures(design) if failure.hosts]
+    noticed = [(cost.failure, outage) for cost in costs for outage in cost.outages.values() if outage.impact]
+    lasting = grouped((failure.name, outage) for failure, outage in noticed if outage.lasts)
+    worst = grouped((max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting.items())
     for outage, names in worst.items():
-        # Folders that each host has for itself may be meant so; where they are not, there is another warning.
+        # Unshared folders may be intentional; where they are not, another warning covers them.
         severity = "info" if outage.impact is Impact.UPLOADS else "warning"
-        what = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
-        yield Finding(what, ", ".join(names), "holdfast check --failures has the details", severity)
-    slowest = max((each for _, each in noticed if not each.lasts), key=lambda each: each.seconds, default=NONE)
+        message = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
+        yield Finding(message, ", ".join(names), "holdfast check --failures has the details", severity)
+    slowest = max(
+        (outage for _, outage in noticed if not outage.lasts), key=lambda outage: outage.seconds, default=NONE
+    )
     if slowest.seconds > (promised_s := design.spec.promises.rto_s):
-        what = f"rto is {promised_s:g} s, but when a host dies, {slowest.what} for up to {slowest.seconds:g} s"
-        yield Finding(what, "promises.rto", f"promise {slowest.seconds:g}s or more")
+        message = f"rto is {promised_s:g} s, but when a host dies, {slowest.what} for up to {slowest.seconds:g} s"
+        yield Finding(message, "promises.rto", f"promise {slowest.seconds:g}s or more")
 
 
 def _needs(design: Design, component: str) -> frozenset[str]:
-    """Return the kinds without which a component cannot be."""
+    """Return the kinds of service that a component requires."""
     return frozenset(
-        each.offer.kind for each in design.bindings if each.client.component == component and not each.need.optional
+        binding.offer.kind
+        for binding in design.bindings
+        if binding.client.component == component and not binding.need.optional
     )
 
 
 def remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str:
-    """Return the smallest change after which losing any one host or zone is over within seconds; "" for none."""
-    # Of two sites the first one must survive that alone: the other takes over only on command.
+    """Return the smallest change that lets the cluster recover from losing any host or zone; "" for none."""
+    # With two sites, the first must survive alone: the other one takes over only on command.
     first = spec.by_site[0]
     spec = replace(
         first, hosts=tuple(replace(host, site="") for host in first.hosts), sites=(), site=None, other=None
     )
     if not _lasting(make_design(spec, components)):
         return ""
-    for change, better in _changes(spec):
-        if not problems(better, components) and not _lasting(make_design(better, components)):
+    for change, candidate in _changes(spec):
+        if not problems(candidate, components) and not _lasting(make_design(candidate, components)):
             return change
     return ""
 
 
 def _lasting(design: Design) -> bool:
-    """Say whether losing one host or zone leaves something away. That of a whole component always does."""
-    return any(cost_of(design, each).lasts for each in single_failures(design) if not each.components)
+    """Return whether losing one host or zone causes a lasting outage. Losing a whole component always does."""
+    return any(cost_of(design, failure).lasts for failure in single_failures(design) if not failure.components)
 
 
 def _changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
-    """Yield designs that cost a little more, the cheapest first: hosts in zones of their own, one more, two more."""
+    """Yield descriptions and specs of improvements, cheapest first: a separate zone, one more host, two more."""
     zones = [host.zone for host in spec.hosts]
     for host in spec.hosts:
         if zones.count(host.zone) > 1:
-            apart = tuple(replace(each, zone=f"{each.zone} 2") if each is host else each for each in spec.hosts)
-            yield f"move {host.name} out of zone {host.zone}", replace(spec, hosts=apart)
-    for count, words in ((1, "add a server"), (2, "add two servers")):
-        yield f"{words}, in zones of their own" if len(set(zones)) > 1 else words, _larger(spec, count)
+            hosts = tuple(replace(other, zone=f"{other.zone} 2") if other is host else other for other in spec.hosts)
+            yield f"move {host.name} out of zone {host.zone}", replace(spec, hosts=hosts)
+    for count, description in ((1, "add a server"), (2, "add two servers")):
+        yield f"{description}, in zones of their own" if len(set(zones)) > 1 else description, _larger(spec, count)
 
 
 def _larger(spec: Spec, count: int) -> Spec:
-    """Return a spec with further hosts, which run whatever runs on more than one."""
-    more = tuple(Host(f"more{number}", str(spec.network[-2 - number]), f"more{number}") for number in range(count))
-    names = tuple(host.name for host in more)
+    """Return a spec with ``count`` more hosts, which join every layer that has hosts."""
+    new_hosts = tuple(
+        Host(f"more{number}", str(spec.network[-2 - number]), f"more{number}") for number in range(count)
+    )
+    names = tuple(host.name for host in new_hosts)
     layers = {
         name: replace(layer, hosts=tuple(sorted((*layer.hosts, *names)))) if layer.hosts else layer
         for name, layer in spec.layers.items()
     }
-    return replace(spec, hosts=tuple(sorted((*spec.hosts, *more), key=lambda host: host.name)), layers=layers)
+    return replace(spec, hosts=tuple(sorted((*spec.hosts, *new_hosts), key=lambda host: host.name)), layers=layers)

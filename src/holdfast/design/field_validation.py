@@ -1,4 +1,4 @@
-"""Each field by itself against its model, with every fault in words. Rules between fields: `cross_field_rules`."""
+"""Validate each field against its model, with readable faults. Rules between fields are in `cross_field_rules`."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -13,57 +13,55 @@ from holdfast.design.yamltext import Fraction, Path, Whole
 
 Model = TypeVar("Model", bound=BaseModel)
 
-# Numbers become texts, a faulty value is taken out, then a part that cannot be without it, then the part around that.
+# Separate rounds convert numbers to text, remove a faulty value, then a section that requires it, then its parent.
 _ROUNDS = 8
 
 
 def validate(
     model: type[Model], data: Mapping[str, Any], at: Path, known: Known, stand_ins: Mapping[str, Any]
 ) -> tuple[Model | None, list[FieldError]]:
-    """Return the model of the data, without its faulty parts when it has some, and the faults.
+    """Validate data against a model; return the model, built without any faulty parts, and the faults.
 
-    ``at``: the path of the data in the document; ``stand_ins``: values for keys nothing can do without.
-    The model is None when too little is left of the data.
+    ``at`` is the data's path in the document. ``stand_ins`` has placeholder values for required keys.
+    The model is None if too little valid data is left.
     """
-    rest = deepcopy(dict(data))
-    found: list[FieldError] = []
+    remaining = deepcopy(dict(data))
+    field_errors: list[FieldError] = []
     for _ in range(_ROUNDS):
         try:
-            # As JSON: the library is strict about kinds there, yet takes lists for tuples and texts for enums.
-            return model.model_validate_json(json.dumps(rest), strict=True), found
+            # In JSON mode, pydantic is strict about types but accepts lists for tuples and strings for enums.
+            return model.model_validate_json(json.dumps(remaining), strict=True), field_errors
         except ValidationError as error:
             errors = error.errors(include_url=False)
-        if _take_as_written(rest, errors):
+        if _take_as_written(remaining, errors):
             continue
-        found = found or faults(errors, rest, at, known)
-        if not _cut(rest, errors, stand_ins):
+        field_errors = field_errors or faults(errors, remaining, at, known)
+        if not _cut(remaining, errors, stand_ins):
             break
-    return None, found
+    return None, field_errors
 
 
 def _take_as_written(data: dict[str, Any], errors: Iterable[Any]) -> bool:
-    """Put the text of a number where a text is wanted; return whether there was any."""
-    taken = False
-    for path in [existing(data, each["loc"]) for each in errors if each["type"] == "string_type"]:
-        *above, last = path or ("",)
-        home: Any = data
-        for step in above:
-            home = home[step]
-        if path and isinstance(home[last], Whole | Fraction):
-            home[last] = home[last].written
-            taken = True
-    return taken
+    """Where a string is expected, replace a number with its text as written. Return whether any was replaced."""
+    converted = False
+    for path in [existing(data, error["loc"]) for error in errors if error["type"] == "string_type"]:
+        *parents, last = path or ("",)
+        container: Any = data
+        for step in parents:
+            container = container[step]
+        if path and isinstance(container[last], Whole | Fraction):
+            container[last] = container[last].written
+            converted = True
+    return converted
 
 
 def _cut(data: dict[str, Any], errors: Iterable[Any], stand_ins: Mapping[str, Any]) -> bool:
-    """Take out what is faulty; return False when that is the whole."""
-    places = [(existing(data, each["loc"]) or each["loc"][:1]) for each in errors]
-    # Before anything goes: a section may be faulty as a whole, and in a key too.
+    """Remove the faulty parts of the data. Return False if the data is faulty as a whole."""
+    paths = [(existing(data, error["loc"]) or error["loc"][:1]) for error in errors]
+    # Record the keys before any removal: a section may be faulty both as a whole and in one of its keys.
     present = {*data, *stand_ins}
-    # A list goes as a whole, however many of its items are faulty.
-    for keys in dict.fromkeys(
-        tuple(map(str, takewhile(lambda step: isinstance(step, str), each))) for each in places
-    ):
+    # A list is removed as a whole, however many of its items are faulty.
+    for keys in dict.fromkeys(tuple(map(str, takewhile(lambda step: isinstance(step, str), path))) for path in paths):
         if not keys or keys[0] not in present:
             return False
         _remove(data, keys, stand_ins)

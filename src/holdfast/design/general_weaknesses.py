@@ -1,4 +1,4 @@
-"""Weaknesses that belong to no engine: addresses, logins, promises, and secrets or packages in any layer."""
+"""Weaknesses that are not specific to an engine: addresses, logins, promises, and any layer's secrets or packages."""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -10,7 +10,7 @@ from holdfast.model.grouping import grouped
 from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.ssh_keys import NEW_KEY, weakness
 
-# From the command until the other site takes writes; see docs/measured.md.
+# The time from the switch command until the other site accepts writes; see docs/measured.md.
 SWITCH_S = 10.0
 # Few servers have more memory.
 _LARGE_GB = 256
@@ -66,7 +66,7 @@ _PACKAGES = (
 
 
 def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Iterator[Finding]:
-    """Yield these weaknesses of a valid spec, at both of its sites."""
+    """Yield the general weaknesses of a valid spec, for all its sites."""
     for site in spec.by_site:
         yield from _floating_address(site)
     yield from _logins(spec)
@@ -76,35 +76,35 @@ def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Itera
     for layer in spec.layers.values():
         yield from _engine_files(layer, components)
         for path, text in _texts(layer.options.model_dump(exclude_defaults=True)):
-            where = ".".join(("layers", layer.written, *path))
-            yield from _secret(layer, path, text, where)
+            location = ".".join(("layers", layer.written, *path))
+            yield from _secret(layer, path, text, location)
             if path[-1] in ("package", "packages", "build_packages"):
-                yield from _package(text, where, components)
+                yield from _package(text, location, components)
 
 
 def unknown_time_zones(spec: Spec, known: Collection[str]) -> Iterator[Finding]:
-    """Yield names such as Europe/Munich in schedules, variables and parameters; none if no zone is ``known``."""
+    """Yield a finding for each unknown time zone in the options (Europe/Munich); none if ``known`` is empty."""
     for layer in spec.layers.values() if known else ():
         for path, text in _texts(layer.options.model_dump(exclude_defaults=True)):
             zone = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
             if zone and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and zone[0] not in known:
-                where = ".".join(("layers", layer.written, *path))
-                yield Finding(f"no time zone is called {zone[0]}", where, "timedatectl list-timezones lists them")
+                location = ".".join(("layers", layer.written, *path))
+                yield Finding(f"no time zone is called {zone[0]}", location, "timedatectl list-timezones lists them")
 
 
 def _texts(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:
-    """Yield every text in nested options, with the keys that lead to it."""
+    """Yield every string in nested options, with its path of keys."""
     if isinstance(value, str):
         yield path, value
     elif isinstance(value, Mapping):
-        for key, each in value.items():
-            yield from _texts(each, (*path, key))
+        for key, item in value.items():
+            yield from _texts(item, (*path, key))
     elif isinstance(value, tuple):
-        for each in value:
-            yield from _texts(each, path)
+        for item in value:
+            yield from _texts(item, path)
 
 
-def _secret(layer: Layer, path: tuple[str, ...], text: str, where: str) -> Iterator[Finding]:
+def _secret(layer: Layer, path: tuple[str, ...], text: str, location: str) -> Iterator[Finding]:
     variable = path[-1] if path[0] == "environment" else ""
     if not (has_secret(text) or is_secret(variable, text)):
         return
@@ -117,20 +117,20 @@ def _secret(layer: Layer, path: tuple[str, ...], text: str, where: str) -> Itera
         remedy = f"read it from a variable: {command}" + ", and list that under build_secrets" * (path[0] == "build")
     else:
         remedy = "remove it"
-    yield Finding("this looks like a secret in plain text: whoever can read this file has it", where, remedy)
+    yield Finding("this looks like a secret in plain text: whoever can read this file has it", location, remedy)
 
 
-def _package(name: str, where: str, components: Mapping[str, Component]) -> Iterator[Finding]:
+def _package(name: str, location: str, components: Mapping[str, Component]) -> Iterator[Finding]:
     for pattern, harm, remedy in _PACKAGES:
         if re.fullmatch(pattern, name):
-            yield Finding(f"{name} {harm}", where, remedy)
+            yield Finding(f"{name} {harm}", location, remedy)
     server = re.sub(r"^default-|-(server|\d+)$", "", name)
     for engine in components.values():
         if engine.kind in ("database", "cache") and server in (engine.name, *engine.aliases):
-            what = f"{name} is a server: as a mere package, it has no failover and no backup"
-            yield Finding(what, where, f"remove it, and use the layer {engine.kind}: {{engine: {engine.name}}}")
+            message = f"{name} is a server: as a mere package, it has no failover and no backup"
+            yield Finding(message, location, f"remove it, and use the layer {engine.kind}: {{engine: {engine.name}}}")
         elif name == engine.name and "edge" in (engine.kind, engine.beside):
-            yield Finding(f"{name} is part of the edge, which Holdfast sets up itself", where, "remove it")
+            yield Finding(f"{name} is part of the edge, which Holdfast sets up itself", location, "remove it")
 
 
 def _floating_address(site: Spec) -> Iterator[Finding]:
@@ -138,20 +138,26 @@ def _floating_address(site: Spec) -> Iterator[Finding]:
     if not entry.vip:
         return
     edge, vip = site.of_kind("edge")[0], IPv4Address(entry.vip)
-    where = f"sites.{site.site.name}.vip" if site.site and site.site.standby else f"layers.{edge.name}.vip"
+    location = f"sites.{site.site.name}.vip" if site.site and site.site.standby else f"layers.{edge.name}.vip"
     if re.fullmatch(r"lo|(docker|podman|virbr|dummy|tun|wg|tailscale)\d+", entry.interface):
-        what = f"{entry.interface} cannot announce the floating address to the network that visitors come from"
-        yield Finding(what, f"layers.{edge.name}.interface", "remove it: the routes tell the right interface")
+        message = f"{entry.interface} cannot announce the floating address to the network that visitors come from"
+        yield Finding(message, f"layers.{edge.name}.interface", "remove it: the routes tell the right interface")
     if entry.moved_by_provider or vip not in site.network:
         return
     if vip in (site.network[1], site.network[-2]):
-        what = f"{vip} is often the router's address: if it is, taking it cuts the whole network off"
-        yield Finding(what, where, "take an unused address", "warning" if vip == site.network[1] else "info")
+        message = f"{vip} is often the router's address: if it is, taking it cuts the whole network off"
+        yield Finding(message, location, "take an unused address", "warning" if vip == site.network[1] else "info")
     subnets = grouped((IPv4Network(f"{site.host(name).address}/24", strict=False), name) for name in edge.hosts)
     if len(subnets) > 1:
-        what = f"the edge hosts are in {' and '.join(map(str, subnets))}: the floating address cannot cross a router"
-        near = next((f": hosts: [{', '.join(own)}]" for subnet, own in subnets.items() if vip in subnet), "")
-        yield Finding(what, where, f"unless {site.network} is one subnet, keep the edge in that of {vip}{near}")
+        message = (
+            f"the edge hosts are in {' and '.join(map(str, subnets))}: the floating address cannot cross a router"
+        )
+        hosts_hint = next(
+            (f": hosts: [{', '.join(names)}]" for subnet, names in subnets.items() if vip in subnet), ""
+        )
+        yield Finding(
+            message, location, f"unless {site.network} is one subnet, keep the edge in that of {vip}{hosts_hint}"
+        )
 
 
 def _zones(spec: Spec) -> Iterator[Finding]:
@@ -162,59 +168,64 @@ def _zones(spec: Spec) -> Iterator[Finding]:
 
 
 def _engine_files(layer: Layer, components: Mapping[str, Component]) -> Iterator[Finding]:
-    """Yield settings of an application that lie in the folder of an engine."""
-    names = {name for each in components.values() if each.kind != layer.kind for name in (each.name, *each.aliases)}
+    """Yield a finding for each of an application's settings files that is inside an engine's folder."""
+    engine_names = {
+        name
+        for component in components.values()
+        if component.kind != layer.kind
+        for name in (component.name, *component.aliases)
+    }
     for path in getattr(layer.options, "settings", ()):
-        if path.split("/")[2] in names:
-            what = f"{path} is among the files of a service that Holdfast configures"
-            yield Finding(what, f"layers.{layer.name}.settings", "remove it, and use the options of that layer")
+        if path.split("/")[2] in engine_names:
+            message = f"{path} is among the files of a service that Holdfast configures"
+            yield Finding(message, f"layers.{layer.name}.settings", "remove it, and use the options of that layer")
 
 
 def _logins(spec: Spec) -> Iterator[Finding]:
     for key, names in grouped((key, name) for name, key in spec.ssh.operators.items()).items():
         if names[1:]:
-            what = f"{' and '.join(names)} have the same key: removing one of them locks nobody out"
-            yield Finding(what, "ssh.operators", "give each operator a key of their own")
-        if what := weakness(key):
-            yield Finding(what, f"ssh.operators.{names[0]}", NEW_KEY)
+            message = f"{' and '.join(names)} have the same key: removing one of them locks nobody out"
+            yield Finding(message, "ssh.operators", "give each operator a key of their own")
+        if message := weakness(key):
+            yield Finding(message, f"ssh.operators.{names[0]}", NEW_KEY)
     for option in ("ssh", "host_key", "public"):
         # Hosts behind one NAT share a public address, and are told apart by ssh.
         hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
         for value, names in grouped((getattr(host, option), host.name) for host in hosts).items():
             if value and names[1:]:
-                what = f"they have the same value for {option}, so Holdfast cannot tell them apart"
-                yield Finding(what, ", ".join(names), "give each host its own")
+                message = f"they have the same value for {option}, so Holdfast cannot tell them apart"
+                yield Finding(message, ", ".join(names), "give each host its own")
 
 
 def _own_services(spec: Spec) -> Iterator[Finding]:
-    """Yield services that must be outside the cluster, and are not."""
+    """Yield a finding for each mail server, time server or jump host that is wrongly inside the cluster."""
     if spec.mail and _LOCALHOST.fullmatch(spec.mail.endpoint[0]):
         yield Finding("each host would pass mail to itself: none gets out", "mail.server", "name your mail service")
-    own = {
+    host_by_alias = {
         name: host.name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name
     }
     for server in spec.time_servers:
-        if server in own or _LOCALHOST.fullmatch(server):
+        if server in host_by_alias or _LOCALHOST.fullmatch(server):
             yield Finding(f"{server} is in this cluster, whose hosts do not serve time", "time_servers", "remove it")
-    if (jump := own.get(spec.ssh.jump.rpartition("@")[2].partition(":")[0])) and spec.hosts[1:]:
+    if (jump := host_by_alias.get(spec.ssh.jump.rpartition("@")[2].partition(":")[0])) and spec.hosts[1:]:
         yield Finding(f"while {jump} is down, you reach no server", "ssh.jump", "use a jump host outside the cluster")
 
 
 def _limits(spec: Spec) -> Iterator[Finding]:
     if spec.sites and spec.site_promises.rpo_s < 1:
-        what = "commits do not wait for the other site: any short delay between the two breaks this promise"
-        yield Finding(what, "promises.site.rpo", "promise 5s or more")
+        message = "commits do not wait for the other site: any short delay between the two breaks this promise"
+        yield Finding(message, "promises.site.rpo", "promise 5s or more")
     announce = spec.entry.announce
     if spec.sites and announce and not announce.dns and announce.takes_s > spec.site_promises.rto_s:
-        what = f"the provider alone takes up to {announce.takes} to redirect visitors"
-        yield Finding(what, "promises.site.rto", f"promise {announce.takes_s + SWITCH_S:g}s or more")
+        message = f"the provider alone takes up to {announce.takes} to redirect visitors"
+        yield Finding(message, "promises.site.rto", f"promise {announce.takes_s + SWITCH_S:g}s or more")
     elif spec.sites and spec.site_promises.rto_s < SWITCH_S:
-        what = f"a switch to the other site takes up to {SWITCH_S:g} s"
-        yield Finding(what, "promises.site.rto", f"promise {SWITCH_S:g}s or more")
+        message = f"a switch to the other site takes up to {SWITCH_S:g} s"
+        yield Finding(message, "promises.site.rto", f"promise {SWITCH_S:g}s or more")
     for layer in spec.layers.values():
         if (size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30) > _LARGE_GB:
-            what = f"this takes {size_gb} GB of memory on each of its hosts"
-            yield Finding(what, f"layers.{layer.written}", "check the unit, unless the servers have that much")
+            message = f"this takes {size_gb} GB of memory on each of its hosts"
+            yield Finding(message, f"layers.{layer.written}", "check the unit, unless the servers have that much")
     if spec.drills_allowed and spec.drills_stop_s < min(spec.promises.rto_s, 30):
-        what = "a drill may be stopped during a failover that keeps the promised rto"
-        yield Finding(what, "drills.stop_after", "remove it")
+        message = "a drill may be stopped during a failover that keeps the promised rto"
+        yield Finding(message, "drills.stop_after", "remove it")

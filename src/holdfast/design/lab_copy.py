@@ -1,4 +1,4 @@
-"""A cluster file rewritten for a lab: the same layers, but nothing that leads to production."""
+"""Rewrite a cluster file for a lab: the same layers, without anything that refers to production."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -16,9 +16,9 @@ from holdfast.model.mailing import mail_of
 from holdfast.model.spec import Layer, Spec
 
 HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
-# A lab has a login of its own, the clock of its computer, and a private network. Its mail is caught.
+# A lab has its own login, its computer's clock and a private network, and its mail is caught.
 _NOT_IN_LAB = ("ssh", "time_servers", "wireguard", "mail")
-# These would lead to the real server.
+# These keys of a host refer to the real server.
 _NOT_OF_MACHINES = ("public", "ssh", "host_key")
 
 
@@ -39,22 +39,22 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     spec, yaml = parse(text, str(file), lambda *_: "0" * 64), YAML()
     yaml.preserve_quotes = True
     networks = (network, IPv4Network((network.broadcast_address + 1, network.prefixlen)))
-    moved: dict[str, str] = {}
-    for site, new in zip(spec.by_site, networks, strict=False):
-        moved |= _addresses(site, new)
-    data = _replaced(yaml.load(text), moved)
+    address_map: dict[str, str] = {}
+    for site, site_network in zip(spec.by_site, networks, strict=False):
+        address_map |= _addresses(site, site_network)
+    data = _replaced(yaml.load(text), address_map)
     data["network"] = str(network)
-    for each, new in zip(spec.sites, networks, strict=False):
-        data["sites"][each.name] = (data["sites"][each.name] or {}) | {"network": str(new)}
+    for site_entry, site_network in zip(spec.sites, networks, strict=False):
+        data["sites"][site_entry.name] = (data["sites"][site_entry.name] or {}) | {"network": str(site_network)}
     left_out = [key for key in _NOT_IN_LAB if data.pop(key, None)]
     for host in spec.hosts:
         entry = data["hosts"][host.name]
         if isinstance(entry, dict):
             left_out += [f"hosts.{host.name}.{key}" for key in _NOT_OF_MACHINES if entry.pop(key, None)]
-            entry["address"] = moved[host.address]
+            entry["address"] = address_map[host.address]
         else:
             # With a tunnel between the hosts, this was the public address.
-            data["hosts"][host.name] = moved[host.address]
+            data["hosts"][host.name] = address_map[host.address]
     for name, options in data["layers"].items():
         if not options:
             continue
@@ -66,21 +66,23 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
         for key, path in _paths(spec, layer):
             if key in options:
                 options[key] = _replaced(options[key], {path: str(file.parent / path)})
-    written = StringIO()
-    yaml.dump(data, written)
-    return LabCopy(HEADING + written.getvalue(), tuple(left_out))
+    buffer = StringIO()
+    yaml.dump(data, buffer)
+    return LabCopy(HEADING + buffer.getvalue(), tuple(left_out))
 
 
 def _addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
-    """Return old → new address. Each keeps its last bits, so one more host does not move the others."""
-    for real in (spec.network, *(each.network for each in spec.sites)):
-        if network.overlaps(real):
-            raise UsageError(f"a lab in {network} would hide the servers in {real}: choose another --network")
-    old = filter(None, (*(host.address for host in spec.hosts), spec.entry.vip))
-    moved = {each: str(network[int(IPv4Address(each)) % network.num_addresses]) for each in old}
-    if len(set(moved.values()) - {str(network[0]), str(network[-1])}) < len(moved):
+    """Map old addresses to new ones. Each keeps its host bits, so adding a host does not move the others."""
+    for real_network in (spec.network, *(address.network for address in spec.sites)):
+        if network.overlaps(real_network):
+            raise UsageError(f"a lab in {network} would hide the servers in {real_network}: choose another --network")
+    old_addresses = filter(None, (*(host.address for host in spec.hosts), spec.entry.vip))
+    address_map = {
+        address: str(network[int(IPv4Address(address)) % network.num_addresses]) for address in old_addresses
+    }
+    if len(set(address_map.values()) - {str(network[0]), str(network[-1])}) < len(address_map):
         raise UsageError(f"{network} is too small for these addresses: choose a --network as large as {spec.network}")
-    return moved
+    return address_map
 
 
 def _paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
@@ -93,7 +95,7 @@ def _paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
 
 def _replaced(data: Any, values: Mapping[str, str]) -> Any:
     if isinstance(data, dict):
-        return {key: _replaced(each, values) for key, each in data.items()}
+        return {key: _replaced(item, values) for key, item in data.items()}
     if isinstance(data, list):
-        return [_replaced(each, values) for each in data]
+        return [_replaced(item, values) for item in data]
     return values.get(data, data)

@@ -1,7 +1,7 @@
-"""Where a cluster file would lead a lab to services outside it.
+"""Find the options in a cluster file that would connect a lab to services outside it.
 
 Services are found by type, so a new engine or storage is covered without being listed here: every option that is a
-`Server`, and every file of the user that holds a URL. Only the edge needs rules of its own, for its implicit servers.
+`Server`, and every user file that contains a URL. Only the edge needs its own rules, for its implicit servers.
 """
 
 import re
@@ -22,9 +22,9 @@ _SERVER_VALIDATOR = get_args(Server)[1]
 
 
 def exits(spec: Spec, read: Callable[[str], str], outside: str = "") -> Iterator[str]:
-    """Yield a clause for each option that would lead out of a lab. None repeats the content of a file.
+    """Yield a message for each option that would reach outside a lab. No message quotes a file's content.
 
-    ``read`` returns a file of the user by its name. ``outside``: the operator's address in a provider's lab.
+    ``read`` returns a user file's text by name. ``outside`` is the operator's address in a provider's lab.
     """
     yield from _edge_exits(spec)
     local = {"localhost", "127.0.0.1", outside, *(host.name for host in spec.hosts)} - {""}
@@ -71,9 +71,11 @@ def _edge_exits(spec: Spec) -> Iterator[str]:
 def _stays(spec: Spec, announce: Announce) -> bool:
     if not announce.command:
         return _is_in_lab(spec, announce.dns or _host_of(announce.endpoint or ""))
-    # Nobody can tell what a shell command does. One that gets a key must at least look as if it called the lab.
+    # A shell command cannot be analysed. If it gets a key, it must at least appear to call the lab.
     text = " ".join(filter(None, (announce.command, announce.is_here, announce.dry_run)))
-    return "https://" not in text and (not announce.key or any(_is_in_lab(spec, at) for at in _ADDRESS.findall(text)))
+    return "https://" not in text and (
+        not announce.key or any(_is_in_lab(spec, address) for address in _ADDRESS.findall(text))
+    )
 
 
 def _host_of(url: str) -> str:
@@ -84,11 +86,11 @@ def _host_of(url: str) -> str:
 
 
 def _is_in_lab(spec: Spec, server: str) -> bool:
-    """Tell whether a server is the lab's API, or a neighbour of its machines: a lab hides the real network."""
+    """Return whether a server is the lab's API or in its machines' network, which hides the real network."""
     try:
         address = IPv4Address(server)
     except ValueError:
         return False
-    floating = (site.entry.vip for site in spec.by_site)
-    is_near = any(address in site.network for site in spec.by_site) and server not in floating
-    return is_near or server == _host_of(LAB_ENDPOINT)
+    vips = (site.entry.vip for site in spec.by_site)
+    is_on_lab_network = any(address in site.network for site in spec.by_site) and server not in vips
+    return is_on_lab_network or server == _host_of(LAB_ENDPOINT)

@@ -1,4 +1,4 @@
-"""Whether the layers of a good file fit together: a layer that another one needs, and ports that two want."""
+"""Conflicts between the layers of an otherwise valid file: duplicate layers, missing layers and port clashes."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -13,7 +13,7 @@ from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 
 def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
-    """Yield a fault for every layer too many, service that a layer needs and nobody offers, and port taken twice."""
+    """Yield a fault for each duplicate layer, each needed service that no layer offers, and each port clash."""
     yield from _too_many(spec, components)
     instances = bind.place(spec, components)
     declarations = bind.declare(spec, instances)
@@ -22,18 +22,22 @@ def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator
 
 
 def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
-    """Return a finding when the firewall will let nobody from outside in, but for SSH."""
-    if any(offer.public for each in bind.declare(spec, instances).values() for offer in each.offers):
+    """Return a finding if the firewall will admit no outside connections except SSH."""
+    if any(offer.public for declaration in bind.declare(spec, instances).values() for offer in declaration.offers):
         return ()
-    served = ", ".join(sorted(spec.layers))
-    what = "the firewall lets only hosts of the cluster in: clients elsewhere reach nothing but SSH"
-    return (Finding(what, served, "run the clients on hosts of the cluster (layers app and edge)", severity="info"),)
+    layer_names = ", ".join(sorted(spec.layers))
+    message = "the firewall lets only hosts of the cluster in: clients elsewhere reach nothing but SSH"
+    return (
+        Finding(
+            message, layer_names, "run the clients on hosts of the cluster (layers app and edge)", severity="info"
+        ),
+    )
 
 
 def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
-    first: dict[str, Layer] = {}
+    first_by_engine: dict[str, Layer] = {}
     for layer in spec.layers.values():
-        other = first.setdefault(layer.engine, layer)
+        other = first_by_engine.setdefault(layer.engine, layer)
         if layer != other and not components[layer.engine].several:
             message = (
                 f"layer {layer.name} is a second {layer.kind} with engine {layer.engine}, beside {other.name}; "
@@ -45,7 +49,7 @@ def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[Probl
 def _lacking(
     spec: Spec, instances: Instances, declarations: Declarations, components: Mapping[str, Component]
 ) -> Iterator[Problem]:
-    offered = {offer.kind for each in declarations.values() for offer in each.offers}
+    offered = {offer.kind for declaration in declarations.values() for offer in declaration.offers}
     reported: set[tuple[str, str]] = set()
     for member, declaration in declarations.items():
         layer = instances[member.component].layer.name
@@ -53,9 +57,9 @@ def _lacking(
             if need.optional or need.kind in offered or layer not in spec.layers or (layer, need.kind) in reported:
                 continue
             reported.add((layer, need.kind))
-            homes = sorted(_homes(spec, need.kind, components))
-            hint = f"add {' or '.join(homes)} under layers" if homes else f"nothing here offers {need.kind}"
-            yield Problem(("layers", layer), f"layer {layer} needs layer {' or '.join(homes) or need.kind}", hint)
+            kinds = sorted(_homes(spec, need.kind, components))
+            hint = f"add {' or '.join(kinds)} under layers" if kinds else f"nothing here offers {need.kind}"
+            yield Problem(("layers", layer), f"layer {layer} needs layer {' or '.join(kinds) or need.kind}", hint)
 
 
 def _homes(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
@@ -65,14 +69,17 @@ def _homes(spec: Spec, service: str, components: Mapping[str, Component]) -> Ite
         kind = component.kind
         if kind and not spec.of_kind(kind):
             layer = Layer(kind, kind, component.name, hosts, component.options.model_construct())
-            wider = replace(spec, layers={**spec.layers, kind: layer})
-            made = (component.declare(wider, layer, spec.host(name)) for name in component.place(wider, layer))
-            if any(offer.kind == service for declaration in made for offer in declaration.offers):
+            extended_spec = replace(spec, layers={**spec.layers, kind: layer})
+            declarations = (
+                component.declare(extended_spec, layer, spec.host(name))
+                for name in component.place(extended_spec, layer)
+            )
+            if any(offer.kind == service for declaration in declarations for offer in declaration.offers):
                 yield kind
 
 
 def _crowded(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
-    """Yield a fault at every port of the file's own choice that somebody else on the same host listens on."""
+    """Yield a fault for each configurable port that another member on the same host also listens on."""
     owners: dict[tuple[str, int], Member] = {}
     reported: set[Path] = set()
     for member, declaration in declarations.items():
@@ -89,7 +96,7 @@ def _crowded(spec: Spec, instances: Instances, declarations: Declarations) -> It
 def _clashes(
     spec: Spec, instances: Instances, port: int, member: Member, other: Member
 ) -> Iterator[tuple[Path, Member]]:
-    """Yield the option that gives a port which somebody else has, and who that is."""
+    """Yield the path of each option that sets a conflicting port, with the member that already uses the port."""
     if port == spec.ssh.port:
         yield ("ssh", "port"), member
     if member != other:

@@ -1,4 +1,4 @@
-"""Layout: what runs where. It is kept from one apply to the next, because the file only says what is wanted."""
+"""Layout: what runs where. It is saved between applies, because the cluster file has only the desired state."""
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
@@ -16,17 +16,17 @@ Places = Mapping[str, tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The hosts of a cluster, and those of its ``layers`` and its components (``members``).
+    """The hosts of a cluster, and which of them run each layer (``layers``) and component (``members``).
 
     ``copies`` and ``archives``: where components keep their data; see `Membership`. ``unsettled``: members that an
-    unfinished apply was adding or removing. Nothing may rely on them. ``transfers``: those whose target is seeded
+    unfinished apply was adding or removing. Nothing may rely on them. ``transfers``: transfers whose target is seeded
     and may be in use, but has not caught up.
 
-    With two sites, ``archives`` and ``site_number`` are those of the first, and ``standby`` names the second.
-    It does so from the moment that its addition begins.
-    ``removed_site``: one that is gone, while an unfinished apply has not yet made the other one an ordinary cluster.
+    With two sites, ``archives`` and ``site_number`` belong to the first, and ``standby`` names the second from the
+    moment that its addition begins.
+    ``removed_site``: a removed site, until an apply has turned the remaining one into an ordinary cluster.
     ``outdated``: hosts that were left out of a change of hosts, and of every apply since.
-    ``last_folder``: the highest number of a standby or survivor that has had a folder off-site, even a removed one.
+    ``last_folder``: the highest number of any standby or survivor, even a removed one, that had an off-site folder.
     ``survivor``: the only host that is left, while its members are being detached from the others.
     """
 
@@ -56,22 +56,24 @@ class Layout:
         """Return one site as a cluster of its own; the same layout for ""."""
         if not site:
             return self
-        far, second = {host.name for host in self.hosts if host.site != site}, site == self.standby
+        other_hosts, is_standby = {host.name for host in self.hosts if host.site != site}, site == self.standby
 
-        def near(places: Places) -> Places:
-            found = {name: tuple(each for each in own if each not in far) for name, own in places.items()}
-            return {name: own for name, own in found.items() if own}
+        def restrict(places: Places) -> Places:
+            filtered = {
+                name: tuple(place for place in names if place not in other_hosts) for name, names in places.items()
+            }
+            return {name: names for name, names in filtered.items() if names}
 
         return Layout(
             tuple(host for host in self.hosts if host.site == site),
-            near(self.layers),
-            near(self.members),
-            near(self.copies),
-            self.standby_archives if second else self.archives,
+            restrict(self.layers),
+            restrict(self.members),
+            restrict(self.copies),
+            self.standby_archives if is_standby else self.archives,
             self.unsettled,
             self.wireguard,
-            tuple(each for each in self.transfers if each.target not in far),
-            (self.standby_number or self.site_number + 1) if second else self.site_number,
+            tuple(transfer for transfer in self.transfers if transfer.target not in other_hosts),
+            (self.standby_number or self.site_number + 1) if is_standby else self.site_number,
         )
 
     @property
@@ -80,17 +82,17 @@ class Layout:
         return {host.name for host in self.hosts} | {member.host for member in self.unsettled}
 
     def settled_copies(self, component: str) -> tuple[str, ...]:
-        """Return the hosts that have all data of a component for sure."""
+        """Return the hosts that are known to have all data of a component."""
         return tuple(host for host in self.copies.get(component, ()) if Member(component, host) not in self.unsettled)
 
     def beyond(self, other: "Layout") -> frozenset[Member]:
         """Return the members that the other layout lacks, or has without a copy of the data."""
         return frozenset(
             Member(component, host)
-            for own, others in ((self.members, other.members), (self.copies, other.copies))
-            for component, hosts in own.items()
+            for placed, other_placed in ((self.members, other.members), (self.copies, other.copies))
+            for component, hosts in placed.items()
             for host in hosts
-            if host not in others.get(component, ())
+            if host not in other_placed.get(component, ())
         )
 
     def as_json(self) -> dict[str, Any]:
@@ -99,38 +101,40 @@ class Layout:
 
 
 def saved_layout(data: Mapping[str, Any]) -> Layout:
-    """Return a layout from its plain data. Raises KeyError, TypeError or AttributeError when that is none."""
+    """Build a layout from its plain data. Raises KeyError, TypeError or AttributeError if the data is malformed."""
 
     def places(key: str) -> Places:
-        return {name: tuple(each) for name, each in data[key].items()}
+        return {name: tuple(names) for name, names in data[key].items()}
 
-    hosts = tuple(Host(**each) for each in data["hosts"])
-    unsettled = frozenset(Member(**each) for each in data["unsettled"])
+    hosts = tuple(Host(**item) for item in data["hosts"])
+    unsettled = frozenset(Member(**item) for item in data["unsettled"])
     placed = (places("layers"), places("members"), places("copies"), places("archives"))
-    transfers = tuple(Transfer(**each) for each in data.get("transfers", ()))
+    transfers = tuple(Transfer(**item) for item in data.get("transfers", ()))
     layout = Layout(hosts, *placed, unsettled, data.get("wireguard", False), transfers)
     layout = replace(layout, survivor=data.get("survivor", ""))
     if "standby" not in data:
         # Earlier versions mixed up the archives of two sites.
         return replace(layout, archives={}) if layout.sites else layout
-    of_sites = {key: data[key] for key in ("site_number", "standby", "removed_site")}
-    of_sites |= {key: data.get(key, 0) for key in ("standby_number", "last_folder")}
-    return replace(layout, standby_archives=places("standby_archives"), outdated=tuple(data["outdated"]), **of_sites)
+    site_fields = {key: data[key] for key in ("site_number", "standby", "removed_site")}
+    site_fields |= {key: data.get(key, 0) for key in ("standby_number", "last_folder")}
+    return replace(
+        layout, standby_archives=places("standby_archives"), outdated=tuple(data["outdated"]), **site_fields
+    )
 
 
 def layout_of(design: Design) -> Layout:
-    """Return the layout of a cluster that is as a design wants it."""
+    """Return the layout of a cluster that matches a design."""
     spec, members, copies = design.spec, {}, {}
     for name, engine in design.components.items():
-        own = design.of(name)
-        members[name] = tuple(member.host for member in own)
+        engine_members = design.of(name)
+        members[name] = tuple(member.host for member in engine_members)
         if engine.membership.replicated:
-            copies[name] = tuple(member.host for member in own if data_of(design, member))
+            copies[name] = tuple(member.host for member in engine_members if data_of(design, member))
     layers = {name: layer.hosts for name, layer in spec.layers.items()}
     layout = Layout(spec.hosts, layers, members, copies, {}, wireguard=spec.wireguard, site_number=spec.site_number)
     if spec.site or not spec.sites:
         return replace(layout, archives=_archives(design))
-    first, second = (_archives(design.at(each.name)) for each in spec.sites)
+    first, second = (_archives(design.at(site.name)) for site in spec.sites)
     layout = replace(
         layout, standby_number=spec.standby_number, last_folder=spec.standby_number if folder_of(spec) else 0
     )

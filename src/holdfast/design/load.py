@@ -1,4 +1,4 @@
-"""Reading ``cluster.yaml`` and the sources beside it: the one place of the design that reads files."""
+"""Read ``cluster.yaml`` and the sources beside it. No other module of the design package reads files."""
 
 import json
 import os
@@ -33,9 +33,9 @@ from holdfast.model.spec import Finding, Problem, Source, Spec
 from holdfast.model.staging import stagings_in
 from holdfast.model.survivor import lost_hosts_in
 
-# The registry when there are none.
+# None means the default registry.
 Components = Mapping[str, Component] | None
-# Given as the file, it stands for standard input; what lies beside the file lies in the current folder then.
+# As the file name, this means standard input. Relative paths then start at the current folder.
 STDIN = Path("-")
 CLUSTER_FILE = "cluster.yaml"
 MAX_FILE_BYTES = 1024 * 1024
@@ -47,17 +47,17 @@ IGNORED = frozenset(
     | {".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
 )
 LINK_MODE = stat.S_IFLNK | 0o777
-# Files by device and number: no other name or link leads around that.
+# Files are identified by device and inode, so that another name or a link cannot bypass the check.
 Private = frozenset[tuple[int, int]]
-# In the file of a layer's release: it was chosen, and has never been live on all hosts.
+# A key in a layer's release file: the release was selected, but has never been live on all hosts.
 TRIED = "tried"
 
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
-# Until the whole file is understood: only then it is known what belongs to a release.
+# A placeholder digest: which files belong to a release is only known once the whole cluster file is parsed.
 _UNREAD = "0" * 64
-# What the address of a source has that is not beside the file.
+# Marks a source that is a URL, not a path beside the cluster file.
 _ELSEWHERE = "://"
-# What editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
+# Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
 _COPY = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"
 
 
@@ -67,13 +67,13 @@ def load(path: Path, components: Components = None) -> Spec:
     spec = parse(text, str(path), _reader(path), components)
     sources = MappingProxyType(dict(_releases(path, text, spec, components)))
     spec = _with_vault(replace(spec, sources=sources), path.parent / ".holdfast")
-    if wrong := [each for each in _named_files(path, spec, components) if isinstance(each, Problem)]:
-        raise SpecError(located(text, str(path), wrong))
+    if problems := [item for item in _named_files(path, spec, components) if isinstance(item, Problem)]:
+        raise SpecError(located(text, str(path), problems))
     return spec
 
 
 def recipe_of(file: Path, spec: Spec, source: Source, components: Components = None) -> Recipe | None:
-    """Return how a release is made from a source directory as it is now. Raises SourceError."""
+    """Return the recipe for building a release from a source directory's current contents. Raises SourceError."""
     layer, root = spec.layers[source.name], file.resolve().parent / source.path
     known = registry() if components is None else components
 
@@ -87,16 +87,16 @@ def recipe_of(file: Path, spec: Spec, source: Source, components: Components = N
 
 
 def release_of(file: Path, spec: Spec, source: Source) -> str:
-    """Return the name of the release that a source directory would be now. Raises SourceError."""
+    """Return the release name for a source directory's current contents. Raises SourceError."""
     digest = _digest_of(file.resolve().parent, source.path, private_files(file, spec))
     recipe = recipe_of(file, spec, source)
     return recipe.release(digest) if recipe else digest
 
 
 def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[Finding, ...]:
-    """Return the weaknesses of a loaded spec, those of the files that it names included."""
-    named = (each for each in _named_files(path, spec, components) if isinstance(each, Finding))
-    return (*spec_weaknesses(spec, components), *named, *unknown_time_zones(spec, available_timezones()))
+    """Return the weaknesses of a loaded spec, including those of the files that it names."""
+    file_findings = (item for item in _named_files(path, spec, components) if isinstance(item, Finding))
+    return (*spec_weaknesses(spec, components), *file_findings, *unknown_time_zones(spec, available_timezones()))
 
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
@@ -106,48 +106,48 @@ def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
 
 
 def private_files(file: Path, spec: Spec, components: Components = None) -> Private:
-    """Return the files that no release may have: the cluster file, all that it names as keys, and copies of these."""
+    """Return the files that no release may contain: the cluster file, the key files it names, and their copies."""
     folder, known = file.resolve().parent, registry() if components is None else components
     named = {name for layer in spec.layers.values() for name in known[layer.engine].rules.files(layer).values()}
-    named |= {each.file for each in spec.mail.secrets.values()} if spec.mail else set()
-    own = {folder / name for name in (CLUSTER_FILE, file.name)}
-    found = set[tuple[int, int]]()
-    for path in own | {folder / Path(name).expanduser() for name in (*named, spec.ssh.key) if name}:
+    named |= {secret.file for secret in spec.mail.secrets.values()} if spec.mail else set()
+    cluster_files = {folder / name for name in (CLUSTER_FILE, file.name)}
+    file_ids = set[tuple[int, int]]()
+    for path in cluster_files | {folder / Path(name).expanduser() for name in (*named, spec.ssh.key) if name}:
         with suppress(OSError):
-            copy = re.compile(_COPY.format(re.escape(path.name)))
-            copies = (each for each in path.parent.iterdir() if copy.fullmatch(each.name))
-            found |= {_number(each.lstat()) for each in (path, *copies)} | {_number(path.stat())}
-    return frozenset(found)
+            pattern = re.compile(_COPY.format(re.escape(path.name)))
+            copies = (entry for entry in path.parent.iterdir() if pattern.fullmatch(entry.name))
+            file_ids |= {_number(entry.lstat()) for entry in (path, *copies)} | {_number(path.stat())}
+    return frozenset(file_ids)
 
 
-def _number(found: os.stat_result) -> tuple[int, int]:
-    return found.st_dev, found.st_ino
+def _number(file_stat: os.stat_result) -> tuple[int, int]:
+    return file_stat.st_dev, file_stat.st_ino
 
 
 def source_files(root: Path, private: Private = frozenset()) -> tuple[tuple[str, Path, int], ...]:
-    """Return the files of a source directory but private ones, sorted: name relative to it, path, mode.
+    """Return the non-private files of a source directory, sorted, as (relative name, path, mode).
 
     The mode is 0o755 or 0o644, and `LINK_MODE` for symbolic links, which are not followed.
-    Raises SourceError for what cannot be packed, a link that leaves the directory, and more than 4 GiB.
+    Raises SourceError for a special file, a link that leaves the directory, too many files, or more than 4 GiB.
     """
-    found = sorted(islice(_walk(root, root, "", private), MAX_SOURCE_FILES + 1))
-    if len(found) > MAX_SOURCE_FILES:
+    files = sorted(islice(_walk(root, root, "", private), MAX_SOURCE_FILES + 1))
+    if len(files) > MAX_SOURCE_FILES:
         raise SourceError(f"holds more than {MAX_SOURCE_FILES} files", "name the directory of the application only")
-    size_bytes = sum(path.lstat().st_size for _, path, _ in found)
+    size_bytes = sum(path.lstat().st_size for _, path, _ in files)
     if size_bytes > MAX_SOURCE_BYTES:
         message = f"holds {size_bytes / 1024**3:.1f} GiB; at most {MAX_SOURCE_BYTES // 1024**3} GiB go to the hosts"
         raise SourceError(message, "move data and build results out of it")
-    return tuple(found)
+    return tuple(files)
 
 
 def tree_of(file: Path, spec: Spec, source: Source) -> tuple[tuple[str, Path, int], ...]:
-    """Return the files of a source beside a cluster file, as `source_files` does; none for one that is elsewhere."""
+    """Return the files of a source beside a cluster file, as `source_files` does; none if the source is a URL."""
     root = file.resolve().parent / source.path
     return () if _ELSEWHERE in source.path else source_files(root, private_files(file, spec))
 
 
 def _digest_of(folder: Path, path: str, private: Private) -> str:
-    """Return the digest of a source; one that is elsewhere is known by its address."""
+    """Return the digest of a source; for a URL, the digest of the URL itself."""
     return sha256(path.encode()).hexdigest() if _ELSEWHERE in path else source_digest(folder / path, private)
 
 
@@ -160,14 +160,14 @@ def source_digest(path: Path, private: Private = frozenset()) -> str:
 
 
 def small_text(path: Path) -> str:
-    """Return the text of a file that is no larger than text files are. Raises SourceError; never waits."""
+    """Return the text of a regular file of at most `MAX_FILE_BYTES`. Raises SourceError; never blocks on a pipe."""
     try:
-        found = path.stat()
-        if not stat.S_ISREG(found.st_mode):
-            kind = "a directory" if stat.S_ISDIR(found.st_mode) else "a device or pipe"
+        file_stat = path.stat()
+        if not stat.S_ISREG(file_stat.st_mode):
+            kind = "a directory" if stat.S_ISDIR(file_stat.st_mode) else "a device or pipe"
             raise SourceError(f"is {kind}, not a file", "name the file itself")
-        if found.st_size > MAX_FILE_BYTES:
-            raise SourceError(f"has {found.st_size} bytes; at most {MAX_FILE_BYTES} are read")
+        if file_stat.st_size > MAX_FILE_BYTES:
+            raise SourceError(f"has {file_stat.st_size} bytes; at most {MAX_FILE_BYTES} are read")
         return path.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
         raise SourceError("does not exist", _similar(path)) from None
@@ -176,7 +176,7 @@ def small_text(path: Path) -> str:
 
 
 def _releases(path: Path, text: str, spec: Spec, components: Components) -> Iterator[tuple[str, Source]]:
-    """Yield the sources of a spec by their layers, each with the release that is live or would be."""
+    """Yield each layer's name and source, with the digest of its live release or else of its current contents."""
     private = private_files(path, spec, components)
     for name, source in spec.sources.items():
         if source.digest != _UNREAD:
@@ -186,9 +186,9 @@ def _releases(path: Path, text: str, spec: Spec, components: Components) -> Iter
             digest, recipe = _digest_of(path.parent, source.path, private), recipe_of(path, spec, source, components)
             yield name, replace(source, digest=recipe.release(digest) if recipe else digest)
         except SourceError as error:
-            at = ("layers", name) if _ELSEWHERE in source.path else ("layers", name, "source")
-            wrong = Problem(at, f"{where(at)}: {shown(source.path)} {error.message}", error.hint)
-            raise SpecError(located(text, str(path), [wrong])) from None
+            key_path = ("layers", name) if _ELSEWHERE in source.path else ("layers", name, "source")
+            problem = Problem(key_path, f"{where(key_path)}: {shown(source.path)} {error.message}", error.hint)
+            raise SpecError(located(text, str(path), [problem])) from None
 
 
 def _named_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem | Finding]:
@@ -201,17 +201,17 @@ def _named_files(path: Path, spec: Spec, components: Components) -> Iterator[Pro
 
 
 def _login(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
-    """Yield what is wrong with the key for logging in. When it is not there it may be so on another computer."""
+    """Yield the problems with the SSH login key. A missing key is only a finding: another computer may have it."""
     if spec.ssh.key:
         key = path.parent / Path(spec.ssh.key).expanduser()
         try:
             yield from login_key_findings(spec.ssh.key, small_text(key))
         except SourceError as error:
-            what = f"{shown(spec.ssh.key)} {error.message}"
+            message = f"{shown(spec.ssh.key)} {error.message}"
             if key.exists():
-                yield Problem(("ssh", "key"), f"ssh.key: {what}", error.hint)
+                yield Problem(("ssh", "key"), f"ssh.key: {message}", error.hint)
             else:
-                yield Finding(f"{what}: it cannot be used to log in", "ssh.key", error.hint)
+                yield Finding(f"{message}: it cannot be used to log in", "ssh.key", error.hint)
 
 
 def cluster_text(path: Path) -> str:
@@ -219,12 +219,12 @@ def cluster_text(path: Path) -> str:
     if path == STDIN:
         return _decoded(path, _piped())
     try:
-        found = path.stat()
-        if not stat.S_ISREG(found.st_mode):
-            kind = "a directory" if stat.S_ISDIR(found.st_mode) else "a device or pipe"
+        st = path.stat()
+        if not stat.S_ISREG(st.st_mode):
+            kind = "a directory" if stat.S_ISDIR(st.st_mode) else "a device or pipe"
             raise _refusal(path, f"this is {kind}, not a cluster file", _inside(path))
-        if found.st_size > MAX_FILE_BYTES:
-            raise _refusal(path, f"the file has {found.st_size} bytes; a cluster file has at most {MAX_FILE_BYTES}")
+        if st.st_size > MAX_FILE_BYTES:
+            raise _refusal(path, f"the file has {st.st_size} bytes; a cluster file has at most {MAX_FILE_BYTES}")
         return _decoded(path, path.read_bytes())
     except FileNotFoundError:
         raise _refusal(path, "no such file", _start(path)) from None
@@ -234,7 +234,7 @@ def cluster_text(path: Path) -> str:
 
 @cache
 def _piped() -> bytes:
-    """Standard input can be read once, and one verb may need its file several times."""
+    """Read standard input and cache it, because one command may need the cluster file several times."""
     content = sys.stdin.buffer.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:
         raise _refusal(STDIN, f"more than {MAX_FILE_BYTES} bytes came in; that is the limit for a cluster file")
@@ -247,8 +247,8 @@ def _decoded(path: Path, content: bytes) -> str:
     except UnicodeDecodeError as error:
         before = content[: error.start]
         line, column = before.count(b"\n") + 1, error.start - before.rfind(b"\n")
-        what = "a binary file" if b"\0" in content[:1024] else "not UTF-8 text"
-        raise SpecError([Located(str(path), line, column, f"this is {what}", "save it as UTF-8")]) from None
+        kind = "a binary file" if b"\0" in content[:1024] else "not UTF-8 text"
+        raise SpecError([Located(str(path), line, column, f"this is {kind}", "save it as UTF-8")]) from None
 
 
 def _refusal(path: Path, message: str, hint: str = "") -> SpecError:
@@ -264,14 +264,14 @@ def _inside(path: Path) -> str:
 
 
 def _start(path: Path) -> str:
-    """Return what to do when the file is missing: the probable one, else how to start."""
+    """Return a hint for a missing cluster file: a similar file name, or else how to get started."""
     if path.is_symlink():
         return f"it is a broken symbolic link to {path.readlink()}"
     folder = path.parent if path.parent.is_dir() else Path()
-    names = [each.name for each in folder.iterdir() if each.suffix in {".yaml", ".yml"}]
-    near = nearest(path.name, names)
-    if near:
-        return f"did you mean {str(folder / near)!r}?"
+    names = [entry.name for entry in folder.iterdir() if entry.suffix in {".yaml", ".yml"}]
+    match = nearest(path.name, names)
+    if match:
+        return f"did you mean {str(folder / match)!r}?"
     return (
         f"the current folder is {Path.cwd()}: go to the folder of your cluster file or give it with --file; "
         "holdfast init writes a first one"
@@ -279,25 +279,25 @@ def _start(path: Path) -> str:
 
 
 def _with_vault(spec: Spec, folder: Path) -> Spec:
-    """Return a spec with what only the vault knows: given variables, imports, and the phase of a rotation."""
+    """Return a spec completed from the vault: secret variables, imports, staging copies, lost hosts and rotation."""
     try:
         names = json.loads((folder / "vault.json").read_text())
     except (OSError, ValueError):
-        # Whoever needs the vault itself says what is wrong with it.
+        # Commands that need the vault report its errors themselves.
         names = {}
     spec = replace(spec, stagings=stagings_in(names, spec.layers), lost=lost_hosts_in(names))
-    found: dict[str, tuple[str, ...]] = {}
+    variables: dict[str, tuple[str, ...]] = {}
     for name in sorted(names):
         kind, _, rest = name.partition("/")
         layer, _, variable = rest.partition("/")
         if kind == GIVEN:
-            found[layer] = (*found.get(layer, ()), variable.upper())
+            variables[layer] = (*variables.get(layer, ()), variable.upper())
     imported = tuple(name.removeprefix(IMPORTED) for name in sorted(names) if name.startswith(IMPORTED))
-    return replace(spec, given=MappingProxyType(found), imported=imported, rotation=Phase(names.get(PHASE, "")))
+    return replace(spec, given=MappingProxyType(variables), imported=imported, rotation=Phase(names.get(PHASE, "")))
 
 
 def release_file(folder: Path, layer: str) -> Path:
-    """Return the file in ``.holdfast`` that says which release of a layer is live."""
+    """Return the file in ``.holdfast`` that records a layer's live release."""
     return folder / ("release" if layer == "app" else f"release-{layer}")
 
 
@@ -311,7 +311,7 @@ def _reader(path: Path) -> Callable[[str, str], str]:
 
 
 def _refuse_none(source: Path) -> None:
-    """Raise SourceError for what is no directory."""
+    """Raise SourceError unless ``source`` is a directory."""
     try:
         if source.is_file():
             raise SourceError("is a file, not a directory", "name the directory that it is in")
@@ -322,14 +322,14 @@ def _refuse_none(source: Path) -> None:
 
 
 def _pinned(release: Path) -> str:
-    """Return the digest of the release that stands in for a source directory, "" when there is none.
+    """Return the digest of the pinned release, which overrides the source directory; "" if there is none.
 
-    One that was only tried does not: whoever has fixed the directory wants what lies there now.
+    A release that was only tried is not pinned: after fixing the directory, the user wants its new contents.
     """
     try:
-        known = json.loads(release.read_text(encoding="utf-8"))
-        digest = str(known["digest"])
-        if known.get(TRIED):
+        record = json.loads(release.read_text(encoding="utf-8"))
+        digest = str(record["digest"])
+        if record.get(TRIED):
             return ""
     except FileNotFoundError:
         return ""
@@ -347,12 +347,12 @@ def _tree_digest(root: Path, private: Private) -> str:
     files = source_files(root, private)
     if not files:
         raise SourceError("is an empty directory", "put the application there, or name another directory")
-    whole = sha256()
+    tree_hash = sha256()
     for name, path, mode in files:
         content = sha256(os.fsencode(path.readlink())).hexdigest() if mode == LINK_MODE else _file_digest(path)
-        # Names end with NUL, which no name can hold: no two trees give the same bytes.
-        whole.update(os.fsencode(name) + f"\0{mode:o} {content}\n".encode())
-    return whole.hexdigest()
+        # Names end with NUL, which no name can contain, so no two trees give the same bytes.
+        tree_hash.update(os.fsencode(name) + f"\0{mode:o} {content}\n".encode())
+    return tree_hash.hexdigest()
 
 
 def _file_digest(path: Path) -> str:
@@ -369,24 +369,24 @@ def _similar(path: Path) -> str:
         return "it is a broken symbolic link"
     if "~" in path.parts:
         return "write the whole path: only a shell knows ~"
-    names = [each.name for each in path.parent.iterdir()] if path.parent.is_dir() else []
-    found = did_you_mean(path.name, names) if nearest(path.name, names) else ""
-    return found or "the path is relative to the cluster file"
+    names = [entry.name for entry in path.parent.iterdir()] if path.parent.is_dir() else []
+    hint = did_you_mean(path.name, names) if nearest(path.name, names) else ""
+    return hint or "the path is relative to the cluster file"
 
 
 def _walk(root: Path, folder: Path, prefix: str, private: Private) -> Iterator[tuple[str, Path, int]]:
     for path in folder.iterdir():
         if path.name in IGNORED or path.suffix == ".pyc":
             continue
-        name, found = prefix + path.name, path.lstat()
-        if stat.S_ISDIR(found.st_mode):
+        name, file_stat = prefix + path.name, path.lstat()
+        if stat.S_ISDIR(file_stat.st_mode):
             yield from _walk(root, path, f"{name}/", private)
-        elif _number(found) not in private:
-            yield name, path, _mode(root, name, path, found.st_mode)
+        elif _number(file_stat) not in private:
+            yield name, path, _mode(root, name, path, file_stat.st_mode)
 
 
-def _mode(root: Path, name: str, path: Path, found: int) -> int:
-    if stat.S_ISLNK(found):
+def _mode(root: Path, name: str, path: Path, st_mode: int) -> int:
+    if stat.S_ISLNK(st_mode):
         target = Path(os.path.normpath(path.parent / path.readlink()))
         if path.readlink().is_absolute() or not target.is_relative_to(os.path.normpath(root)):
             raise SourceError(
@@ -394,6 +394,6 @@ def _mode(root: Path, name: str, path: Path, found: int) -> int:
                 "copy what it points to into the directory",
             )
         return LINK_MODE
-    if not stat.S_ISREG(found):
+    if not stat.S_ISREG(st_mode):
         raise SourceError(f"contains something that is not a regular file: {name}", "remove it")
-    return 0o755 if found & stat.S_IXUSR else 0o644
+    return 0o755 if st_mode & stat.S_IXUSR else 0o644

@@ -1,4 +1,4 @@
-"""Secrets that are written into the cluster file itself, which people commit, print and pass around."""
+"""Detect plaintext secrets in the cluster file, which people commit, print and share."""
 
 import re
 
@@ -6,9 +6,9 @@ _NAME = re.compile(
     r"(?i)(.*(password|passwd|passphrase|secret|token|apikey)|(.*_)?(pass|salt|secret_key(_base)?)"
     r"|.*_(pwd|pw)|(?!.*(public|publishable|site|cache|sort|primary|partition|routing|prefix)).*_key)"
 )
-# Switches, small numbers, paths and references to other variables.
+# Booleans, small numbers, paths and references to other variables.
 _HARMLESS = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*\.(pem|key|json|txt)")
-# A value that no variable or file stands for.
+# The start of a literal value, as opposed to a reference to a variable or file.
 _VALUE = r"""["']?(?![/@-])[\w+/!#.=-]"""
 _IN_TEXT = re.compile(
     "|".join(
@@ -27,10 +27,10 @@ _IN_TEXT = re.compile(
 
 
 def is_secret(variable: str, text: str) -> bool:
-    """Tell whether the value of an environment variable seems to be a secret, by its name."""
+    """Return whether an environment variable appears to hold a secret, judging by its name and value."""
     return bool(_NAME.fullmatch(variable)) and not _HARMLESS.fullmatch(text)
 
 
 def has_secret(text: str) -> bool:
-    """Tell whether a command, URL or other text seems to contain a password or token."""
+    """Return whether a command, URL or other text appears to contain a password or token."""
     return bool(_IN_TEXT.search(text))

@@ -1,4 +1,4 @@
-"""Rendering: every file of a design in plain form, so that nothing of a cluster is hidden from its owner."""
+"""Render every file of a design as plain text, so that the owner can inspect the whole configuration."""
 
 from holdfast.design.design import Design
 from holdfast.model.parts import (
@@ -19,7 +19,7 @@ from holdfast.model.parts import (
 
 
 def rendered(design: Design) -> dict[str, str]:
-    """Return path (``HOST/etc/…``) → text for every file, plus one ``HOST/PARTS.txt`` that names the rest.
+    """Return path (``HOST/etc/…``) → text for every file, plus a ``HOST/PARTS.txt`` that lists each host's parts.
 
     Secrets and certificates appear as marks (``@@name@@``), never as values.
     """
@@ -35,7 +35,7 @@ def rendered(design: Design) -> dict[str, str]:
 
 
 def sentence(part: Part) -> str:
-    """Return a part in one line of words; "" for parts that live only on the operator's side."""
+    """Describe a part in one line; return "" for parts that exist only on the operator's side."""
     match part:
         case Package():
             return f"package {part.name}" + (" (on physical servers)" if part.physical_only else "")

@@ -1,4 +1,4 @@
-"""JSON Schema of ``cluster.yaml`` for editors, made of the same models that check the file."""
+"""The JSON Schema of ``cluster.yaml`` for editors, generated from the models that validate the file."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -14,32 +14,32 @@ DIALECT = "https://json-schema.org/draft/2020-12/schema"
 
 def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
     """Return the JSON Schema (draft 2020-12): every layer with the options of its engines."""
-    found: dict[str, Any] = Document.model_json_schema()
-    definitions = found["$defs"]
+    root: dict[str, Any] = Document.model_json_schema()
+    definitions = root["$defs"]
     common = definitions.pop("LayerEntry")
     layers = _layers(registry() if components is None else components, common, definitions)
-    found["properties"]["hosts"]["additionalProperties"] = False
-    found["properties"]["layers"] |= {
+    root["properties"]["hosts"]["additionalProperties"] = False
+    root["properties"]["layers"] |= {
         "properties": layers,
         "propertyNames": {"pattern": f"^{LAYER_NAME}$"},
-        # Under a name of its own a layer says what it is.
-        "additionalProperties": {"anyOf": [_named(form) for layer in layers.values() for form in _forms(layer)]},
+        # A layer with a custom name must state its kind.
+        "additionalProperties": {"anyOf": [_named(branch) for layer in layers.values() for branch in _forms(layer)]},
     }
-    return {"$schema": DIALECT, "title": "cluster.yaml", **_bare(found)}
+    return {"$schema": DIALECT, "title": "cluster.yaml", **_bare(root)}
 
 
 def engines(components: Mapping[str, Component]) -> dict[str, tuple[str, ...]]:
     """Return the engines of every kind of layer; the first is the default."""
     kinds = sorted({component.kind for component in components.values() if component.kind})
-    ordered = sorted(components.values(), key=lambda each: (not each.default, each.name))
-    return {kind: tuple(each.name for each in ordered if each.kind == kind) for kind in kinds}
+    ordered = sorted(components.values(), key=lambda component: (not component.default, component.name))
+    return {kind: tuple(component.name for component in ordered if component.kind == kind) for kind in kinds}
 
 
-def keys_at(found: Mapping[str, Any], path: Path) -> frozenset[str]:
-    """Return the keys that a schema knows for the mapping at a path."""
-    nodes = _variants(found, found)
+def keys_at(root: Mapping[str, Any], path: Path) -> frozenset[str]:
+    """Return the keys that the schema ``root`` allows in the mapping at ``path``."""
+    nodes = _variants(root, root)
     for step in path:
-        nodes = [each for node in nodes for each in _below(found, node, step)]
+        nodes = [child for node in nodes for child in _below(root, node, step)]
     return frozenset(key for node in nodes for key in node.get("properties", {}))
 
 
@@ -52,64 +52,64 @@ def _layers(
     }
 
 
-def _either(forms: list[dict[str, Any]]) -> dict[str, Any]:
-    return forms[0] if len(forms) == 1 else {"anyOf": forms}
+def _either(branches: list[dict[str, Any]]) -> dict[str, Any]:
+    return branches[0] if len(branches) == 1 else {"anyOf": branches}
 
 
 def _forms(layer: dict[str, Any]) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = layer.get("anyOf", [layer])
-    return found
+    branches: list[dict[str, Any]] = layer.get("anyOf", [layer])
+    return branches
 
 
-def _named(form: dict[str, Any]) -> dict[str, Any]:
-    kind = {key: each for key, each in form["properties"]["kind"].items() if key != "default"}
-    return form | {"properties": form["properties"] | {"kind": kind}, "required": ["kind", *form["required"]]}
+def _named(branch: dict[str, Any]) -> dict[str, Any]:
+    kind = {key: value for key, value in branch["properties"]["kind"].items() if key != "default"}
+    return branch | {"properties": branch["properties"] | {"kind": kind}, "required": ["kind", *branch["required"]]}
 
 
 def _engine(
-    component: Component, default: bool, common: dict[str, Any], definitions: dict[str, Any]
+    component: Component, is_default: bool, common: dict[str, Any], definitions: dict[str, Any]
 ) -> dict[str, Any]:
     options = component.options.model_json_schema(ref_template=f"#/$defs/{component.name}.{{model}}")
     for name, body in options.pop("$defs", {}).items():
         definitions[f"{component.name}.{name}"] = body
     if component.options is Options:
         options["description"] = f"{component.name} has no options."
-    words = {key: common["properties"][key]["description"] for key in ("kind", "engine")}
-    kind = {"const": component.kind, "description": words["kind"], "default": component.kind}
-    engine = {"const": component.name, "description": words["engine"]} | (
-        {"default": component.name} if default else {}
+    descriptions = {key: common["properties"][key]["description"] for key in ("kind", "engine")}
+    kind = {"const": component.kind, "description": descriptions["kind"], "default": component.kind}
+    engine = {"const": component.name, "description": descriptions["engine"]} | (
+        {"default": component.name} if is_default else {}
     )
-    own = options.get("properties", {})
-    properties = {"kind": kind, "engine": engine, "hosts": common["properties"]["hosts"], **own}
-    required = [*options.get("required", []), *([] if default else ["engine"])]
+    option_properties = options.get("properties", {})
+    properties = {"kind": kind, "engine": engine, "hosts": common["properties"]["hosts"], **option_properties}
+    required = [*options.get("required", []), *([] if is_default else ["engine"])]
     return options | {"properties": properties, "required": required, "additionalProperties": False}
 
 
 def _bare(node: Any) -> Any:
-    """Drop what the model library makes up (titles), and defaults that say nothing."""
+    """Drop the titles that the model library generates, and null defaults."""
     if isinstance(node, list):
-        return [_bare(each) for each in node]
+        return [_bare(item) for item in node]
     if not isinstance(node, dict):
         return node
-    return {key: _bare(each) for key, each in node.items() if not _is_noise(key, each)}
+    return {key: _bare(value) for key, value in node.items() if not _is_noise(key, value)}
 
 
-def _is_noise(key: str, each: Any) -> bool:
-    return (key == "title" and isinstance(each, str)) or (key == "default" and each is None)
+def _is_noise(key: str, value: Any) -> bool:
+    return (key == "title" and isinstance(value, str)) or (key == "default" and value is None)
 
 
-def _variants(found: Mapping[str, Any], node: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def _variants(root: Mapping[str, Any], node: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     if "$ref" in node:
-        return _variants(found, found["$defs"][node["$ref"].removeprefix("#/$defs/")])
-    branches = [each for word in ("anyOf", "oneOf") for each in node.get(word, ())]
-    return [node, *(each for branch in branches for each in _variants(found, branch))]
+        return _variants(root, root["$defs"][node["$ref"].removeprefix("#/$defs/")])
+    branches = [branch for keyword in ("anyOf", "oneOf") for branch in node.get(keyword, ())]
+    return [node, *(variant for branch in branches for variant in _variants(root, branch))]
 
 
-def _below(found: Mapping[str, Any], node: Mapping[str, Any], step: str | int) -> list[Mapping[str, Any]]:
-    # A key that matches no pattern is a fault of its own; its value is still judged by the pattern's form.
-    below = (
+def _below(root: Mapping[str, Any], node: Mapping[str, Any], step: str | int) -> list[Mapping[str, Any]]:
+    # A key that matches no pattern is reported separately; its value is still checked against the pattern's schema.
+    child = (
         node.get("properties", {}).get(step)
         or next(iter(node.get("patternProperties", {}).values()), None)
         or node.get("items" if isinstance(step, int) else "additionalProperties")
     )
-    return _variants(found, below) if isinstance(below, dict) else []
+    return _variants(root, child) if isinstance(child, dict) else []

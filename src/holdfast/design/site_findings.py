@@ -1,4 +1,4 @@
-"""What `holdfast check` says about two sites."""
+"""The findings of `holdfast check` for a cluster with two sites."""
 
 from collections.abc import Iterator
 from itertools import permutations
@@ -13,7 +13,7 @@ def site_findings(design: Design) -> Iterator[Finding]:
     spec = design.spec
     if not spec.sites:
         return
-    first, second = (each.name for each in spec.sites)
+    first, second = (site.name for site in spec.sites)
     yield from site_weaknesses(spec)
     yield from _losses(spec, first, second)
     remedy = (
@@ -23,29 +23,31 @@ def site_findings(design: Design) -> Iterator[Finding]:
 
 
 def site_weaknesses(spec: Spec) -> Iterator[Finding]:
-    """Yield what could be better about two sites; nothing without them."""
-    for name, other in permutations((each.name for each in spec.sites), 2):
+    """Yield the weaknesses of a cluster with two sites; nothing for other clusters."""
+    for name, other in permutations((site.name for site in spec.sites), 2):
         yield from _without_backups(spec.at(name), name, other)
         yield from _fragile(spec.at(name), name)
     if spec.sites and spec.of_kind("edge") and not spec.entry.announce:
-        what = "when a site is lost, customers keep going to its address until you redirect them"
-        yield Finding(what, "sites", "set announce in the edge layer")
+        message = "when a site is lost, customers keep going to its address until you redirect them"
+        yield Finding(message, "sites", "set announce in the edge layer")
 
 
 def _without_backups(site: Spec, name: str, other: str) -> Iterator[Finding]:
-    places = (each for layer in site.of_kind("backup") for each in repositories(site, layer))
-    if site.of_kind("database") and not any(each.elsewhere or site.host(each.host).site == name for each in places):
-        what = f"without backups of its own, {name} cannot replace {other}: a dropped table is gone at both sites"
-        yield Finding(what, f"site {name}", f"add a backup layer with a host at {name}")
+    site_repositories = (repository for layer in site.of_kind("backup") for repository in repositories(site, layer))
+    if site.of_kind("database") and not any(
+        repository.elsewhere or site.host(repository.host).site == name for repository in site_repositories
+    ):
+        message = f"without backups of its own, {name} cannot replace {other}: a dropped table is gone at both sites"
+        yield Finding(message, f"site {name}", f"add a backup layer with a host at {name}")
 
 
 def _fragile(site: Spec, name: str) -> Iterator[Finding]:
     if len(site.hosts) == 1:
-        what = (
+        message = (
             f"one server cannot fail over. While {name} is in charge, {site.hosts[0].name} carries all load, "
             "each restart interrupts customers, and its death is the loss of a site"
         )
-        yield Finding(what, f"site {name}", "keep it in charge only briefly, or give it three servers", "info")
+        yield Finding(message, f"site {name}", "keep it in charge only briefly, or give it three servers", "info")
 
 
 def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
@@ -54,9 +56,9 @@ def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
         "files": " Files uploaded since the last copy are missing.",
         "cache": " Caches start empty, without their sessions and queued jobs.",
     }
-    lost = "".join(text for kind, text in costs.items() if spec.of_kind(kind))
+    loss_text = "".join(text for kind, text in costs.items() if spec.of_kind(kind))
     yield Finding(
-        f"if it is lost while in charge, nobody is served until you act.{lost}",
+        f"if it is lost while in charge, nobody is served until you act.{loss_text}",
         f"site {first}",
         f"holdfast site switch {second} --lost {first}; the drill site-lost measures it",
         "info",
@@ -70,8 +72,8 @@ def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
 
 
 def ports_between(design: Design) -> str:
-    """Return the ports at which two sites connect to each other, in words."""
+    """Return the ports used between the two sites, as a comma-separated list."""
     sites = {host.name: host.site for host in design.spec.hosts}
-    crossing = (each for each in design.flows if each.source and sites[each.source] != sites[each.target])
-    ports = {(each.port, each.protocol) for each in crossing if each.outside or not design.spec.wireguard}
+    crossing = (flow for flow in design.flows if flow.source and sites[flow.source] != sites[flow.target])
+    ports = {(flow.port, flow.protocol) for flow in crossing if flow.outside or not design.spec.wireguard}
     return ", ".join(f"{port}/{protocol}" for port, protocol in sorted(ports))

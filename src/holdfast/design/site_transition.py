@@ -1,4 +1,4 @@
-"""A whole site comes or goes: which edits of sites are safe, and what a removal is. Pure."""
+"""Add or remove a whole site: decide which edits are safe, and plan a removal. Pure."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -13,39 +13,39 @@ from holdfast.model.storage import folder_of
 _UNFINISHED = "an earlier change of hosts is not finished. Apply the previous file first"
 
 
-def site_obstacles(now: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
-    """Say why the sites of a layout cannot become those of a design, each time with the safe way."""
-    if now.sites and not now.standby:
-        if not same_places(now, layout_of(target)):
+def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
+    """Yield the reasons why the current sites cannot become those of ``target``, each with a safe alternative."""
+    if current.sites and not current.standby:
+        if not same_places(current, layout_of(target)):
             yield "an earlier version of Holdfast made the last apply. Apply the previous file once"
-    elif now.sites and not target.spec.sites:
-        yield from _against_removal(now, target, without)
-    elif now.standby and not target.spec.sites:
+    elif current.sites and not target.spec.sites:
+        yield from _against_removal(current, target, without)
+    elif current.standby and not target.spec.sites:
         yield (
-            f"site {now.standby} is half added. Apply the file that has it, with --without for hosts that are gone. "
-            "Then remove it"
+            f"site {current.standby} is half added. Apply the file that has it, with --without for hosts that are "
+            "gone. Then remove it"
         )
-    elif now.removed_site:
-        yield f"site {now.removed_site} is gone already. Apply the file without it first"
-    elif now.site_number != target.spec.site_number:
-        yield _keep_number(now)
-    elif now.sites:
-        yield from _against_renaming(now, layout_of(target))
+    elif current.removed_site:
+        yield f"site {current.removed_site} is gone already. Apply the file without it first"
+    elif current.site_number != target.spec.site_number:
+        yield _keep_number(current)
+    elif current.sites:
+        yield from _against_renaming(current, layout_of(target))
     elif target.spec.sites:
-        first, second = (target.at(each.name) for each in target.spec.sites)
-        if now.transfers or not now.unsettled.issubset(second.members):
+        first, second = (target.at(site.name) for site in target.spec.sites)
+        if current.transfers or not current.unsettled.issubset(second.members):
             yield _UNFINISHED
-        elif not same_places(now, layout_of(first)):
+        elif not same_places(current, layout_of(first)):
             yield "a site is added by itself: make it the standby, and change other hosts with another apply"
-        elif target.spec.standby_number <= now.last_folder:
+        elif target.spec.standby_number <= current.last_folder:
             yield (
-                f"a removed site had number {now.last_folder}: the new one would write among its off-site backups, "
-                f"and expire them. Write `standby_number: {now.last_folder + 1}` at the top of the file"
+                f"a removed site had number {current.last_folder}: the new one would write among its off-site "
+                f"backups, and expire them. Write `standby_number: {current.last_folder + 1}` at the top of the file"
             )
 
 
 def reused_numbers(former: Layout, target: Design, record: str) -> Iterator[str]:
-    """Say which sites of a rebuilt cluster would get the off-site folder of a removed site.
+    """Yield a message for each site of a rebuilt cluster that would reuse the off-site folder of a removed site.
 
     ``former``: the layout before all servers were lost. ``record``: the file that it was read from.
     """
@@ -72,90 +72,107 @@ def _keep_number(site: Layout, key: str = "site_number") -> str:
     )
 
 
-def _against_renaming(now: Layout, wanted: Layout) -> Iterator[str]:
-    if (now.sites, now.standby) != (wanted.sites, wanted.standby):
+def _against_renaming(current: Layout, desired: Layout) -> Iterator[str]:
+    if (current.sites, current.standby) != (desired.sites, desired.standby):
         yield (
-            f"the sites are {' and '.join(sorted(now.sites))}, and {now.standby} keeps `standby: true` whichever "
-            "is in charge. To replace a site, remove it with one apply and add the new one with the next"
+            f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby} keeps `standby: true` "
+            "whichever is in charge. To replace a site, remove it with one apply and add the new one with the next"
         )
         return
-    if (standby := now.at(now.standby)).site_number != wanted.standby_number:
+    if (standby := current.at(current.standby)).site_number != desired.standby_number:
         yield _keep_number(standby, "standby_number")
-    sites = {host.name: host.site for host in now.hosts}
-    for host in wanted.hosts:
+    sites = {host.name: host.site for host in current.hosts}
+    for host in desired.hosts:
         if sites.get(host.name, host.site) != host.site:
             yield f"{host.name} has the data of {sites[host.name]}. Remove it, then add an empty host to {host.site}"
 
 
-def _remaining(now: Layout, target: Design) -> set[str]:
+def _remaining(current: Layout, target: Design) -> set[str]:
     names = {host.name for host in target.spec.hosts}
-    return {host.site for host in now.hosts if host.name in names}
+    return {host.site for host in current.hosts if host.name in names}
 
 
-def _against_removal(now: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
-    remaining = _remaining(now, target)
-    if len(remaining) != 1 or now.removed_site in remaining:
+def _against_removal(current: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
+    remaining = _remaining(current, target)
+    if len(remaining) != 1 or current.removed_site in remaining:
         yield "a file without sites must have the hosts of the site in charge, and none of the other one"
         return
-    kept, wanted = now.at(*remaining), layout_of(target)
-    # A change of hosts that has lost a site can only end along with its removal.
-    may_move = now.unsettled or now.transfers or now.removed_site
-    if kept.site_number != wanted.site_number:
-        yield _keep_number(kept)
-    elif not may_move or wanted.layers.keys() - kept.layers.keys():
-        yield from _against_other_changes(kept, wanted)
-    for host in sorted(without & wanted.names):
+    remaining_layout, desired = current.at(*remaining), layout_of(target)
+    # A change of hosts that was interrupted by the loss of a site can only finish together with that site's removal.
+    may_move = current.unsettled or current.transfers or current.removed_site
+    if remaining_layout.site_number != desired.site_number:
+        yield _keep_number(remaining_layout)
+    elif not may_move or desired.layers.keys() - remaining_layout.layers.keys():
+        yield from _against_other_changes(remaining_layout, desired)
+    for host in sorted(without & desired.names):
         yield f"{host} is left out, and would go on waiting for the other site. Bring it back, or remove it first"
 
 
-def _against_other_changes(kept: Layout, wanted: Layout) -> Iterator[str]:
-    if kept.layers.keys() != wanted.layers.keys() or not same_places(replace(kept, archives={}), wanted):
+def _against_other_changes(remaining_layout: Layout, desired: Layout) -> Iterator[str]:
+    if remaining_layout.layers.keys() != desired.layers.keys() or not same_places(
+        replace(remaining_layout, archives={}), desired
+    ):
         yield "a site is removed by itself: change other hosts and layers with another apply"
         return
-    for component, places in kept.archives.items():
-        if dropped := ", ".join(sorted(set(places).difference(wanted.archives.get(component, ())))):
+    for component, places in remaining_layout.archives.items():
+        if dropped := ", ".join(sorted(set(places).difference(desired.archives.get(component, ())))):
             yield f"{component} has its history on {dropped}, and would move away. Name that in its layer"
 
 
 def survivor(removal: Phase) -> Layout:
-    """Return the site that a removal leaves, as a cluster without sites."""
-    kept, gone = removal.start.at(removal.before.spec.sites[0].name), {host.name for host in removal.released}
-    unsettled = frozenset(each for each in kept.unsettled if each.host not in gone)
-    return replace(kept, hosts=tuple(replace(host, site="") for host in kept.hosts), unsettled=unsettled)
+    """Return the layout of the site that remains after a removal, as a cluster without sites."""
+    remaining, released_names = (
+        removal.start.at(removal.before.spec.sites[0].name),
+        {host.name for host in removal.released},
+    )
+    unsettled = frozenset(member for member in remaining.unsettled if member.host not in released_names)
+    return replace(remaining, hosts=tuple(replace(host, site="") for host in remaining.hosts), unsettled=unsettled)
 
 
-def during(removal: Phase, alone: Layout) -> Layout:
-    """Return a layout of the `survivor` with what the next apply needs to go on with the removal."""
-    kept, gone = (each.name for each in removal.before.spec.sites)
-    hosts, far = tuple(replace(host, site=kept) for host in alone.hosts), removal.start.at(gone).layers
-    layers = {name: own + far.get(name, ()) for name, own in alone.layers.items()}
-    return replace(alone, hosts=hosts + removal.released, layers=layers, standby=gone, removed_site=gone)
+def during(removal: Phase, layout: Layout) -> Layout:
+    """Extend a `survivor` layout with the data that the next apply needs to resume the removal."""
+    remaining_site, removed_site = (site.name for site in removal.before.spec.sites)
+    hosts, removed_layers = (
+        tuple(replace(host, site=remaining_site) for host in layout.hosts),
+        removal.start.at(removed_site).layers,
+    )
+    layers = {name: layer_hosts + removed_layers.get(name, ()) for name, layer_hosts in layout.layers.items()}
+    return replace(
+        layout, hosts=hosts + removal.released, layers=layers, standby=removed_site, removed_site=removed_site
+    )
 
 
-def removal_of(now: Layout, target: Design) -> Phase:
-    """Return the phase in which a site leaves; there are no `site_obstacles`.
+def removal_of(current: Layout, target: Design) -> Phase:
+    """Return the phase that removes a site. The caller must have checked `site_obstacles`.
 
-    Its ``before`` only serves to ask and stop members. It has the remaining site first, however the two began.
+    Its ``before`` design is used only to query and stop members, and always lists the remaining site first.
     """
-    (kept,), spec = _remaining(now, target), target.spec
-    gone = tuple(host for host in now.hosts if host.site != kept)
-    network = network_of(None, {host.name: host.address for host in gone})
-    sites = (Site(kept, spec.network, spec.entry.vip or "", False), Site(gone[0].site, network, "", True))
-    layers = {name: replace(layer, hosts=now.layers[name]) for name, layer in spec.layers.items()}
-    before = make_design(replace(spec, hosts=now.hosts, layers=layers, sites=sites), target.registry)
-    return Phase(now, before, target, frozenset(before.at(gone[0].site).members), gone, frozenset())
+    (remaining_site,), spec = _remaining(current, target), target.spec
+    removed_hosts = tuple(host for host in current.hosts if host.site != remaining_site)
+    network = network_of(None, {host.name: host.address for host in removed_hosts})
+    sites = (
+        Site(remaining_site, spec.network, spec.entry.vip or "", False),
+        Site(removed_hosts[0].site, network, "", True),
+    )
+    layers = {name: replace(layer, hosts=current.layers[name]) for name, layer in spec.layers.items()}
+    before = make_design(replace(spec, hosts=current.hosts, layers=layers, sites=sites), target.registry)
+    return Phase(
+        current, before, target, frozenset(before.at(removed_hosts[0].site).members), removed_hosts, frozenset()
+    )
 
 
 def removal_sentences(phase: Phase, without: frozenset[str]) -> Iterator[str]:
-    """Say what the removal of a site does, in its order."""
-    kept, gone = (each.name for each in phase.before.spec.sites)
+    """Yield a sentence for each step of a site's removal, in order."""
+    remaining_site, removed_site = (site.name for site in phase.before.spec.sites)
     if not phase.start.removed_site:
-        yield f"site {gone} leaves with its local backups. Visitors who still come to its address get no answer"
+        yield (
+            f"site {removed_site} leaves with its local backups. Visitors who still come to its address get no answer"
+        )
         if folder_of(phase.after.spec):
-            yield f"its off-site backups stay: holdfast backup list --from {phase.start.at(gone).site_number}"
+            yield f"its off-site backups stay: holdfast backup list --from {phase.start.at(removed_site).site_number}"
         for host in phase.released:
             if host.name in without:
                 yield f"{host.name} is dead. Make sure that it is off; it keeps its data and keys"
             else:
                 yield f"{host.name} is cleared of Holdfast's services, files and keys. Its data stays on its disk"
-    yield f"{kept} becomes a cluster without sites"
+    yield f"{remaining_site} becomes a cluster without sites"

@@ -1,4 +1,4 @@
-"""The sites of a document: which hosts, network and layers each has, and what is wrong with them."""
+"""The sites of a document: assign hosts, networks and layers to each, and validate the result."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -13,10 +13,10 @@ from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 
 
 def site_of(document: Document, host: str) -> str:
-    """Return the site that a host names, or else the one that is no standby; "" in a file without sites."""
+    """Return a host's site, by default the one that is not the standby; "" in a file without sites."""
     entry = document.hosts.get(host)
-    named = entry.site if isinstance(entry, HostEntry) else None
-    return named or next((name for name, each in document.sites.items() if not each.standby), "")
+    explicit_site = entry.site if isinstance(entry, HostEntry) else None
+    return explicit_site or next((name for name, site in document.sites.items() if not site.standby), "")
 
 
 def number_of(document: Document, standby: bool) -> int:
@@ -25,8 +25,8 @@ def number_of(document: Document, standby: bool) -> int:
 
 
 def site_faults(document: Document) -> Iterator[FieldError]:
-    """Yield why the hosts of a document cannot be divided into its sites."""
-    if document.sites and sorted(each.standby for each in document.sites.values()) != [False, True]:
+    """Yield the faults that prevent dividing a document's hosts into its sites."""
+    if document.sites and sorted(site.standby for site in document.sites.values()) != [False, True]:
         hint = "write sites: {north: {}, south: {standby: true}}"
         yield FieldError(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
         return
@@ -34,24 +34,24 @@ def site_faults(document: Document) -> Iterator[FieldError]:
         yield FieldError(("promises", "site"), "no second site could keep this promise", "add sites", on_key=True)
     if number_of(document, standby=True) <= document.site_number:
         yield FieldError(("standby_number",), "a standby's number must be above site_number", "remove this line")
-    used = {host: site_of(document, host) for host in document.hosts}
-    for host, name in used.items():
+    site_by_host = {host: site_of(document, host) for host in document.hosts}
+    for host, name in site_by_host.items():
         if name and name not in document.sites:
             hint = did_you_mean(name, document.sites) if document.sites else "list both sites under sites"
             yield FieldError(("hosts", host, "site"), f"site {name} of host {host} is not in sites", hint)
-    for name in sorted(document.sites.keys() - used.values()):
+    for name in sorted(document.sites.keys() - site_by_host.values()):
         yield FieldError(("sites", name), f"site {name} has no host", f"write site: {name} at a host", on_key=True)
 
 
 def with_sites(spec: Spec, document: Document) -> Spec:
-    """Return a spec with the sites of its document, which has no `site_faults`."""
+    """Return the spec extended with the document's sites. The document must have no `site_faults`."""
     hosts = tuple(replace(host, site=site_of(document, host.name)) for host in spec.hosts)
     sites = []
-    for name, entry in sorted(document.sites.items(), key=lambda each: each[1].standby):
+    for name, entry in sorted(document.sites.items(), key=lambda item: item[1].standby):
         network, vip = (None, None) if entry.standby else (document.network, spec.entry.vip)
         addresses = {host.name: host.address for host in hosts if host.site == name}
-        found = entry.network or network_of(network, addresses)
-        sites.append(Site(name, found, entry.vip or vip or "", entry.standby))
+        site_network = entry.network or network_of(network, addresses)
+        sites.append(Site(name, site_network, entry.vip or vip or "", entry.standby))
     layers = {name: _at_both(layer, hosts).with_vip(sites[0].vip) for name, layer in spec.layers.items()}
     promises = SitePromises(document.promises.site.rto, document.promises.site.rpo)
     return replace(
@@ -60,21 +60,21 @@ def with_sites(spec: Spec, document: Document) -> Spec:
 
 
 def _at_both(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
-    """Return a layer that also has all hosts of a site of which it names none."""
-    named = {host.site for host in hosts if host.name in layer.hosts}
+    """Return the layer, extended to all hosts of any site in which it names no host."""
+    covered_sites = {host.site for host in hosts if host.name in layer.hosts}
     return replace(
-        layer, hosts=tuple(each.name for each in hosts if each.name in layer.hosts or each.site not in named)
+        layer, hosts=tuple(host.name for host in hosts if host.name in layer.hosts or host.site not in covered_sites)
     )
 
 
 def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[FieldError]:
-    """Yield addresses outside the network of their site, and layers that cannot run at two sites."""
+    """Yield faults for addresses outside their site's network, and for layers that cannot run at two sites."""
     for site in spec.sites:
         hosts = (host for host in spec.at(site.name).hosts if host.name in addresses_of(document))
         for fault in misplaced(site.network, True, {host.name: host.address for host in hosts}):
             yield replace(fault, hint=f"check its site, or set sites.{site.name}.network")
-        if document.sites[site.name].vip and (wrong := vip_fault(spec.at(site.name))):
-            yield FieldError(("sites", site.name, "vip"), *wrong)
+        if document.sites[site.name].vip and (vip_problem := vip_fault(spec.at(site.name))):
+            yield FieldError(("sites", site.name, "vip"), *vip_problem)
     first, second = spec.sites
     if first.network.overlaps(second.network):
         message = f"the networks of {first.name} ({first.network}) and {second.name} ({second.network}) overlap"

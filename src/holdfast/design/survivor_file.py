@@ -1,4 +1,4 @@
-"""A cluster file rewritten for the only host that is left. Pure."""
+"""Rewrite a cluster file for the only surviving host. Pure."""
 
 from io import StringIO
 from typing import Any
@@ -11,17 +11,17 @@ from holdfast.model.storage import folder_of
 
 
 def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number: int) -> str:
-    """Return the file ``text``, whose meaning is ``spec``, with everything on one host. Comments are kept.
+    """Return ``text``, which parses to ``spec``, rewritten to run everything on one host. Comments are kept.
 
     Off-site backups move to the folder of ``next_site_number``: lost hosts may still be running somewhere, and would
-    archive other data under the same names.
+    archive different data under the same names.
     """
     yaml = YAML()
     yaml.preserve_quotes, yaml.width = True, 4096
     document = yaml.load(text)
     for name in set(document["hosts"]) - {survivor}:
         del document["hosts"][name]
-    # Its default follows from the hosts and the site's number, and addresses in a tunnel follow from it.
+    # Pin the network: its default depends on the hosts and the site number, and tunnel addresses derive from it.
     document["network"] = str(spec.network)
     if folder_of(spec):
         document["site_number"] = next_site_number
@@ -42,10 +42,10 @@ def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number:
     return output.getvalue()
 
 
-def _move_repositories(places: list[dict[str, Any]], survivor: str) -> None:
+def _move_repositories(destinations: list[dict[str, Any]], survivor: str) -> None:
     """Replace all repositories on hosts with one on the survivor."""
-    positions = [position for position, place in enumerate(places) if place.get("hosts")]
+    positions = [position for position, destination in enumerate(destinations) if destination.get("hosts")]
     for position in reversed(positions[1:]):
-        del places[position]
+        del destinations[position]
     if positions:
-        places[positions[0]]["hosts"] = [survivor]
+        destinations[positions[0]]["hosts"] = [survivor]

@@ -1,8 +1,8 @@
-"""Transition: the designs that a running cluster passes through when members change hosts. Pure.
+"""Plan the intermediate designs that a running cluster passes through when members change hosts. Pure.
 
 The cluster first grows to all old and new members, and then shrinks by a minority at a time. Only members that cannot
 wait leave before it grows: those of a dead host, and those whose name or address a new member needs. History moves
-in the first phase, while its old hosts are still there.
+in the first phase, while its old hosts still exist.
 
 Two sites take these steps together, but each has its own majorities, copies and archives: see `by_site`.
 """
@@ -19,15 +19,15 @@ from holdfast.model.history import Transfer
 from holdfast.model.member import Member
 from holdfast.model.spec import Host, Layer
 
-# The smallest group that outvotes one of its members.
+# The smallest group that keeps a majority without one of its members.
 QUORUM_FROM = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """From one design to the next: ``leaving`` members stop, ``released`` hosts are cleared, ``joining`` ones start.
+    """One step between designs: ``leaving`` members stop, ``released`` hosts are cleared, ``joining`` members start.
 
-    ``start``: the layout that it begins with. ``before``: a design that has all members of that layout.
+    ``start``: the layout at the start of the phase. ``before``: a design that has all members of that layout.
     """
 
     start: Layout
@@ -39,11 +39,11 @@ class Phase:
     transfers: tuple[Transfer, ...] = ()
 
     def at(self, site: str) -> "Phase":
-        """Return what happens at one site; the same phase for ""."""
+        """Return the part of this phase that concerns one site; the whole phase for ""."""
         before, after = self.before.at(site), self.after.at(site)
         leaving, joining = self.leaving.intersection(before.members), self.joining.intersection(after.members)
         released = tuple(host for host in self.released if host.site == site)
-        transfers = tuple(each for each in self.transfers if after.on(each.target))
+        transfers = tuple(transfer for transfer in self.transfers if after.on(transfer.target))
         return Phase(self.start.at(site), before, after, leaving, released, joining, transfers) if site else self
 
     def staying(self, component: str) -> tuple[Member, ...]:
@@ -52,70 +52,70 @@ class Phase:
         return tuple(member for member in settled if member not in self.leaving)
 
     def successors(self, target: Design) -> dict[str, tuple[str, ...]]:
-        """Return who may get a lead: members that all others know already, first those that stay to the end."""
-        found = {}
+        """Return the hosts that may become leader, by component: settled members, first those that stay for good."""
+        candidates = {}
         for name in self.regrouped:
-            last = {member.host for member in target.of(name) if target.declarations[member].offers}
+            final_leaders = {member.host for member in target.of(name) if target.declarations[member].offers}
             # A member that offers nothing only votes.
-            able = (member.host for member in self.staying(name) if self.after.declarations[member].offers)
-            found[name] = tuple(sorted(able, key=last.__contains__, reverse=True))
-        return found
+            eligible = (member.host for member in self.staying(name) if self.after.declarations[member].offers)
+            candidates[name] = tuple(sorted(eligible, key=final_leaders.__contains__, reverse=True))
+        return candidates
 
     @property
     def regrouped(self) -> tuple[str, ...]:
-        """The components that copy data among their members, and gain or lose one."""
+        """The replicated components that gain or lose a member in this phase."""
         moved = {member.component for member in self.leaving | self.joining}
         return tuple(sorted(moved & self.start.copies.keys()))
 
 
-def phases_of(now: Layout, target: Design, without: frozenset[str]) -> tuple[Phase, ...]:
-    """Return the way from a layout to a design; no phases when nothing changes its place.
+def phases_of(current: Layout, target: Design, without: frozenset[str]) -> tuple[Phase, ...]:
+    """Return the phases that lead from the current layout to ``target``; none if no member moves.
 
-    ``without``: hosts that are left out on purpose. Those that the design lacks are dead.
+    ``without``: hosts that are deliberately left out. Those that ``target`` also lacks are considered dead.
     """
-    wanted = layout_of(target)
-    if not now.unsettled and not now.transfers and same_places(now, wanted):
+    final = layout_of(target)
+    if not current.unsettled and not current.transfers and same_places(current, final):
         return ()
-    early = {host.name for host in (*displaced(now, target), *dead(now, target, without))}
+    leaving_early = {host.name for host in (*displaced(current, target), *dead(current, target, without))}
     transfers = tuple(
-        each
-        for site in sorted(now.sites) or [""]
-        for each in transfers_of(now.at(site), wanted.at(site), early, _renamed(now, target))
+        transfer
+        for site in sorted(current.sites) or [""]
+        for transfer in transfers_of(current.at(site), final.at(site), leaving_early, _renamed(current, target))
     )
     layers = _layers(target)
     desired = {name: layer.hosts for name, layer in layers.items()}
-    old, kept = _former_hosts(now, target, early)
-    known = {host.name: host for host in now.hosts}
-    fresh = {host.name: host for host in target.spec.hosts}
-    # The file's options may name any of its hosts, so every design on the way has them all.
-    before = _design(target, (fresh | known).values(), desired | old)
-    hosts = {name: tuple(sorted({*desired[name], *kept.get(name, ())})) for name in desired}
-    if hosts == desired | old and not early and not now.unsettled and not transfers:
-        hosts = _shrunk(hosts, desired, known | fresh)
+    old_hosts, retained = _former_hosts(current, target, leaving_early)
+    existing = {host.name: host for host in current.hosts}
+    declared = {host.name: host for host in target.spec.hosts}
+    # The file's options may name any of its hosts, so every intermediate design includes them all.
+    before = _design(target, (declared | existing).values(), desired | old_hosts)
+    hosts = {name: tuple(sorted({*desired[name], *retained.get(name, ())})) for name in desired}
+    if hosts == desired | old_hosts and not leaving_early and not current.unsettled and not transfers:
+        hosts = _shrunk(hosts, desired, existing | declared)
     phases = []
     while hosts != desired or transfers:
-        used = {name: known[name] for own in hosts.values() for name in own if name in known}
-        used |= {name: host for name, host in known.items() if transfers and name not in early}
-        after = _design(target, (used | fresh).values(), hosts | dict(final_hosts(target)))
-        phases.append(_with_transfers(_phase(now, before, after), transfers))
-        now, before, hosts, transfers = layout_of(after), after, _shrunk(hosts, desired, known | fresh), ()
-    return (*phases, _phase(now, before, target))
+        used = {name: existing[name] for layer_hosts in hosts.values() for name in layer_hosts if name in existing}
+        used |= {name: host for name, host in existing.items() if transfers and name not in leaving_early}
+        after = _design(target, (used | declared).values(), hosts | dict(final_hosts(target)))
+        phases.append(_with_transfers(_phase(current, before, after), transfers))
+        current, before, hosts, transfers = layout_of(after), after, _shrunk(hosts, desired, existing | declared), ()
+    return (*phases, _phase(current, before, target))
 
 
 def by_site(phases: tuple[Phase, ...]) -> dict[str, tuple[Phase, ...]]:
-    """Return the way of each site; a cluster without sites is called ""."""
-    return {site: tuple(each.at(site) for each in phases) for site in sorted(phases[0].start.sites) or [""]}
+    """Return the phases of each site; a cluster without sites has the key ""."""
+    return {site: tuple(phase.at(site) for phase in phases) for site in sorted(phases[0].start.sites) or [""]}
 
 
-def same_places(one: Layout, other: Layout) -> bool:
-    """Tell whether all is in the same place that both have: a layer that comes or goes as a whole moves nothing."""
+def same_places(first: Layout, second: Layout) -> bool:
+    """Return whether two layouts have the same hosts and placement, ignoring layers that only one of them has."""
     pairs = (
-        (one.members, other.members),
-        (one.copies, other.copies),
-        (one.archives, other.archives),
-        (one.standby_archives, other.standby_archives),
+        (first.members, second.members),
+        (first.copies, second.copies),
+        (first.archives, second.archives),
+        (first.standby_archives, second.standby_archives),
     )
-    return _machines(one.hosts) == _machines(other.hosts) and all(
+    return _machines(first.hosts) == _machines(second.hosts) and all(
         set(left[name]) == set(right[name]) for left, right in pairs for name in left.keys() & right.keys()
     )
 
@@ -124,27 +124,29 @@ def _machines(hosts: Iterable[Host]) -> set[tuple[str, str]]:
     return {(host.name, host.address) for host in hosts}
 
 
-def displaced(now: Layout, target: Design) -> dict[Host, Host]:
-    """Return the hosts that get another name or another address, each with what it becomes."""
+def displaced(current: Layout, target: Design) -> dict[Host, Host]:
+    """Return old host → new host for the hosts that change either their name or their address."""
     return {
         old: new
-        for old in now.hosts
+        for old in current.hosts
         for new in target.spec.hosts
         if (old.name == new.name) != (old.address == new.address)
     }
 
 
-def _renamed(now: Layout, target: Design) -> dict[str, str]:
-    return {old.name: new.name for old, new in displaced(now, target).items()}
+def _renamed(current: Layout, target: Design) -> dict[str, str]:
+    return {old.name: new.name for old, new in displaced(current, target).items()}
 
 
-def dead(now: Layout, target: Design, without: frozenset[str]) -> tuple[Host, ...]:
-    """Return the hosts that leave without being asked."""
-    return tuple(host for host in now.hosts if host.name in without - {each.name for each in target.spec.hosts})
+def dead(current: Layout, target: Design, without: frozenset[str]) -> tuple[Host, ...]:
+    """Return the hosts that are both left out and removed from the design, and so leave without being contacted."""
+    return tuple(
+        host for host in current.hosts if host.name in without - {declared.name for declared in target.spec.hosts}
+    )
 
 
 def _layers(design: Design) -> dict[str, Layer]:
-    """Return the layers of a design, and one for each replicated component that has chosen its hosts by itself."""
+    """Return the layers of a design, plus one for each replicated component that chose its own hosts."""
     layers = dict(design.spec.layers)
     for component, hosts in layout_of(design).copies.items():
         layer = design.contexts[design.of(component)[0]].layer
@@ -153,31 +155,40 @@ def _layers(design: Design) -> dict[str, Layer]:
     return dict(sorted(layers.items()))
 
 
-def _former_hosts(now: Layout, target: Design, early: set[str]) -> tuple[dict[str, tuple[str, ...]], Places]:
-    """Return by layer the hosts that it has now, and those of them that it keeps while it grows."""
-    old, kept = {}, {}
-    # A layer may name a host on which its engine has no member. That keeps no host that has begun to leave.
-    settled = {host for name, own in now.members.items() for host in own if Member(name, host) not in now.unsettled}
+def _former_hosts(
+    current: Layout, target: Design, leaving_early: set[str]
+) -> tuple[dict[str, tuple[str, ...]], Places]:
+    """Return each layer's current hosts, and the subset that it keeps while the cluster grows."""
+    old_hosts, retained = {}, {}
+    # A layer may name a host on which its engine has no member. That must not retain a host that is already leaving.
+    settled = {
+        host
+        for name, hosts in current.members.items()
+        for host in hosts
+        if Member(name, host) not in current.unsettled
+    }
     for name, layer in _layers(target).items():
         component = called(layer)
-        if hosts := now.copies.get(component) or now.layers.get(name):
-            old[name] = hosts
-            kept[name] = tuple(
-                host for host in hosts if host in settled - early and Member(component, host) not in now.unsettled
+        if hosts := current.copies.get(component) or current.layers.get(name):
+            old_hosts[name] = hosts
+            retained[name] = tuple(
+                host
+                for host in hosts
+                if host in settled - leaving_early and Member(component, host) not in current.unsettled
             )
-    return old, kept
+    return old_hosts, retained
 
 
-def _shrunk(hosts: Places, desired: Places, known: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
-    """Take hosts from each layer, but no majority of a site: those that stay count the others until they are told."""
-    found = {}
-    for name, own in hosts.items():
-        left = set(own)
-        for group in grouped((known[host].site, host) for host in own).values():
-            spare = [host for host in group if host not in desired[name]]
-            left -= set(spare[: (len(group) - 1) // 2] if len(group) > QUORUM_FROM else spare)
-        found[name] = desired[name] if left <= set(desired[name]) else tuple(sorted(left))
-    return found
+def _shrunk(hosts: Places, desired: Places, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
+    """Remove surplus hosts from each layer, but never a site's majority: they count for quorum until expelled."""
+    shrunk = {}
+    for name, layer_hosts in hosts.items():
+        remaining = set(layer_hosts)
+        for group in grouped((hosts_by_name[host].site, host) for host in layer_hosts).values():
+            surplus = [host for host in group if host not in desired[name]]
+            remaining -= set(surplus[: (len(group) - 1) // 2] if len(group) > QUORUM_FROM else surplus)
+        shrunk[name] = desired[name] if remaining <= set(desired[name]) else tuple(sorted(remaining))
+    return shrunk
 
 
 def _design(target: Design, hosts: Iterable[Host], placed: Places) -> Design:
@@ -190,34 +201,36 @@ def _phase(start: Layout, before: Design, after: Design) -> Phase:
     end = layout_of(after)
     released = tuple(host for host in start.hosts if (host.name, host.address) not in _machines(end.hosts))
     # With a new address a member leaves and joins under one name.
-    gone = {member for host in released for member in before.on(host.name)}
-    back = {member for host in released for member in after.on(host.name)}
-    leaving = (start.beyond(end) | gone).intersection(before.members)
-    joining = end.beyond(start) | back | (start.unsettled - leaving).intersection(after.members)
+    departing = {member for host in released for member in before.on(host.name)}
+    returning = {member for host in released for member in after.on(host.name)}
+    leaving = (start.beyond(end) | departing).intersection(before.members)
+    joining = end.beyond(start) | returning | (start.unsettled - leaving).intersection(after.members)
     return Phase(start, before, after, leaving, released, joining)
 
 
 def _with_transfers(phase: Phase, transfers: tuple[Transfer, ...]) -> Phase:
-    """Keep the old members of layers whose history moves: they are removed when the new ones have caught up."""
-    layers = {layer_of(phase.after, each.component) for each in transfers}
-    gone = {host.name for host in phase.released}
-    kept = {each for each in phase.leaving if phase.before.contexts[each].layer.name in layers}
+    """Keep the old members of layers whose history moves; they are removed once the new ones have caught up."""
+    layers = {layer_of(phase.after, transfer.component) for transfer in transfers}
+    released_names = {host.name for host in phase.released}
+    retained = {member for member in phase.leaving if phase.before.contexts[member].layer.name in layers}
     return replace(
-        phase, leaving=phase.leaving - {each for each in kept if each.host not in gone}, transfers=transfers
+        phase,
+        leaving=phase.leaving - {member for member in retained if member.host not in released_names},
+        transfers=transfers,
     )
 
 
 def obstacles(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
-    """Say why a transition is unsafe however healthy the cluster is, each time with the safe way."""
-    found: list[str] = []
-    for own in by_site(phases).values():
-        now, target = own[0].start, own[-1].after
-        lost = {host.name for host in dead(now, target, without)}
-        found += _too_many_at_once(displaced(now, target), lost)
-        found += _last_copies(own[0], lost)
-        found += _last_archives(own, lost)
-        found += _left_out(own, without - lost)
-    return tuple(dict.fromkeys(found))
+    """Return the reasons why a transition is unsafe even on a healthy cluster, each with a safe alternative."""
+    reasons: list[str] = []
+    for site_phases in by_site(phases).values():
+        current, target = site_phases[0].start, site_phases[-1].after
+        lost = {host.name for host in dead(current, target, without)}
+        reasons += _too_many_at_once(displaced(current, target), lost)
+        reasons += _last_copies(site_phases[0], lost)
+        reasons += _last_archives(site_phases, lost)
+        reasons += _left_out(site_phases, without - lost)
+    return tuple(dict.fromkeys(reasons))
 
 
 def _too_many_at_once(changed: Mapping[Host, Host], lost: set[str]) -> Iterator[str]:
@@ -233,27 +246,31 @@ def _last_copies(first: Phase, lost: set[str]) -> Iterator[str]:
     for component in first.regrouped:
         hosts = first.start.settled_copies(component)
         if hosts and not first.staying(component):
-            way = "Give its layer more hosts and apply, then make this change"
+            remedy = "Give its layer more hosts and apply, then make this change"
             if lost.issuperset(hosts):
-                way = "Bring one of them back, or restore a backup (docs/how-to/restore.md)"
+                remedy = "Bring one of them back, or restore a backup (docs/how-to/restore.md)"
                 if first.start.sites:
-                    way = "Remove their whole site, and then add a new one (docs/how-to/second-site.md)"
-            yield f"the data of {component} is on {_names(hosts)} only: new members would start empty. {way}"
+                    remedy = "Remove their whole site, and then add a new one (docs/how-to/second-site.md)"
+            yield f"the data of {component} is on {_names(hosts)} only: new members would start empty. {remedy}"
 
 
 def lasting_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
-    """Return the places whose history of a component outlasts all phases, there or as a copy."""
+    """Return the places whose history of a component survives all phases, in place or as a copy."""
     first, target = phases[0], phases[-1].after
     final, renamed = layout_of(target).archives.get(component, ()), _renamed(first.start, target)
-    copied = {each.source for each in first.transfers if each.component == component and each.target in final}
+    copied = {
+        transfer.source
+        for transfer in first.transfers
+        if transfer.component == component and transfer.target in final
+    }
     return copied | {place for place in first.start.archives[component] if renamed.get(place, place) in final}
 
 
 def _last_archives(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
-    now, target = phases[0].start, phases[-1].after
-    if now.transfers and displaced(now, target):
+    current, target = phases[0].start, phases[-1].after
+    if current.transfers and displaced(current, target):
         yield "history is on its way to new hosts. Finish that apply before a host gets another name or address"
-    for component, places in now.archives.items():
+    for component, places in current.archives.items():
         if component not in target.components or lasting_archives(phases, component):
             continue
         if set(places) - lost:
@@ -262,7 +279,7 @@ def _last_archives(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
                 "between hosts, from one that keeps its name and address. Name an old place beside the new ones, "
                 "and drop it when they have enough history"
             )
-        elif seeded := {each.target for each in now.transfers if each.component == component} - lost:
+        elif seeded := {transfer.target for transfer in current.transfers if transfer.component == component} - lost:
             yield (
                 f"the last copy of the history of layer {layer_of(target, component)} is on {_names(seeded)}, where "
                 "an earlier apply was moving it. Finish that move first, then make this change"
@@ -273,17 +290,19 @@ def _left_out(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str
     for phase in phases:
         voters = (member for component in phase.regrouped for member in phase.after.of(component))
         needed = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
-        for host in sorted(absent & needed.union(*((each.source, each.target) for each in phase.transfers))):
+        for host in sorted(
+            absent & needed.union(*((transfer.source, transfer.target) for transfer in phase.transfers))
+        ):
             yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the file too"
 
 
 def sentences(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
-    """Say what will happen, in its order."""
-    told: list[str] = []
-    for sites in zip(*by_site(phases).values(), strict=True):
-        told += (each for phase in sites for each in _departures(phase, without))
-        told += dict.fromkeys(each for phase in sites for each in _arrivals(phase))
-    return tuple(told) or ("finish the change of hosts that an earlier apply began",)
+    """Return a sentence for each step of the transition, in order."""
+    lines: list[str] = []
+    for site_phases in zip(*by_site(phases).values(), strict=True):
+        lines += (sentence for phase in site_phases for sentence in _departures(phase, without))
+        lines += dict.fromkeys(sentence for phase in site_phases for sentence in _arrivals(phase))
+    return tuple(lines) or ("finish the change of hosts that an earlier apply began",)
 
 
 def _departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
@@ -294,9 +313,11 @@ def _departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
             yield f"{host} is dead and leaves {names}. Never start it again in this network"
             continue
         leads = any(engines[member.component].leading.roles for member in members)
-        data = _names(folder for member in members for folder in _left_behind(phase.before, member))
-        after = ", after a switchover of whatever it leads" if leads else ""
-        yield f"{host} leaves {names}{after}" + (f". Its data stays in {data}" if data else "")
+        data_folders = _names(folder for member in members for folder in _left_behind(phase.before, member))
+        switchover_text = ", after a switchover of whatever it leads" if leads else ""
+        yield f"{host} leaves {names}{switchover_text}" + (
+            f". Its data stays in {data_folders}" if data_folders else ""
+        )
     for old in phase.released:
         if new := changed.get(old):
             yield f"{old.name} ({old.address}) becomes {new.name} ({new.address}); until then, one host is missing"
@@ -311,23 +332,28 @@ def _left_behind(design: Design, member: Member) -> set[str]:
 
 def _arrivals(phase: Phase) -> Iterator[str]:
     for host, members in _by_host(phase.after, phase.joining).items():
-        copied = _names(each.component for each in members if each.component in phase.regrouped)
+        copied = _names(member.component for member in members if member.component in phase.regrouped)
         names = _names(member.component for member in members)
         yield f"{host} joins {names}" + (f". It gets the data of {copied} from the others" if copied else "")
     for component, places in layout_of(phase.after).archives.items():
         if set(former := phase.start.archives.get(component, places)) != set(places):
             yield f"{component} writes to {_names(places)} instead of {_names(former)}"
-        for each in phase.transfers:
-            if each.component == component and each.target in places and phase.after.on(each.source):
-                yield f"{each.target} gets the history of layer {layer_of(phase.after, component)} from {each.source}"
-    shown = {each.name: each.addresses for each in phase.before.certificates() if not each.purpose}
-    if any(set(each.addresses) - set(shown.get(each.name, each.addresses)) for each in phase.after.certificates()):
+        for transfer in phase.transfers:
+            if transfer.component == component and transfer.target in places and phase.after.on(transfer.source):
+                yield (
+                    f"{transfer.target} gets the history of layer {layer_of(phase.after, component)} "
+                    f"from {transfer.source}"
+                )
+    old_addresses = {cert.name: cert.addresses for cert in phase.before.certificates() if not cert.purpose}
+    if any(
+        set(cert.addresses) - set(old_addresses.get(cert.name, cert.addresses)) for cert in phase.after.certificates()
+    ):
         yield "the site's own certificate gets new addresses: whoever imported .holdfast/ca.crt must import it again"
 
 
 def _by_host(design: Design, members: Iterable[Member]) -> dict[str, list[Member]]:
-    told = (member for member in members if not design.components[member.component].system)
-    return grouped((member.host, member) for member in sorted(told, key=lambda each: each.host))
+    visible = (member for member in members if not design.components[member.component].system)
+    return grouped((member.host, member) for member in sorted(visible, key=lambda member: member.host))
 
 
 def _names(names: Iterable[str]) -> str:

@@ -1,4 +1,4 @@
-"""The addresses of hosts inside WireGuard and outside it, and which hosts cannot do without it."""
+"""Host addresses inside and outside the WireGuard tunnel, and the checks for when a tunnel is required."""
 
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
@@ -12,61 +12,67 @@ from holdfast.design.validation_messages import FieldError
 from holdfast.model.grouping import grouped
 from holdfast.model.spec import Spec
 
-# They stand for public addresses in pages and labs, as 192.0.2.0/24 stands for a network of one's own.
+# Docs and labs use these ranges as public addresses, and 192.0.2.0/24 as a private network.
 _EXAMPLES = (IPv4Network("198.51.100.0/24"), IPv4Network("203.0.113.0/24"))
 
 
 def is_public(address: str) -> bool:
-    """Tell whether an address is one of the internet."""
-    found = IPv4Address(address)
-    return found.is_global or any(found in each for each in _EXAMPLES)
+    """Return whether an address is a public internet address."""
+    parsed = IPv4Address(address)
+    return parsed.is_global or any(parsed in network for network in _EXAMPLES)
 
 
 def tunnelled(document: Document) -> Document:
-    """Return a document with ``wireguard`` as if all addresses and networks were written out; any other as it is."""
+    """Return the document with all tunnel addresses and networks filled in; unchanged without ``wireguard``."""
     if not document.wireguard:
         return document
-    written = {
+    entries = {
         name: entry if isinstance(entry, HostEntry) else HostEntry(public=entry)
         for name, entry in document.hosts.items()
     }
-    document = document.model_copy(update={"hosts": written})
+    document = document.model_copy(update={"hosts": entries})
     hosts = {
         name: entry.model_copy(update={"address": entry.address or default_address(name, _network(document, name))})
-        for name, entry in written.items()
+        for name, entry in entries.items()
     }
     networks = {site_of(document, name): _network(document, name) for name in hosts}
     if not document.sites:
         return document.model_copy(update={"hosts": hosts, "network": document.network or networks.get("")})
-    sites = {name: each.model_copy(update={"network": networks.get(name)}) for name, each in document.sites.items()}
+    sites = {name: site.model_copy(update={"network": networks.get(name)}) for name, site in document.sites.items()}
     return document.model_copy(update={"hosts": hosts, "sites": sites})
 
 
 def default_address(host: str, network: IPv4Network) -> str:
-    """Return an address that follows from the name of a host: no other host that comes or goes changes it."""
+    """Derive an address from the host's name alone, so that adding or removing other hosts never changes it."""
     return str(network[1 + crc32(host.encode()) % (network.num_addresses - 2)])
 
 
 def _network(document: Document, host: str) -> IPv4Network:
-    """Return the network of a host's site: the one given, else ours, unless the addresses given lie elsewhere."""
+    """Return the network of a host's site: as configured, else the default, unless the addresses lie outside it."""
     name = site_of(document, host)
     site = document.sites.get(name)
     standby = bool(site and site.standby)
-    given = None if standby else document.network
+    configured = None if standby else document.network
     # 10.213.0.0/16 at site 1. Large, so that two names rarely get the same address.
     default = IPv4Network(f"10.{212 + number_of(document, standby)}.0.0/16")
-    addresses = {each: text for each, text in addresses_of(document).items() if site_of(document, each) == name}
-    return (site and site.network) or given or network_of(default, addresses)
+    addresses = {
+        host_name: address
+        for host_name, address in addresses_of(document).items()
+        if site_of(document, host_name) == name
+    }
+    return (site and site.network) or configured or network_of(default, addresses)
 
 
 def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
-    """Yield what hosts lack with or without WireGuard. ``document`` is `tunnelled`; ``data``: as it was written."""
-    needed = "public" if document.wireguard else "address"
+    """Yield faults for missing or invalid host addresses. ``document`` is `tunnelled`; ``data`` is the raw input."""
+    required_key = "public" if document.wireguard else "address"
     entries = {name: entry for name, entry in document.hosts.items() if isinstance(entry, HostEntry)}
     for name in entries:
-        if isinstance(data["hosts"][name], dict) and needed not in data["hosts"][name]:
+        if isinstance(data["hosts"][name], dict) and required_key not in data["hosts"][name]:
             hint = "the other hosts reach it there" if document.wireguard else ""
-            yield FieldError(("hosts", name), f"missing key {needed!r} in host {name}", hint, lacks=needed)
+            yield FieldError(
+                ("hosts", name), f"missing key {required_key!r} in host {name}", hint, lacks=required_key
+            )
     if not document.wireguard:
         return
     for name, entry in entries.items():
@@ -85,13 +91,15 @@ def vips_inside_tunnel(spec: Spec) -> Iterator[FieldError]:
     for site in spec.by_site if spec.wireguard else ():
         if (vip := site.entry.vip) and IPv4Address(vip) in site.network:
             standby = site.site if site.site and site.site.standby else None
-            home = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
+            parent_path = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
             message = f"vip {vip} lies inside the tunnel, where visitors cannot reach it"
-            yield FieldError((*home, "vip"), message, "take a public one that your provider moves: see announce")
+            yield FieldError(
+                (*parent_path, "vip"), message, "take a public one that your provider moves: see announce"
+            )
 
 
 def unencrypted_traffic(document: Document) -> Iterator[FieldError]:
-    """Yield a fault when hosts would talk to each other across the internet without WireGuard."""
+    """Yield a fault if hosts would communicate across the internet without WireGuard."""
     public = sorted(name for name, address in addresses_of(document).items() if is_public(address))
     if not document.wireguard and (len(public) > 1 or (public and document.sites)):
         yield FieldError(

@@ -1,4 +1,4 @@
-"""The user's own small files, such as certificates: read, and judged by the component that uses them."""
+"""Read the user's small files, such as certificates, and have the component that uses them validate them."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -17,29 +17,29 @@ ReadText = Callable[[str], str]
 def judged(
     spec: Spec, components: Mapping[str, Component], read: ReadText, now: datetime
 ) -> Iterator[Problem | Finding]:
-    """Yield what is wrong with the files that a good spec names; ``read`` raises SourceError."""
+    """Yield the problems and findings for the files that a valid spec names; ``read`` raises SourceError."""
     yield from _of_mail(spec, read)
     for layer in spec.layers.values():
         component = components[layer.engine]
         texts: dict[str, str] = {}
-        named = component.rules.files(layer)
-        for key, path in named.items():
+        file_paths = component.rules.files(layer)
+        for key, path in file_paths.items():
             try:
                 texts[key] = read(path)
             except SourceError as error:
-                # An option within another one is named by all of them. (The name of a file has dots of its own.)
+                # A nested option has a dotted key. Split only once if it ends in a file name, which may contain dots.
                 steps = tuple(
                     int(step) if step.isdigit() else step for step in key.split(".", 1 if "/" in key else -1)
                 )
-                where = ("layers", layer.name, *steps)
-                what, hint = _unreadable(key, path, error)
-                yield Problem(where, f"{steps[-1]} of layer {layer.name}: {what}", hint)
-        if len(texts) == len(named):
+                option_path = ("layers", layer.name, *steps)
+                message, hint = _unreadable(key, path, error)
+                yield Problem(option_path, f"{steps[-1]} of layer {layer.name}: {message}", hint)
+        if len(texts) == len(file_paths):
             yield from component.rules.examine(spec, layer, texts, now)
 
 
 def _unreadable(option: str, path: str, error: SourceError) -> tuple[str, str]:
-    """Return the message and the hint for a file that cannot be read. Its name may be the secret itself."""
+    """Return the message and hint for an unreadable file, omitting a path that may be the secret itself."""
     hint = "this option takes the name of a file beside the cluster file: put the secret there"
     if option.endswith("password"):
         return f"the file with the password {error.message}", hint
@@ -49,32 +49,32 @@ def _unreadable(option: str, path: str, error: SourceError) -> tuple[str, str]:
 
 
 def misplaced_source(source: Source, folder: PurePath, cluster_file: PurePath) -> Iterator[Finding]:
-    """Yield a source directory that holds more than an application; both paths are resolved."""
-    where, remedy = f"layers.{source.name}.source", "give the application a folder of its own"
+    """Yield a finding if a source directory holds more than the application. Both paths must be resolved."""
+    location, remedy = f"layers.{source.name}.source", "give the application a folder of its own"
     if cluster_file.is_relative_to(folder):
-        what = f"{shown(source.path)} is also the folder of this file: all that lies there goes to the servers"
-        yield Finding(what, where, f"{remedy}. (This file and the keys that it names are left out.)")
+        message = f"{shown(source.path)} is also the folder of this file: all that lies there goes to the servers"
+        yield Finding(message, location, f"{remedy}. (This file and the keys that it names are left out.)")
     elif is_system_path(str(folder)) and not folder.is_relative_to(cluster_file.parent):
-        what = f"{shown(source.path)} is a system or home folder of this computer: all of it goes to the servers"
-        yield Finding(what, where, remedy)
+        message = f"{shown(source.path)} is a system or home folder of this computer: all of it goes to the servers"
+        yield Finding(message, location, remedy)
 
 
 def login_key_findings(path: str, text: str) -> Iterator[Finding]:
-    """Yield a file for logging in that holds no private key."""
+    """Yield a finding if the SSH key file contains no private key."""
     if "PRIVATE KEY-----" not in text:
         yield Finding(f"{shown(path)} holds no private key", "ssh.key", "name a key such as ~/.ssh/id_ed25519")
 
 
 def _of_mail(spec: Spec, read: ReadText) -> Iterator[Problem]:
     for option, secret in spec.mail.secrets.items() if spec.mail else ():
-        where = f"mail.{option}: {shown(secret.file)}"
+        location = f"mail.{option}: {shown(secret.file)}"
         try:
             text = read(secret.file)
         except SourceError as error:
-            what, hint = _unreadable(option, secret.file, error)
-            yield Problem(("mail", option), f"mail.{option}: {what}", hint)
+            message, hint = _unreadable(option, secret.file, error)
+            yield Problem(("mail", option), f"mail.{option}: {message}", hint)
             continue
         if option == "password" and len(text.strip().splitlines()) != 1:
-            yield Problem(("mail", option), f"{where} must have one line", "write the password, and nothing else")
+            yield Problem(("mail", option), f"{location} must have one line", "write the password, and nothing else")
         if option == "ca" and "BEGIN CERTIFICATE" not in text:
-            yield Problem(("mail", option), f"{where} has no certificate", "it must be in the PEM format")
+            yield Problem(("mail", option), f"{location} has no certificate", "it must be in the PEM format")

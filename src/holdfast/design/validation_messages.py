@@ -1,4 +1,4 @@
-"""What a model finds wrong with data, told in the words of a cluster file."""
+"""Translate validation errors of the models into messages in the terms of the cluster file."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from holdfast.design.yamltext import Path, glued
 from holdfast.model.fields import shown
 from holdfast.model.spec import Problem
 
-# Error types of the model library that mean a value of the wrong kind, and the kind they ask for.
+# The model library's error types for a value of the wrong type, and the type that each expects.
 _KINDS = {
     "string_type": "text",
     "int_type": "a whole number",
@@ -25,7 +25,7 @@ _KINDS = {
 }
 _NUMBERS = {"a whole number", "a number"}
 
-# What to write where people often write something else: section, depth → example.
+# Examples for the places that users often get wrong: (section, depth) → example.
 _EXAMPLES = {
     ("hosts", 1): "hosts: {a: 10.0.0.11, b: 10.0.0.12}",
     ("hosts", 2): "a: 10.0.0.11, or a: {address: 10.0.0.11, zone: rack1}",
@@ -33,9 +33,9 @@ _EXAMPLES = {
     ("layers", 2): "cache: {hosts: [a, b, c]}",
 }
 
-# Nothing can do without these.
+# Keys that can never be omitted.
 _REQUIRED = {"name", "address", "hosts"}
-# Keys that mean another thing in each place.
+# Keys whose meaning depends on where they appear.
 _COMMON = {"port", "name", "user", "key", "version", "engine", "hosts", "parameters", "settings", "keep", "packages"}
 
 Known = Callable[[Path], frozenset[str]]
@@ -43,10 +43,10 @@ Known = Callable[[Path], frozenset[str]]
 
 @dataclass(frozen=True, slots=True)
 class FieldError(Problem):
-    """A problem with what `once` needs to tell causes from consequences.
+    """A Problem with the details that `once` needs to distinguish causes from consequences.
 
-    ``lacks``: the key that is missing there; ``empty``: a part that cannot be empty is, so what belongs to it may
-    stand beside it; ``about``: what is missing elsewhere, and is told in one place only.
+    ``lacks``: the missing key. ``empty``: a required section is empty, so its keys may be misindented next to it.
+    ``about``: a name that is undefined elsewhere; only the first error about it is reported.
     """
 
     lacks: str = ""
@@ -54,36 +54,42 @@ class FieldError(Problem):
     about: str = ""
 
 
-def faults(errors: Iterable[Any], data: Any, at: Path, known: Known) -> list[FieldError]:
-    """Translate a model's errors about the data at a path; ``known`` gives the keys that a mapping may have."""
-    located = [(existing(data, each["loc"]), each) for each in errors]
-    unknown = [_unknown((*at, *path), known) for path, each in located if each["type"] == "extra_forbidden"]
-    bad_keys = [_bad_key((*at, *path), each) for path, each in located if each["loc"][-1:] == ("[key]",)]
-    missing = [_missing(at, path, each) for path, each in located if each["type"] == "missing"]
-    wrong = [pair for pair in located if not _is_key_error(pair[1])]
-    return [*unknown, *bad_keys, *missing, *_wrong_values(at, wrong)]
+def faults(errors: Iterable[Any], data: Any, prefix: Path, known_keys: Known) -> list[FieldError]:
+    """Translate a model's errors about the data at ``prefix``; ``known_keys`` gives the keys allowed at a path."""
+    located = [(existing(data, error["loc"]), error) for error in errors]
+    unknown = [
+        _unknown((*prefix, *path), known_keys) for path, error in located if error["type"] == "extra_forbidden"
+    ]
+    bad_keys = [_bad_key((*prefix, *path), error) for path, error in located if error["loc"][-1:] == ("[key]",)]
+    missing = [_missing(prefix, path, error) for path, error in located if error["type"] == "missing"]
+    invalid = [pair for pair in located if not _is_key_error(pair[1])]
+    return [*unknown, *bad_keys, *missing, *_wrong_values(prefix, invalid)]
 
 
-def once(found: Iterable[FieldError]) -> tuple[FieldError, ...]:
-    """Return faults without those that only follow from another one: one cause is told once."""
-    every = tuple(found)
-    strange = {each.path for each in every if each.on_key}
-    hollow = {each.path[:-1] for each in every if each.empty and each.path not in strange}
+def once(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
+    """Drop the errors that merely result from another one, so that each cause is reported once."""
+    all_errors = tuple(errors)
+    bad_keys = {error.path for error in all_errors if error.on_key}
+    empty_parents = {error.path[:-1] for error in all_errors if error.empty and error.path not in bad_keys}
 
-    def follows(each: FieldError) -> bool:
-        inside = any(each.path[:length] in strange for length in range(1, len(each.path) + (not each.on_key)))
-        misspelt = any(path[:-1] == each.path and nearest(str(path[-1]), {each.lacks}) for path in strange)
-        # The name of a section among the hosts, or strange keys beside an empty part: they are indented wrongly.
-        misplaced = any(path[-1] == each.lacks for path in strange)
-        beside = each.path in strange and each.path[:-1] in hollow
-        return inside or beside or bool(each.lacks and (misspelt or misplaced))
+    def is_consequence(error: FieldError) -> bool:
+        inside = any(error.path[:length] in bad_keys for length in range(1, len(error.path) + (not error.on_key)))
+        misspelt = any(path[:-1] == error.path and nearest(str(path[-1]), {error.lacks}) for path in bad_keys)
+        # A section name among the hosts, or unknown keys next to an empty section, indicate wrong indentation.
+        misplaced = any(path[-1] == error.lacks for path in bad_keys)
+        beside = error.path in bad_keys and error.path[:-1] in empty_parents
+        return inside or beside or bool(error.lacks and (misspelt or misplaced))
 
-    first = {each.about: each for each in reversed(every) if each.about}
-    return tuple(each for each in every if not follows(each) and first.get(each.about, each) is each)
+    first_by_subject = {error.about: error for error in reversed(all_errors) if error.about}
+    return tuple(
+        error
+        for error in all_errors
+        if not is_consequence(error) and first_by_subject.get(error.about, error) is error
+    )
 
 
 def existing(data: Any, loc: Iterable[Any]) -> Path:
-    """Return the part of an error's place that is in the data, without the library's own marks."""
+    """Return the steps of an error's location that exist in the data, without the library's own markers."""
     path: list[str | int] = []
     for step in loc:
         if _has(data, step):
@@ -99,7 +105,7 @@ def _has(data: Any, step: Any) -> bool:
 
 
 def where(path: Path) -> str:
-    """Return a path in words: ``host a``, ``port of layer app``, ``item 2 of packages of layer app``."""
+    """Describe a path for a message: ``host a``, ``port of layer app``, ``item 2 of packages of layer app``."""
     if path and isinstance(path[-1], int):
         return f"item {path[-1] + 1} of {where(path[:-1])}"
     if len(path) >= 2 and path[0] in {"hosts", "layers"}:
@@ -112,105 +118,105 @@ def _is_key_error(error: Any) -> bool:
     return error["type"] in {"extra_forbidden", "missing"} or error["loc"][-1:] == ("[key]",)
 
 
-def _unknown(path: Path, known: Known) -> FieldError:
+def _unknown(path: Path, known_keys: Known) -> FieldError:
     message = f"unknown key {str(path[-1])!r} in {where(path[:-1])}"
-    return FieldError(path, message, _meant(str(path[-1]), path[:-1], known), on_key=True)
+    return FieldError(path, message, _meant(str(path[-1]), path[:-1], known_keys), on_key=True)
 
 
-def _meant(key: str, parent: Path, known: Known) -> str:
-    if key not in _COMMON and not nearest(key, known(parent)):
-        home = next((place for place in _homes(parent, known) if key in known(place)), None)
-        if home is not None:
-            return f"{key!r} belongs in {where(home)}"
-    return did_you_mean(key, known(parent))
+def _meant(key: str, parent: Path, known_keys: Known) -> str:
+    if key not in _COMMON and not nearest(key, known_keys(parent)):
+        section = next((place for place in _homes(parent, known_keys) if key in known_keys(place)), None)
+        if section is not None:
+            return f"{key!r} belongs in {where(section)}"
+    return did_you_mean(key, known_keys(parent))
 
 
-def _homes(parent: Path, known: Known) -> list[Path]:
-    sections: list[Path] = [(name,) for name in sorted(known(())) if name != "hosts"]
-    layers: list[Path] = [("layers", name) for name in sorted(known(("layers",)))]
+def _homes(parent: Path, known_keys: Known) -> list[Path]:
+    sections: list[Path] = [(name,) for name in sorted(known_keys(())) if name != "hosts"]
+    layers: list[Path] = [("layers", name) for name in sorted(known_keys(("layers",)))]
     return [place for place in (*sections, *layers, ()) if place != parent]
 
 
 def _bad_key(path: Path, error: Any) -> FieldError:
     name = shown(str(path[-1]))
-    words = _words(error).removesuffix(f", not {name}")
-    return FieldError(path, f"the name {name} in {where(path[:-1])} {words}", _hint(error), on_key=True)
+    text = _words(error).removesuffix(f", not {name}")
+    return FieldError(path, f"the name {name} in {where(path[:-1])} {text}", _hint(error), on_key=True)
 
 
-def _missing(at: Path, path: Path, error: Any) -> FieldError:
-    place, key = (*at, *path), str(error["loc"][-1])
+def _missing(prefix: Path, path: Path, error: Any) -> FieldError:
+    place, key = (*prefix, *path), str(error["loc"][-1])
     return FieldError(place, f"missing key {key!r} in {where(place)}", lacks=key)
 
 
-def _wrong_values(at: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
+def _wrong_values(prefix: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
     ordered = sorted(located, key=lambda pair: tuple(map(str, pair[0])))
-    groups = [(path, [each for _, each in group]) for path, group in groupby(ordered, key=lambda pair: pair[0])]
+    groups = [(path, [error for _, error in group]) for path, group in groupby(ordered, key=lambda pair: pair[0])]
     inner = {path[:length] for path, _ in groups for length in range(len(path))}
-    # A fault inside a value makes the library find the whole value wrong as well: the inner one says more.
-    return [_wrong((*at, *path), errors) for path, errors in groups if path not in inner]
+    # For a fault inside a value, the library also rejects the whole value. Keep only the more specific inner error.
+    return [_wrong((*prefix, *path), errors) for path, errors in groups if path not in inner]
 
 
-def _no_value(path: Path, wanted: str) -> FieldError:
+def _no_value(path: Path, expected: str) -> FieldError:
     example = _EXAMPLES.get((str(path[0]), len(path)))
-    free = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
-    if wanted == "a mapping of keys":
-        hint = f"indent what belongs to it below it{free}" + (f", for example {example}" if example else "")
+    omit_hint = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
+    if expected == "a mapping of keys":
+        hint = f"indent what belongs to it below it{omit_hint}" + (f", for example {example}" if example else "")
         return FieldError(path, f"{where(path)} has no value", hint, empty=True)
-    return FieldError(path, f"{where(path)} has no value", f"give it {wanted or 'one'}{free}")
+    return FieldError(path, f"{where(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
 
 
 def _wrong(path: Path, errors: list[Any]) -> FieldError:
-    if all(each["input"] is None for each in errors) and not any(each["type"] in _KINDS for each in errors):
+    if all(error["input"] is None for error in errors) and not any(error["type"] in _KINDS for error in errors):
         return _no_value(path, "")
-    kinds = [_KINDS[each["type"]] for each in errors if each["type"] in _KINDS]
+    kinds = [_KINDS[error["type"]] for error in errors if error["type"] in _KINDS]
     if len(kinds) == len(errors):
         return _wrong_kind(path, list(dict.fromkeys(kinds)), errors[0]["input"])
-    # A value of several allowed kinds has a fault for each of them.
-    choices = sorted({_words(each) for each in errors if each["type"] not in _KINDS})
-    if len(choices) + len(kinds) > 1 and all(words.startswith("must be ") for words in choices):
+    # A value that may have several types gets one error for each of them.
+    choices = sorted({_words(error) for error in errors if error["type"] not in _KINDS})
+    if len(choices) + len(kinds) > 1 and all(text.startswith("must be ") for text in choices):
         return FieldError(path, f"{where(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
-    words, hint = choices[0], next(filter(None, map(_hint, errors)), "")
-    joint = "" if words.startswith(("must ", "cannot ")) else ":"
-    return FieldError(path, f"{where(path)}{joint} {words}", hint)
+    text, hint = choices[0], next(filter(None, map(_hint, errors)), "")
+    separator = "" if text.startswith(("must ", "cannot ")) else ":"
+    return FieldError(path, f"{where(path)}{separator} {text}", hint)
 
 
 def _hint(error: Any) -> str:
-    """Return what to write instead, when whoever found the fault knows that."""
+    """Return the hint that the validator attached to its exception, or ""."""
     return str(getattr(error.get("ctx", {}).get("error"), "hint", ""))
 
 
-def _wrong_kind(path: Path, wanted: list[str], given: Any) -> FieldError:
-    if given is None:
-        return _no_value(path, " or ".join(wanted))
-    message = f"{where(path)} must be {' or '.join(wanted)}, not {_kind(given)}"
-    return FieldError(path, message, _kind_hint(path, wanted, given))
+def _wrong_kind(path: Path, expected: list[str], value: Any) -> FieldError:
+    if value is None:
+        return _no_value(path, " or ".join(expected))
+    message = f"{where(path)} must be {' or '.join(expected)}, not {_kind(value)}"
+    return FieldError(path, message, _kind_hint(path, expected, value))
 
 
-def _kind(given: Any) -> str:
+def _kind(value: Any) -> str:
     # The value itself is not shown: it may be a password that was not quoted.
-    if isinstance(given, bool):
-        return "true" if given else "false"
-    if isinstance(given, float):
-        return "a number with a decimal point" if abs(given) < 2**53 else "such a large one"
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, float):
+        return "a number with a decimal point" if abs(value) < 2**53 else "such a large one"
     names = {str: "text", int: "a number", dict: "a mapping", list: "a list"}
-    return names.get(type(given), type(given).__name__)
+    return names.get(type(value), type(value).__name__)
 
 
-def _kind_hint(path: Path, wanted: list[str], given: Any) -> str:
-    if isinstance(given, str) and (sign := glued(given)):
+def _kind_hint(path: Path, expected: list[str], value: Any) -> str:
+    if isinstance(value, str) and (sign := glued(value)):
         return f"a space is missing after {sign!r}"
     example = _EXAMPLES.get((str(path[0]), len(path)))
     if example:
         return f"for example {example}"
-    if "text" in wanted and isinstance(given, bool | int | float):
-        if given is True:
+    if "text" in expected and isinstance(value, bool | int | float):
+        if value is True:
             return "it is not a switch (see docs/reference/cluster-yaml.md); for the word itself, use quotes"
-        return "leave it out" if given is False else "write it in quotes"
-    if _NUMBERS & set(wanted) and isinstance(given, str):
-        return "write it without quotes" if given.strip().isdecimal() else ""
-    if "true or false" in wanted and isinstance(given, str):
+        return "leave it out" if value is False else "write it in quotes"
+    if _NUMBERS & set(expected) and isinstance(value, str):
+        return "write it without quotes" if value.strip().isdecimal() else ""
+    if "true or false" in expected and isinstance(value, str):
         return "write true or false, without quotes; YAML 1.2 knows no yes, no, on and off"
-    if "a list" in wanted and isinstance(given, str):
+    if "a list" in expected and isinstance(value, str):
         return "write it in [ ]"
     return ""
 
@@ -235,9 +241,9 @@ def _library_words(message: str) -> str:
     return message.removesuffix(".")
 
 
-def _near_choice(given: Any, expected: str) -> str:
+def _near_choice(value: Any, expected: str) -> str:
     choices = [word.strip("'") for word in expected.replace(" or ", ", ").split(", ")]
-    if isinstance(given, str) and given.strip() in choices:
-        return f"; write {given.strip()} without quotes"
-    near = nearest(given, choices) if isinstance(given, str) else ""
-    return f"; did you mean {near!r}?" if near else ""
+    if isinstance(value, str) and value.strip() in choices:
+        return f"; write {value.strip()} without quotes"
+    suggestion = nearest(value, choices) if isinstance(value, str) else ""
+    return f"; did you mean {suggestion!r}?" if suggestion else ""

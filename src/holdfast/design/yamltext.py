@@ -1,4 +1,4 @@
-"""YAML text with places: every value knows its line and column, and every fault is told in plain words."""
+"""Parse YAML into nodes that carry their line and column, and report syntax errors in plain language."""
 
 import re
 from collections.abc import Iterator
@@ -42,11 +42,11 @@ _WORDS = re.compile(" *[^ #]")
 _GLUED = re.compile(r" *(- +)?[A-Za-z_][\w-]*:(?=[^\s:/])")
 _ENTRY = re.compile(r":( |$)|^ *(- |[\[\]{}#]|---)|,$")
 _NO_SPACE = ("a space is missing after ':'", "write 'key: value'")
-# What no value of a cluster file can hold: control characters but tab and line feed, halves of surrogate pairs, and
-# what Unicode keeps free.
+# Characters forbidden in values: control characters except tab and line feed, lone surrogates, and Unicode
+# noncharacters.
 _FORBIDDEN = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufdd0-\ufdef\ufeff\ufffe\uffff]")
 
-# What the parser says, as a part of its message, and what that means to the writer of the file.
+# (fragment of the parser's message, our message, hint)
 _PLAIN_WORDS = (
     (
         "mapping values are not allowed",
@@ -70,13 +70,13 @@ _PLAIN_WORDS = (
 
 
 class Whole(int):
-    """A whole number that remembers how it is ``written``: as a text, 010 is not 10."""
+    """An integer that keeps its source text in ``written``: as a string, 010 differs from 10."""
 
     written: str
 
 
 class Fraction(float):
-    """A number that remembers how it is ``written``: as a text, 1.10 is not 1.1."""
+    """A float that keeps its source text in ``written``: as a string, 1.10 differs from 1.1."""
 
     written: str
 
@@ -86,7 +86,7 @@ _MISREAD = {"mapping values are not allowed", "could not find expected ':'"}
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """A place in the text, counted from 1."""
+    """A position in the text, counted from 1."""
 
     line: int = 1
     column: int = 1
@@ -94,7 +94,7 @@ class Mark:
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A key of a mapping: where it stands, and its value."""
+    """A mapping entry: the position of its key, and its value."""
 
     at: Mark
     node: "Node"
@@ -102,7 +102,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A value with its place; ``size`` counts the nodes in it, aliases written out."""
+    """A value with its position; ``size`` is the number of nodes in it, with aliases expanded."""
 
     at: Mark
     value: "Scalar | tuple[Node, ...] | dict[str, Entry]"
@@ -110,24 +110,24 @@ class Node:
 
 
 class _Stop(Exception):
-    """The text cannot be read on from here."""
+    """A syntax error after which parsing cannot continue."""
 
     def __init__(self, at: Mark, message: str, hint: str = "", misread: bool = False) -> None:
         self.at, self.message, self.hint = at, message, hint
-        # The parser took an earlier line for something else.
+        # Whether the parser probably misinterpreted an earlier line.
         self.misread = misread
         super().__init__(message)
 
 
 def read(text: str, file: str) -> tuple[Node | None, tuple[Located, ...]]:
-    """Return the text's one value (None when it cannot be read) and all faults of its form."""
+    """Return the root node (None if there is none or parsing fails) and all syntax errors."""
     try:
         _refuse_strange(text)
         builder = _Builder(text)
         root = builder.document()
     except _Stop as stop:
         tabs = _tabs(text, file)
-        if any(each.line == stop.at.line for each in tabs):
+        if any(tab.line == stop.at.line for tab in tabs):
             return None, tabs
         if cause := _cause(text, stop):
             return None, (_located(file, *cause),)
@@ -140,12 +140,12 @@ def plain(node: Node) -> Any:
     if isinstance(node.value, dict):
         return {key: plain(entry.node) for key, entry in node.value.items()}
     if isinstance(node.value, tuple):
-        return [plain(each) for each in node.value]
+        return [plain(item) for item in node.value]
     return node.value
 
 
 def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
-    """Return the place of a path, as far as it exists: its key's, or its value's for a scalar."""
+    """Return the position of the longest existing prefix of ``path``: of its key, or of its value if scalar."""
     node, mark = root, root.at
     for step in path:
         entry = child(node, step)
@@ -183,8 +183,8 @@ def _located(file: str, at: Mark, message: str, hint: str = "") -> Located:
     return Located(file, at.line, at.column, message, hint)
 
 
-def _mark(found: Any) -> Mark:
-    return Mark(found.line + 1, found.column + 1)
+def _mark(parser_mark: Any) -> Mark:
+    return Mark(parser_mark.line + 1, parser_mark.column + 1)
 
 
 def _mark_of(text: str, offset: int) -> Mark:
@@ -196,14 +196,14 @@ def _refuse_strange(text: str) -> None:
     offset = text.find("\0")
     if offset >= 0:
         raise _Stop(_mark_of(text, offset), "a NUL byte: this is a binary file, not a cluster file")
-    if found := _SEPARATOR.search(text):
-        message = f"the character U+{ord(found[0]):04X} ends a line for some programs and not for others"
-        raise _Stop(_mark_of(text, found.start()), message, "remove it")
+    if match := _SEPARATOR.search(text):
+        message = f"the character U+{ord(match[0]):04X} ends a line for some programs and not for others"
+        raise _Stop(_mark_of(text, match.start()), message, "remove it")
 
 
 def _tabs(text: str, file: str) -> tuple[Located, ...]:
-    found = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
-    marks = [Mark(number, tab.end()) for number, tab in found if tab]
+    matches = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
+    marks = [Mark(number, tab.end()) for number, tab in matches if tab]
     return tuple(
         _located(file, at, f"line {at.line} is indented by a tab", "YAML allows spaces only: use two spaces")
         for at in marks
@@ -211,34 +211,38 @@ def _tabs(text: str, file: str) -> tuple[Located, ...]:
 
 
 def glued(text: str) -> str:
-    """Return the sign behind which a space is missing in a text that should be more than one, or ""."""
+    """Return the character (":" or "-") after which ``text`` appears to lack a space, or ""."""
     return ":" if _GLUED.match(text) else "-" if re.match(r"-[^\s-]", text) else ""
 
 
 def _cause(text: str, stop: _Stop) -> tuple[Mark, str, str] | None:
-    """Return what is wrong in the line of a fault, or in the last one before it that has words.
+    """Look for the real cause of a syntax error in its line, or in the last non-blank, non-comment line before it.
 
-    A line without "key: value" is a text to YAML, and goes on in the next line: there the fault shows.
+    YAML reads a line without "key: value" as a string that continues on the next line, where the error then appears.
     """
     at, lines = stop.at, text.splitlines()
-    above = [number for number, line in enumerate(lines[: at.line - 1], 1) if _WORDS.match(line)]
-    for number in (*above[-1:], *([at.line] if at.line <= len(lines) else [])):
-        if found := _GLUED.match(lines[number - 1]):
-            return (Mark(number, found.end()), *_NO_SPACE)
-    before = lines[above[-1] - 1] if above else ""
-    if stop.misread and before and not _ENTRY.search(before):
-        column = len(before) - len(before.lstrip()) + 1
-        return Mark(above[-1], column), "this line is not 'key: value'", "put a colon and a space after each key"
+    content_lines = [number for number, line in enumerate(lines[: at.line - 1], 1) if _WORDS.match(line)]
+    for number in (*content_lines[-1:], *([at.line] if at.line <= len(lines) else [])):
+        if match := _GLUED.match(lines[number - 1]):
+            return (Mark(number, match.end()), *_NO_SPACE)
+    previous_line = lines[content_lines[-1] - 1] if content_lines else ""
+    if stop.misread and previous_line and not _ENTRY.search(previous_line):
+        column = len(previous_line) - len(previous_line.lstrip()) + 1
+        return (
+            Mark(content_lines[-1], column),
+            "this line is not 'key: value'",
+            "put a colon and a space after each key",
+        )
     return None
 
 
 def _whole(text: str) -> str:
-    """Return a text in which pairs of surrogates, as JSON escapes them, are the characters they stand for."""
+    """Replace surrogate pairs, as produced by JSON escapes, with the characters that they encode."""
     return _PAIR.sub(lambda pair: pair[0].encode("utf-16-le", "surrogatepass").decode("utf-16-le"), text)
 
 
 def scalar(text: str) -> Scalar:
-    """Return what an unquoted text means in YAML 1.2: ``no`` and ``on`` are texts."""
+    """Convert an unquoted scalar according to YAML 1.2, in which ``no`` and ``on`` are strings."""
     if text in _NULLS:
         return None
     if text in _BOOLEANS:
@@ -262,7 +266,7 @@ def _events(text: str) -> Iterator[Any]:
     except MarkedYAMLError as error:
         raise _in_words(error) from error
     except Exception as error:
-        # Hostile text makes the parser fail in ways of its own (bad escapes, odd directives).
+        # Hostile input (bad escapes, odd directives) makes the parser raise arbitrary exceptions.
         raise _Stop(at, "not valid YAML: the parser cannot read what follows") from error
 
 
@@ -274,10 +278,10 @@ def _in_words(error: MarkedYAMLError) -> _Stop:
     mark = error.problem_mark or error.context_mark
     at = _mark(mark) if mark else Mark()
     problem = error.problem or error.context or "not YAML"
-    for part, words, hint in _PLAIN_WORDS:
-        if part in problem:
-            opened = _opened(error, at) if "closed" in words else ""
-            return _Stop(at, f"not valid YAML: {words}{opened}", hint, part in _MISREAD)
+    for fragment, message, hint in _PLAIN_WORDS:
+        if fragment in problem:
+            opened = _opened(error, at) if "closed" in message else ""
+            return _Stop(at, f"not valid YAML: {message}{opened}", hint, fragment in _MISREAD)
     return _Stop(at, f"not valid YAML: {' '.join(problem.split())}")
 
 
@@ -287,7 +291,7 @@ def _opened(error: MarkedYAMLError, at: Mark) -> str:
 
 
 class _Builder:
-    """Makes nodes of the parser's events, within limits, so that no text can exhaust the machine."""
+    """Builds nodes from the parser's events, limiting depth and size so that no input can exhaust the machine."""
 
     def __init__(self, text: str) -> None:
         self.faults: list[tuple[Mark, str, str]] = []
@@ -296,7 +300,7 @@ class _Builder:
         self._nodes = 0
 
     def document(self) -> Node | None:
-        """Return the only document's value, None when there is no document."""
+        """Return the root node of the only document, or None if there is no document."""
         root: Node | None = None
         for event in self._events:
             if isinstance(event, DocumentStartEvent) and root is not None:
@@ -329,20 +333,20 @@ class _Builder:
 
     def _scalar(self, event: ScalarEvent, at: Mark) -> Node:
         text = _whole(event.value)
-        if found := _FORBIDDEN.search(text):
-            self.faults.append((at, f"the character U+{ord(found[0]):04X} is not allowed in a value", "remove it"))
+        if match := _FORBIDDEN.search(text):
+            self.faults.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
         return Node(at, scalar(text) if event.style is None else text)
 
     def _sequence(self, at: Mark, depth: int) -> Node:
         items = tuple(self._node(event, depth + 1) for event in self._until(SequenceEndEvent))
-        return Node(at, items, 1 + sum(each.size for each in items))
+        return Node(at, items, 1 + sum(item.size for item in items))
 
     def _mapping(self, at: Mark, depth: int) -> Node:
         entries: dict[str, Entry] = {}
         for event in self._until(MappingEndEvent):
             self._entry(event, depth, entries)
-        return Node(at, entries, 1 + sum(1 + each.node.size for each in entries.values()))
+        return Node(at, entries, 1 + sum(1 + entry.node.size for entry in entries.values()))
 
     def _entry(self, event: Any, depth: int, entries: dict[str, Entry]) -> None:
         at = _mark(event.start_mark)
@@ -354,9 +358,9 @@ class _Builder:
         if name == "<<" and event.style is None:
             hint = "give each value an anchor (&all) and an alias (*all)"
             self.faults.append((at, "YAML 1.2 has no merge keys (<<)", hint))
-        if node.value is None and event.style is None and (found := _GLUED.match(name)):
-            self.faults.append((Mark(at.line, at.column + found.end() - 1), *_NO_SPACE))
-            name, node = name[: found.end() - 1], Node(at, scalar(name[found.end() :]))
+        if node.value is None and event.style is None and (match := _GLUED.match(name)):
+            self.faults.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))
+            name, node = name[: match.end() - 1], Node(at, scalar(name[match.end() :]))
         if name in entries:
             first = entries[name].at.line
             self.faults.append((at, f"duplicate key {shown(name)}, first given in line {first}", "keep one of them"))
@@ -366,15 +370,15 @@ class _Builder:
         return takewhile(lambda event: not isinstance(event, end), self._events)
 
     def _alias(self, event: AliasEvent, at: Mark) -> Node:
-        found = self._anchors.get(event.anchor)
-        if found is None:
+        anchored = self._anchors.get(event.anchor)
+        if anchored is None:
             written = shown(f"*{event.anchor}")
             hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
             raise _Stop(at, f"the alias {written} has no finished anchor before it", hint)
-        self._count(at, found.size)
-        return replace(found, at=at)
+        self._count(at, anchored.size)
+        return replace(anchored, at=at)
 
-    def _count(self, at: Mark, more: int) -> None:
-        self._nodes += more
+    def _count(self, at: Mark, node_count: int) -> None:
+        self._nodes += node_count
         if self._nodes > MAX_NODES:
             raise _Stop(at, f"more than {MAX_NODES} values: this is not a cluster file")

@@ -1,1 +1,1 @@
-"""From what a business needs to a proposal: which servers, at what price, or why Holdfast does not fit."""
+"""Turn a business's needs into a proposal: which servers at what price, or why Holdfast does not fit."""

@@ -1,4 +1,4 @@
-"""What a business needs: the answers to `holdfast init`, as they were understood."""
+"""The parsed answers to `holdfast init`, which describe what a business needs."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ class Business(Choice):
 
 
 class Extra(Choice):
-    """What applications need beside a database."""
+    """A service that applications need in addition to a database."""
 
     QUEUE = "queue", "a queue for background jobs: background jobs, worker, Celery, Sidekiq"
     CACHE = "cache", CACHE_WORDS
@@ -38,7 +38,7 @@ class Extra(Choice):
 
 
 class Loss(Choice):
-    """How much confirmed data the death of a server may cost, from most to least."""
+    """How much confirmed data a server failure may lose, ordered from most to least."""
 
     DAY = "day", "up to a day's changes: yesterday, last night's backup, nightly backup, daily backup"
     HOUR = "hour", "the last minute of the database, and the last hour of uploads"
@@ -48,7 +48,7 @@ class Loss(Choice):
 
 
 class Staff(Choice):
-    """Who looks after the servers."""
+    """Who administers the servers."""
 
     NOBODY = "nobody", "nobody here can run a Linux server: no one, none, none of us, no IT, no IT staff, no IT team"
     PART_TIME = (
@@ -64,7 +64,7 @@ class Staff(Choice):
 
 
 class Hosting(Choice):
-    """Whose servers they are."""
+    """Who provides the servers."""
 
     HETZNER = "Hetzner", ": Hetzner Cloud"
     DIGITALOCEAN = "DigitalOcean", ": Digital Ocean"
@@ -79,7 +79,7 @@ class Hosting(Choice):
 
     @property
     def provider(self) -> str:
-        """Its name under `announce`, if Holdfast can have it move a floating address."""
+        """The provider's name under `announce`, or "" if Holdfast cannot move a floating address there."""
         return self.lower() if self in (Hosting.HETZNER, Hosting.DIGITALOCEAN) else ""
 
 
@@ -91,7 +91,7 @@ class Storage(Choice):
 
 
 class SecondPlace(Choice):
-    """What another place is wanted for."""
+    """The purpose of a second location."""
 
     BACKUPS = "backups", ": backup, off-site backups"
     STANDBY = "standby", "also servers that can take over: second site"
@@ -100,7 +100,7 @@ class SecondPlace(Choice):
 
 @dataclass(frozen=True, slots=True)
 class App:
-    """So many applications of one kind, under the name by which they were picked."""
+    """One or more applications of the same software. ``name`` is the menu name that the answer matched."""
 
     name: str
     count: int
@@ -109,7 +109,7 @@ class App:
 
     @property
     def layout(self) -> Layout:
-        """Its folders, as far as they are known."""
+        """The application's folder layout; the default layout for an unknown product."""
         return LAYOUTS.get(self.name, Layout())
 
     def __str__(self) -> str:
@@ -118,13 +118,13 @@ class App:
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """All answers. ``given``: key → text of those that somebody gave; all others are assumptions.
+    """All parsed answers. ``given`` maps question keys to the text that the user gave; other values are assumed.
 
-    ``peak``: the busiest day, and ``growth``: a year from now, as multiples of today's usual traffic. The growth of
-    data is per year. ``outage_s``: the longest outage after the death of a server. ``downtime_s``: all outages of a
-    year together, infinite without a goal. ``servers``: 0 for as many as it takes. ``rush``: the peak, if it was
-    given as traffic. ``unused``: the words that play no part in the plan, as (key, words).
-    ``existing_size``: that of the ``existing`` servers, if it is known. ``horizon_s``: how long the disks must last.
+    ``peak``, ``growth``: the traffic on the busiest day and in a year, as multiples of today's usual traffic. Data
+    growth is per year. ``outage_s``: the longest acceptable outage after a server failure. ``downtime_s``: the
+    acceptable total per year, infinite without a goal. ``servers``: 0 for as many as needed. ``rush``: the peak, if
+    it was given as traffic. ``unused``: the parts of answers that do not affect the plan, as (key, text).
+    ``existing_size``: the hardware of the ``existing`` servers, if known. ``horizon_s``: how long disks must last.
     """
 
     business: Business
@@ -159,7 +159,7 @@ class Answers:
     unused: tuple[tuple[str, str], ...] = ()
 
     def __str__(self) -> str:
-        names = ((str(it).replace("other", "unnamed software"), it.database) for it in self.apps)
+        names = ((str(app).replace("other", "unnamed software"), app.database) for app in self.apps)
         return ", ".join(f"{name} with {database}" if database.engine else name for name, database in names)
 
     def caches(self, app: App) -> list[str]:
@@ -169,46 +169,46 @@ class Answers:
 
     @property
     def traffic_horizon_s(self) -> float:
-        """How long processors must last. Unless asked to, we do not predict traffic beyond a year."""
+        """The planning horizon for processors: one year, unless the user gave a horizon."""
         return self.horizon_s if "horizon" in self.given else YEAR_S
 
     @property
     def app_count(self) -> int:
-        """How many applications there are."""
-        return sum(each.count for each in self.apps)
+        """The total number of applications."""
+        return sum(app.count for app in self.apps)
 
     @property
     def databases(self) -> tuple[Database, ...]:
-        """Those that run in the cluster."""
-        return tuple(dict.fromkeys(each.database for each in self.apps if each.database.engine))
+        """The distinct databases that run in the cluster."""
+        return tuple(dict.fromkeys(app.database for app in self.apps if app.database.engine))
 
     @property
     def shares_mysql(self) -> bool:
-        """Whether several applications use the one engine that cannot isolate them."""
-        return sum(each.count for each in self.apps if each.database is MYSQL) > 1
+        """Whether several applications share MySQL, the only engine that cannot isolate them."""
+        return sum(app.count for app in self.apps if app.database is MYSQL) > 1
 
     @property
     def hosted(self) -> bool:
-        """Whether an ordinary web host could run it all."""
-        return all(each.software.hosted and "queue" not in self.caches(each) for each in self.apps)
+        """Whether an ordinary web host could run all applications."""
+        return all(app.software.hosted and "queue" not in self.caches(app) for app in self.apps)
 
     @property
     def extensions(self) -> list[str]:
-        """Those that the answer about databases names."""
+        """The database extensions named in the answer about databases."""
         return [name for word, name in EXTENSIONS.items() if word in self.given.get("database", "").lower()]
 
     @property
     def on_disk(self) -> float:
         """The share of uploads that is on the servers. Beside object storage, PHP sites still keep working files."""
-        return 1 if self.storage is Storage.FOLDERS else 0.05 * any(each.software.hosted for each in self.apps)
+        return 1 if self.storage is Storage.FOLDERS else 0.05 * any(app.software.hosted for app in self.apps)
 
     @property
     def has_uploads(self) -> bool:
         """Whether an application keeps files on the servers."""
         size_gb = (self.uploads_gb + self.uploads_growth_gb) * self.on_disk
-        return size_gb > 0 or any(each.layout.folders for each in self.apps)
+        return size_gb > 0 or any(app.layout.folders for app in self.apps)
 
     @property
     def has_data(self) -> bool:
-        """Whether the servers keep anything that could be lost."""
+        """Whether the servers store any data that could be lost."""
         return bool(self.databases) or self.has_uploads

@@ -10,7 +10,7 @@ from holdfast.model.fields import WordError, shown
 
 # Choice → its description. A choice is named by its `str`, and by the examples that follow a colon.
 Menu = Mapping[Any, str]
-# The choices that a choice narrows down: "part-time admin" is not ambiguous.
+# Choice → the broader choices that it overrides, so that "part-time admin" is not ambiguous.
 _NARROWS: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
 _NARROWS |= {"site": ("records",), "old PHP": ("PHP",), "container": ("Python", "Node.js", "Rails", "Java", "binary")}
 _NARROWS |= dict.fromkeys(("Hetzner", "DigitalOcean", "hyperscaler"), ("rented",))
@@ -20,24 +20,24 @@ _FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|we('d|'ll)?|they|them|are|(w
 
 
 class Choice(StrEnum):
-    """Choices whose members carry their description."""
+    """An enumeration whose members each carry a description."""
 
     description: str
 
     def __new__(cls, name: str, description: str = "") -> Self:
-        """Make a member that equals its name."""
+        """Create a member whose value is ``name``."""
         member = str.__new__(cls, name)
         member._value_, member.description = name, description
         return member
 
     @classmethod
     def menu(cls) -> Menu:
-        """Return all of them as a menu."""
-        return {each: each.description for each in cls}
+        """Return all members as a menu."""
+        return {member: member.description for member in cls}
 
 
 class Pick(NamedTuple):
-    """A choice, the name by which it was picked, how many of it, and the other words."""
+    """A selected choice, the ``name`` that matched it, its count (``times``), and the unmatched text (``rest``)."""
 
     choice: Any
     name: str
@@ -46,31 +46,36 @@ class Pick(NamedTuple):
 
 
 def menu_lines(menu: Menu) -> list[str]:
-    """Return a menu as people see it."""
-    width = max((len(str(each)) for each in menu), default=0)
-    return [f"{at:2} {each!s:{width}}  {menu[each].lstrip(': ')}".rstrip() for at, each in enumerate(menu, start=1)]
+    """Return the numbered lines that display a menu."""
+    width = max((len(str(choice)) for choice in menu), default=0)
+    return [
+        f"{number:2} {choice!s:{width}}  {menu[choice].lstrip(': ')}".rstrip()
+        for number, choice in enumerate(menu, start=1)
+    ]
 
 
 def picks(text: str, menu: Menu, other: Choice | None = None) -> list[Pick]:
-    """Return the picks in "2, 5" or "12 wordpress and node". Raises WordError."""
+    """Parse a list of choices, such as "2, 5" or "12 wordpress and node". Raises WordError."""
     parts = re.split(r"[,;+&]|\b(?:and|plus)\b|(?<=[0-9]) (?=[0-9 ]+$)", text)
-    return [pick(part, menu, other) for part in [each.strip() for each in parts if each.strip()] or [text]]
+    return [pick(part, menu, other) for part in [piece.strip() for piece in parts if piece.strip()] or [text]]
 
 
 def pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
-    """Return the choice that a text names, else ``other``. Raises WordError if it names several, or negates."""
-    words, times = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
-    if counted := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", words):
-        words, times = counted[2], int(counted[1])
-    words = {str(at): str(each).lower() for at, each in enumerate(menu, start=1)}.get(words, words)
-    names, rest = named(words, menu)
-    chosen = [each for each in names if not any(str(each) in _NARROWS.get(str(it), ()) for it in names)]
+    """Return the choice that ``text`` names, else ``other``. Raises WordError if it is ambiguous or negated."""
+    phrase, times = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
+    if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
+        phrase, times = count_match[2], int(count_match[1])
+    phrase = {str(number): str(choice).lower() for number, choice in enumerate(menu, start=1)}.get(phrase, phrase)
+    names, rest = named(phrase, menu)
+    chosen = [
+        choice for choice in names if not any(str(choice) in _NARROWS.get(str(candidate), ()) for candidate in names)
+    ]
     if len(chosen) == 1 and not re.search(NEGATION, rest):
-        name, wider = names[chosen[0]], [names[each] for each in names if each not in chosen]
-        rest = " ".join(wider if re.fullmatch(_FILLER, rest) else [*wider, rest])
+        name, broader_names = names[chosen[0]], [names[choice] for choice in names if choice not in chosen]
+        rest = " ".join(broader_names if re.fullmatch(_FILLER, rest) else [*broader_names, rest])
         is_version = re.fullmatch("[0-9.]+", rest)
         return Pick(chosen[0], name, times, f"{name} {rest}" if is_version else rest)
-    if other and not names and re.search("[a-z]", words):
+    if other and not names and re.search("[a-z]", phrase):
         return Pick(other, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *menu_lines(menu)))
     fault = f"names several choices ({', '.join(map(str, chosen))})" if chosen[1:] else "is not one of the choices"
@@ -78,12 +83,19 @@ def pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
 
 
 def named(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
-    """Return the choices in a text, each with its longest name there, and the rest, with … for each name."""
-    names = {name: it for it in menu for name in (str(it), *menu[it].partition(": ")[2].split(", ")) if name}
-    found: dict[Any, str] = {}
-    for name in sorted((each for each in names if each[:2].lower() in text), key=len, reverse=True):
-        words = "[ _-]".join(map(re.escape, re.split("[ -]", plain(name))))
-        text, count = re.subn(rf"(?<![\w-]){words}('?s|\.[0-9])?(?![\w-])", " … ", text)
+    """Return the choices named in ``text``, each with its longest match, and the text with … for each name."""
+    choice_by_name = {
+        name: choice
+        for choice in menu
+        for name in (str(choice), *menu[choice].partition(": ")[2].split(", "))
+        if name
+    }
+    matches: dict[Any, str] = {}
+    for name in sorted(
+        (candidate for candidate in choice_by_name if candidate[:2].lower() in text), key=len, reverse=True
+    ):
+        pattern = "[ _-]".join(map(re.escape, re.split("[ -]", plain(name))))
+        text, count = re.subn(rf"(?<![\w-]){pattern}('?s|\.[0-9])?(?![\w-])", " … ", text)
         if count:
-            found.setdefault(names[name], name)
-    return found, " ".join(text.split()).strip(" ,;/…")
+            matches.setdefault(choice_by_name[name], name)
+    return matches, " ".join(text.split()).strip(" ,;/…")

@@ -1,4 +1,4 @@
-"""The text of a first cluster file, with comments for whoever has never seen one."""
+"""Generate an initial cluster file, with comments for first-time users."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,14 +19,14 @@ from holdfast.model.errors import UsageError
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.templates import render
 
-# Three servers are the fewest of which one may die, five of which two may.
+# The fewest servers that tolerate one failure, and two failures.
 FEWEST, FOR_TWO = 3, 5
-# What every engine can promise as it comes.
+# The RTO that every engine meets with its default settings.
 USUAL_RTO_S = 30.0
 _LAB, _LAB_STANDBY = "10.77.0", "10.78.0"
 LAB_VIP = f"{_LAB}.100"
 TOKEN_FILE = "provider.token"  # noqa: S105 (its name)
-# What a file without answers is made for.
+# The answers assumed when a file is generated without any.
 BARE = understood({"software": "python", "uploads": "none", "hosting": "own"})
 _FOLDERS = {"python": "app", "php": "site", "static": "site"}
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
@@ -34,9 +34,9 @@ _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: 
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """Name → address in the main site and in a second one, and the floating address ("" for none).
+    """The servers of a new cluster: name → address for the main and standby sites, and the floating address or "".
 
-    ``public``: name → a server's other address. ``subnet``: the network of the main site, if somebody named it.
+    ``public``: name → a server's public address. ``subnet``: the network of the main site, if the user gave one.
     """
 
     hosts: Mapping[str, str]
@@ -47,29 +47,36 @@ class Servers:
 
     @property
     def network(self) -> IPv4Network:
-        """The /24 of the first host, or a larger private one that holds all: clouds give each zone a subnet."""
+        """The first host's /24, or a larger private network containing all hosts: clouds give each zone a subnet."""
         if self.subnet:
             return IPv4Network(self.subnet)
-        addresses = [IPv4Address(each) for each in self.hosts.values()]
+        addresses = [IPv4Address(address) for address in self.hosts.values()]
         usual, *wider = (IPv4Network((addresses[0], bits), strict=False) for bits in (24, 16, 12, 8))
-        return next((it for it in (usual, *wider) if it.is_private and all(each in it for each in addresses)), usual)
+        return next(
+            (
+                candidate
+                for candidate in (usual, *wider)
+                if candidate.is_private and all(address in candidate for address in addresses)
+            ),
+            usual,
+        )
 
     @property
     def in_lab(self) -> bool:
-        """Whether these are the machines that stand in when nobody names servers."""
+        """Whether these are the lab machines that are used when no servers are named."""
         return self == lab_servers(len(self.hosts), len(self.standby))
 
     @property
     def tunnelled(self) -> bool:
-        """Whether they have no private network, and so need WireGuard."""
+        """Whether the servers have no private network, and so need WireGuard."""
         return all(map(is_public, self.hosts.values()))
 
-    def suited(self, wanted: Answers) -> "Servers":
-        """Return them. Raises UsageError if they contradict the answers, or visitors could not fail over."""
-        hosting, several = wanted.hosting, len(self.hosts) > 1
-        if wanted.servers not in (0, len(self.hosts)):
-            raise UsageError(f"you named {len(self.hosts)} servers, and your answers say {wanted.servers}")
-        if bool(self.standby) != (wanted.second_place is SecondPlace.STANDBY):
+    def suited(self, answers: Answers) -> "Servers":
+        """Return ``self``. Raises UsageError if the servers contradict the answers, or visitors cannot fail over."""
+        hosting, several = answers.hosting, len(self.hosts) > 1
+        if answers.servers not in (0, len(self.hosts)):
+            raise UsageError(f"you named {len(self.hosts)} servers, and your answers say {answers.servers}")
+        if bool(self.standby) != (answers.second_place is SecondPlace.STANDBY):
             raise UsageError("a second site takes both the answer second_place=standby and --standby ADDRESS")
         if several and not self.vip and (hosting is Hosting.OWN or hosting.provider):
             raise UsageError("name a floating address with --vip; or for a load balancer, add -a hosting=rented")
@@ -81,26 +88,31 @@ class Servers:
 
 
 def lab_servers(count: int, standby: int = 0) -> Servers:
-    """Return so many machines of a lab, in the main site and in a second one."""
+    """Return ``count`` lab machines in the main site and ``standby`` machines in a second site."""
     names = ascii_lowercase if count <= len(ascii_lowercase) else [f"s{number + 1:02}" for number in range(count)]
-    second = {f"standby{number + 1}": f"{_LAB_STANDBY}.{11 + number}" for number in range(standby)}
-    return Servers({names[number]: f"{_LAB}.{11 + number}" for number in range(count)}, LAB_VIP, second)
+    standby_hosts = {f"standby{number + 1}": f"{_LAB_STANDBY}.{11 + number}" for number in range(standby)}
+    return Servers({names[number]: f"{_LAB}.{11 + number}" for number in range(count)}, LAB_VIP, standby_hosts)
 
 
 def app_folders(answers: Answers) -> dict[str, App]:
-    """Return each application by the name of its folder."""
-    apps = [each for each in answers.apps for _ in range(each.count)]
-    names = [slug(each.name.split()[-1] if each.software.fixed else each.name) for each in apps]
-    numbered = (f"{it}-{names[: at + 1].count(it)}" if names.count(it) > 1 else it for at, it in enumerate(names))
-    only = apps[0].software.sample
-    return dict(zip(numbered if len(apps) > 1 else [_FOLDERS.get(only, only)], apps, strict=True))
+    """Return the applications, keyed by folder name."""
+    apps = [app for app in answers.apps for _ in range(app.count)]
+    names = [slug(app.name.split()[-1] if app.software.fixed else app.name) for app in apps]
+    numbered = (
+        f"{name}-{names[: index + 1].count(name)}" if names.count(name) > 1 else name
+        for index, name in enumerate(names)
+    )
+    first_sample = apps[0].software.sample
+    return dict(zip(numbered if len(apps) > 1 else [_FOLDERS.get(first_sample, first_sample)], apps, strict=True))
 
 
 def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequence[Size] = ()) -> str:
     """Return the text of a cluster file, which begins with the reasons for the ``sizes`` of its servers."""
     load, count = load_of(answers), len(servers.hosts)
     # Drills measure the layer that is called database.
-    databases = {each: slug(each.name) if at else "database" for at, each in enumerate(answers.databases)}
+    databases = {
+        database: slug(database.name) if index else "database" for index, database in enumerate(answers.databases)
+    }
     # The kernel's page cache holds the rest of the hot data.
     text = render(
         __package__,
@@ -112,7 +124,7 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
         sizes=sizes,
         apps=app_folders(answers),
         databases=databases,
-        caches=sorted({cache for each in answers.apps for cache in answers.caches(each)}),
+        caches=sorted({cache for app in answers.apps for cache in answers.caches(app)}),
         on=_placement(servers, bool(databases)),
         backup_hosts=_backup_hosts(list(servers.hosts), bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
@@ -127,48 +139,52 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
 
 
 def _apart(text: str) -> str:
-    """Rename layers until none collide: their ports and user numbers follow from a hash of their names."""
+    """Rename layers until none collide; ports and user IDs are derived from a hash of the layer name."""
     try:
         spec_of(text)
     except SpecError as error:
-        keys = {text.splitlines()[each.line - 1] for each in error.problems if "the same" in each.message}
-        if key := max((each for each in keys if each.endswith(":")), default=""):
+        keys = {text.splitlines()[problem.line - 1] for problem in error.problems if "the same" in problem.message}
+        if key := max((line for line in keys if line.endswith(":")), default=""):
             renamed = f"{key[:-1]}b:\n    # The b avoids a clash of port numbers."
             return _apart(text.replace(f"\n{key}\n", f"\n{renamed}\n"))
     return text
 
 
-def _placement(servers: Servers, database: bool) -> dict[str, str]:
-    """Return the option `hosts` by kind of layer; "" for all hosts.
+def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
+    """Return the `hosts` option for each kind of layer; "" means all hosts.
 
-    Of more than five servers, the database gets three of its own: more copies would only give its leader more work.
-    A fourth copy would let no more servers die than three do.
+    With more than five servers, the database gets three dedicated ones: more replicas would only load the leader.
+    Four copies tolerate no more failures than three.
     """
-    found: dict[str, list[str]] = {"app": [], "database": [], "files": [], "cache": []}
+    hosts_by_kind: dict[str, list[str]] = {"app": [], "database": [], "files": [], "cache": []}
     for names in (list(servers.hosts), list(servers.standby)):
-        apps = names[FEWEST:] if database and len(names) > FOR_TWO else names
+        app_hosts = names[FEWEST:] if has_database and len(names) > FOR_TWO else names
         copies = FOR_TWO if len(names) == FOR_TWO else FEWEST
-        for kind, hosts in zip(found, (apps, names[:copies], apps[:FEWEST], apps[:copies]), strict=True):
-            found[kind] += hosts
-    every = [*servers.hosts, *servers.standby]
-    return {kind: "" if hosts == every else f"hosts: [{', '.join(hosts)}]" for kind, hosts in found.items()}
+        for kind, hosts in zip(
+            hosts_by_kind, (app_hosts, names[:copies], app_hosts[:FEWEST], app_hosts[:copies]), strict=True
+        ):
+            hosts_by_kind[kind] += hosts
+    all_hosts = [*servers.hosts, *servers.standby]
+    return {
+        kind: "" if hosts == all_hosts else f"hosts: [{', '.join(hosts)}]" for kind, hosts in hosts_by_kind.items()
+    }
 
 
-def _backup_hosts(names: list[str], database: bool) -> list[str]:
-    """Return the hosts that `backup: {}` chooses: naming them beside a bucket moves no repository."""
-    return sorted(names if len(names) == FOR_TWO else names[:FEWEST])[-2:] if database else sorted(names)[:2]
+def _backup_hosts(names: list[str], has_database: bool) -> list[str]:
+    """Return the hosts that `backup: {}` chooses, so that listing them next to a bucket moves no repository."""
+    return sorted(names if len(names) == FOR_TWO else names[:FEWEST])[-2:] if has_database else sorted(names)[:2]
 
 
 def spec_of(text: str) -> Spec:
-    """Return the spec of a first file, whose application may not be there yet. Raises SpecError."""
+    """Parse a generated cluster file, whose application sources need not exist yet. Raises SpecError."""
     return parse(text, "cluster.yaml", lambda *_: "0" * 64)
 
 
 def stamped(text: str, stamp: str = _STAMP) -> str:
-    """Return a text with a last line by which `untouched` knows it."""
+    """Append a checksum line, by which `untouched` detects later edits."""
     return f"{text}{stamp}{sha256(text.encode()).hexdigest()[:12]}\n"
 
 
 def untouched(text: str, stamp: str = _STAMP) -> bool:
-    """Tell whether a text is as `stamped` left it."""
+    """Return whether ``text`` is unchanged since `stamped` produced it."""
     return text == stamped(text.rpartition(stamp)[0], stamp)

@@ -1,4 +1,4 @@
-"""What servers and storage cost a month: a small table that the user may change."""
+"""The monthly prices of servers and storage: a small table that the user may override."""
 
 import re
 from datetime import date
@@ -18,14 +18,14 @@ from holdfast.model.templates import render
 
 PRICES_FILE = "prices.yaml"
 PRICES = render(__package__, "prices.yaml.j2")
-# A table may leave these out, and then gets the usual prices for them.
+# Entries that a table may omit; they default to the built-in prices.
 _OPTIONAL = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
 _NOTATION = "write it without the dot, or with two decimals"
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
 
 class ServerClass(Section):
-    """A size of server that can be had, without its disk."""
+    """An available server size, excluding its disk."""
 
     processors: int = Field(ge=1, le=4096)
     memory_gb: int = Field(ge=1, le=65536)
@@ -33,7 +33,7 @@ class ServerClass(Section):
 
 
 class Prices(Section):
-    """The table; `PRICES` explains each entry."""
+    """The price table; `PRICES` explains each entry."""
 
     date: date
     currency: str = Field(pattern="^[A-Z]{3}$")
@@ -55,38 +55,40 @@ class Prices(Section):
     hour: Price
 
     def money(self, price: float) -> str:
-        """Return a price with the currency of this table."""
+        """Format a price with the currency of this table."""
         return str(Money(price, self.currency))
 
     def converted(self, money: Money) -> float:
-        """Return an amount in the currency of this table."""
+        """Convert an amount to the currency of this table."""
         return money.amount if money.currency in ("", self.currency) else money.amount * self.rates[money.currency]
 
     def in_words(self, money: Money) -> str:
-        """Return an amount as it was given, and converted if it is in another currency."""
-        ours = self.money(self.converted(money))
-        return ours if money.currency in ("", self.currency) else f"{money} (about {ours})"
+        """Format an amount as it was given, followed by its conversion if it is in another currency."""
+        converted_text = self.money(self.converted(money))
+        return converted_text if money.currency in ("", self.currency) else f"{money} (about {converted_text})"
 
 
 def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
-    """Return the table in a YAML text; ``file`` is its name in problems. Raises SpecError."""
-    root, malformed = yamltext.read(text, file)
-    if malformed or root is None or not isinstance(root.value, dict):
-        raise SpecError(malformed or [Located(file, 1, 1, "this file contains no prices", "remove it")])
-    known = frozenset((*Prices.model_fields, *ServerClass.model_fields))
-    usual = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
-    found, faults = validate(Prices, usual | yamltext.plain(root), (), lambda _: known, {})
-    wrong = [*located(text, file, faults)]
-    for at, line in enumerate(text.splitlines(), start=1):
+    """Parse a price table from YAML; ``file`` is the file name shown in error messages. Raises SpecError."""
+    root, syntax_errors = yamltext.read(text, file)
+    if syntax_errors or root is None or not isinstance(root.value, dict):
+        raise SpecError(syntax_errors or [Located(file, 1, 1, "this file contains no prices", "remove it")])
+    known_keys = frozenset((*Prices.model_fields, *ServerClass.model_fields))
+    defaults = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
+    prices, faults = validate(Prices, defaults | yamltext.plain(root), (), lambda _: known_keys, {})
+    errors = [*located(text, file, faults)]
+    for line_number, line in enumerate(text.splitlines(), start=1):
         # To YAML, 1.200 is 1.2; to many people it is 1200.
         if price := re.search(r"(?<= )[1-9][0-9]{0,2}\.[0-9]{3}\b", line.partition("#")[0]):
-            wrong.append(Located(file, at, price.start() + 1, f"{price[0]} can be read in two ways", _NOTATION))
-    if found is None or wrong:
-        raise SpecError(wrong)
-    return found
+            errors.append(
+                Located(file, line_number, price.start() + 1, f"{price[0]} can be read in two ways", _NOTATION)
+            )
+    if prices is None or errors:
+        raise SpecError(errors)
+    return prices
 
 
 def load_prices(file: Path) -> Prices:
-    """Return the prices beside a cluster file, else the usual ones. Raises SpecError."""
+    """Load the price table next to the cluster file ``file``, or the built-in one. Raises SpecError."""
     path = file.parent / PRICES_FILE
     return read_prices(cluster_text(path), str(path)) if path.exists() else read_prices()

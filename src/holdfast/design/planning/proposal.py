@@ -13,10 +13,10 @@ Costs = tuple[tuple[str, int], ...]
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Requests a second in the busiest minutes of the busiest day: today, and at the planning horizon.
+    """Requests per second in the busiest minutes of the busiest day: today, and at the planning horizon.
 
-    ``factors``: the steps from the answer to these figures, as (figure, meaning).
-    ``data_gb``, ``uploads_gb``, ``bucket_gb``: as far ahead as disks are planned. ``logs_gb``: all that are kept.
+    ``factors``: the steps of the calculation from the answer to these rates, as (figure, meaning).
+    ``data_gb``, ``uploads_gb``, ``bucket_gb``: sizes at the horizon for disks. ``logs_gb``: at full retention.
     """
 
     today_per_s: float
@@ -29,16 +29,20 @@ class Load:
 
     @property
     def habits(self) -> list[str]:
-        """The factors that guess how people behave, such as "8 requests per visit"."""
-        return [f"{it.lstrip('× ')} {what}" for it, what in self.factors if what.startswith(("requests", "visits"))]
+        """The factors that are assumptions about visitor behaviour, such as "8 requests per visit"."""
+        return [
+            f"{figure.lstrip('× ')} {meaning}"
+            for figure, meaning in self.factors
+            if meaning.startswith(("requests", "visits"))
+        ]
 
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """So many servers of one size. ``role``: what they are for, "" if all servers do the same.
+    """A group of identical servers. ``role`` is their purpose, or "" if all servers do the same work.
 
-    ``capacity_per_s``: the requests that they serve with one server dead, if one may be. ``reasons``: (what, why).
-    ``need``: the least that each must have. ``today_gb``: the disk that today's data would need.
+    ``capacity_per_s``: the requests served with one server down, if that is tolerated. ``reasons``: (resource,
+    explanation). ``need``: the minimum for each server. ``today_gb``: the disk size that today's data would need.
     """
 
     count: int
@@ -51,18 +55,18 @@ class Size:
 
     def __str__(self) -> str:
         servers = " ".join(filter(None, (str(self.count), self.role, "servers" if self.count > 1 else "server")))
-        has = f"{self.server.processors} processors, {self.server.memory_gb} GB of memory"
-        return f"{servers} with {has} and {self.need.disk_gb:,} GB of disk"
+        hardware = f"{self.server.processors} processors, {self.server.memory_gb} GB of memory"
+        return f"{servers} with {hardware} and {self.need.disk_gb:,} GB of disk"
 
 
 @dataclass(frozen=True, slots=True)
 class Alternative:
     """One way to run the application.
 
-    ``costs``: (item, price a month). ``outage_s``: after one server has died; infinite if it must come back.
-    ``downtime_s``: in a usual year, with the outages of the place. ``survives``, ``work``: a sentence or two each.
-    ``hours``: of work a month. ``misses``: the goals that it does not meet, as (key of the question, why).
-    ``loses``: the strictest goal for a dead server's data that it meets; None if all data is lost.
+    ``costs``: (item, monthly price). ``outage_s``: after one server fails; infinite if that server must return.
+    ``downtime_s``: in a typical year, including site outages. ``survives``, ``work``: a sentence or two on the
+    failures tolerated and the labour needed. ``hours``: labour per month. ``misses``: unmet goals, as (question key,
+    reason). ``loses``: the strictest data loss goal that is met when a server fails; None if all data is lost.
     """
 
     name: str
@@ -79,21 +83,21 @@ class Alternative:
 
     @property
     def monthly(self) -> int:
-        """Its price a month, without wages."""
+        """The monthly price, excluding wages."""
         return sum(price for _, price in self.costs)
 
     def with_work(self, prices: Prices) -> float:
-        """Return its price a month with wages."""
+        """Return the monthly price including wages."""
         return self.monthly + self.hours * prices.hour
 
     def tight(self, answers: Answers) -> bool:
-        """Tell whether a repair would miss the goal if it took half as long again, as repairs by hand do."""
+        """Return whether a manual repair that overran by 50 %, as is common, would miss the outage goal."""
         return self.outage_s >= HOUR_S and 1.5 * self.outage_s > answers.outage_s
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Other answers, by key, and what they ask of the customer."""
+    """Changed ``answers`` by question key; ``words`` describes what the customer would have to do."""
 
     words: str
     answers: Mapping[str, str]
@@ -104,7 +108,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """A change that was planned, and the cluster that then meets all goals."""
+    """A change verified by planning with it, and the resulting cluster, which meets all goals."""
 
     change: Change
     cluster: Alternative
@@ -112,7 +116,7 @@ class Remedy:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The question at which Holdfast does not fit, why (a clause), what would (sentences), and changes to try."""
+    """Why Holdfast does not fit: the question's key, the reason (a clause), advice (sentences), changes to try."""
 
     key: str
     because: str
@@ -122,10 +126,10 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """All that follows from the answers. Without ``refusals`` it fits, and its ``remedies`` save money.
+    """The outcome of planning. Without ``refusals`` Holdfast fits, and the ``remedies`` are ways to save money.
 
-    ``cluster``: the one in the cluster file, if any can be built. ``alternatives`` include it, the cheapest first.
-    ``off_peak``: the same cluster, sized for the time between rare peaks, if that saves much.
+    ``cluster``: the cluster in the cluster file, if one can be built. ``alternatives`` include it, cheapest first.
+    ``off_peak``: the same cluster, sized for the time between rare peaks, if that is much cheaper.
     """
 
     answers: Answers

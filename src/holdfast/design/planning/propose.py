@@ -1,4 +1,4 @@
-"""From answers to a proposal: for a cluster that is still to be chosen, or for one that has a file."""
+"""Make a proposal from the answers, either for a new cluster or for an existing cluster file."""
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -17,110 +17,144 @@ from holdfast.model.errors import UsageError
 from holdfast.model.fields import WordError
 
 Planner = Callable[[Answers], Proposal]
-# A saving is worth naming if it leaves at most this share of the price.
+# A saving is suggested only if it reduces the price to less than this share.
 WORTH_IT = 0.75
 # The busiest day between rare peaks, as a multiple of the usual traffic.
 OFF_PEAK = 3
 
 
 def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None = None) -> tuple[Proposal, str]:
-    """Return the proposal and its cluster file, which is "" if Holdfast does not fit.
+    """Return the proposal and the text of its cluster file, which is "" if Holdfast does not fit.
 
-    Without ``servers`` it is the cheapest cluster that meets the goals, on a lab's machines.
-    Raises UsageError if the servers contradict the answers, and SpecError if no cluster can be made of them.
+    Without ``servers``, propose the cheapest cluster that meets the goals, on lab machines.
+    Raises UsageError if the servers contradict the answers, and SpecError if they cannot form a cluster.
     """
 
-    def plan(wanted: Answers) -> Proposal:
+    def plan(variant: Answers) -> Proposal:
         if servers:
-            wanted = understood({"servers": str(len(servers.hosts)), **wanted.given})
-        if refusals := tuple(verdict.deal_breakers(wanted, prices)):
-            return Proposal(wanted, prices, load_of(wanted), refusals=refusals)
-        return _judged(wanted, prices, sketch(wanted, servers.suited(wanted) if servers else _best(wanted, prices)))
+            variant = understood({"servers": str(len(servers.hosts)), **variant.given})
+        if refusals := tuple(verdict.deal_breakers(variant, prices)):
+            return Proposal(variant, prices, load_of(variant), refusals=refusals)
+        return _judged(
+            variant, prices, sketch(variant, servers.suited(variant) if servers else _best(variant, prices))
+        )
 
-    found = _with_remedies(plan, answers)
-    if found.refusals or not found.cluster:
-        return found, ""
-    return found, first_file(name, servers or _best(answers, prices), answers, found.cluster.sizes)
+    proposal = _with_remedies(plan, answers)
+    if proposal.refusals or not proposal.cluster:
+        return proposal, ""
+    return proposal, first_file(name, servers or _best(answers, prices), answers, proposal.cluster.sizes)
 
 
 def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
-    """Return the proposal for the hosts and layers that a design has, whatever number of servers was answered."""
+    """Return the proposal for an existing design's hosts and layers, ignoring the answered number of servers."""
 
-    def plan(wanted: Answers) -> Proposal:
-        found = _judged(replace(wanted, servers=0), prices, design)
-        breakers = (each for each in verdict.deal_breakers(found.answers, prices) if each.key != "budget")
-        return replace(found, refusals=(*breakers, *verdict.mismatches(wanted, design.spec), *found.refusals))
+    def plan(variant: Answers) -> Proposal:
+        proposal = _judged(replace(variant, servers=0), prices, design)
+        breakers = (refusal for refusal in verdict.deal_breakers(proposal.answers, prices) if refusal.key != "budget")
+        return replace(proposal, refusals=(*breakers, *verdict.mismatches(variant, design.spec), *proposal.refusals))
 
     return _with_remedies(plan, answers)
 
 
 def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alternative]]:
-    """Yield the clusters worth comparing, each with the smallest standby site that will do, if one is wanted."""
+    """Yield the clusters worth comparing, each with the smallest sufficient standby site if one is requested."""
     counts = {1, FEWEST, FOR_TWO, answers.servers or 1}
-    if (needed := processors(answers, load_of(answers))) > FEWEST:
+    if (needed_processors := processors(answers, load_of(answers))) > FEWEST:
         # A fourth server survives no more failures, but it may let all be a size smaller.
         counts.add(FEWEST + 1)
-    if needed > APP_PROCESSORS:
+    if needed_processors > APP_PROCESSORS:
         counts.add(max(FEWEST, FEWEST * bool(answers.databases) + app_servers(answers)))
     for count in sorted(counts):
-        # With `never`, a site of one server could save nothing.
-        standbys = [min(count, FEWEST), count] if answers.loss is Loss.NEVER else [1, min(count, FEWEST), count]
-        for standby in standbys if answers.second_place is SecondPlace.STANDBY else [0]:
+        # With the loss goal `never`, a site of one server could not accept writes.
+        standby_counts = [min(count, FEWEST), count] if answers.loss is Loss.NEVER else [1, min(count, FEWEST), count]
+        for standby in standby_counts if answers.second_place is SecondPlace.STANDBY else [0]:
             servers = lab_servers(count, standby)
-            if found := cluster(answers, prices, sketch(answers, servers)):
-                yield servers, found
+            if alternative := cluster(answers, prices, sketch(answers, servers)):
+                yield servers, alternative
                 break
 
 
 def _best(answers: Answers, prices: Prices) -> Servers:
-    """Return the cheapest cluster that meets the goals; failing that, one that only costs too much."""
+    """Return the servers of the cheapest cluster that meets the goals, or else misses only the budget."""
 
     def rank(candidate: tuple[Servers, Alternative]) -> tuple[float, ...]:
-        servers, each = candidate
-        missed, single = dict(each.misses).keys(), len(servers.hosts) == 1
-        unwise = single and bool(missed - {"budget"} or answers.existing >= FEWEST)
-        too_dear = each.monthly if "budget" in missed else 0
-        return len(missed - {"budget"}), unwise, too_dear, each.tight(answers), each.with_work(prices)
+        servers, alternative = candidate
+        missed, single = dict(alternative.misses).keys(), len(servers.hosts) == 1
+        is_unwise_single = single and bool(missed - {"budget"} or answers.existing >= FEWEST)
+        price_over_budget = alternative.monthly if "budget" in missed else 0
+        return (
+            len(missed - {"budget"}),
+            is_unwise_single,
+            price_over_budget,
+            alternative.tight(answers),
+            alternative.with_work(prices),
+        )
 
-    able = (each for each in _candidates(answers, prices) if answers.servers in (0, len(each[0].hosts)))
-    best = min(able, key=rank, default=None)
+    eligible = (
+        candidate for candidate in _candidates(answers, prices) if answers.servers in (0, len(candidate[0].hosts))
+    )
+    best = min(eligible, key=rank, default=None)
     return best[0] if best else lab_servers(answers.servers or FEWEST)
 
 
 def _judged(answers: Answers, prices: Prices, design: Design) -> Proposal:
-    chosen, clusters = cluster(answers, prices, design), (each for _, each in _candidates(answers, prices))
-    by_name = {each.name: each for each in (*without_holdfast(answers, prices), *clusters, chosen) if each}
-    alternatives = tuple(sorted(by_name.values(), key=lambda each: each.monthly))
-    found = Proposal(answers, prices, load_of(answers), chosen, alternatives, verdict.advice(answers, design.spec))
+    chosen, clusters = (
+        cluster(answers, prices, design),
+        (alternative for _, alternative in _candidates(answers, prices)),
+    )
+    by_name = {
+        alternative.name: alternative
+        for alternative in (*without_holdfast(answers, prices), *clusters, chosen)
+        if alternative
+    }
+    alternatives = tuple(sorted(by_name.values(), key=lambda alternative: alternative.monthly))
+    proposal = Proposal(answers, prices, load_of(answers), chosen, alternatives, verdict.advice(answers, design.spec))
     if chosen and answers.peak >= verdict.RARE_PEAK and answers.hosting not in (Hosting.OWN, Hosting.VPS):
-        calm = cluster(replace(answers, peak=OFF_PEAK, rush=None), prices, design)
-        found = replace(found, off_peak=calm if calm and calm.monthly < WORTH_IT * chosen.monthly else None)
-    return replace(found, refusals=tuple(verdict.missed_goals(found)))
+        off_peak = cluster(replace(answers, peak=OFF_PEAK, rush=None), prices, design)
+        proposal = replace(
+            proposal, off_peak=off_peak if off_peak and off_peak.monthly < WORTH_IT * chosen.monthly else None
+        )
+    return replace(proposal, refusals=tuple(verdict.missed_goals(proposal)))
 
 
 def _with_remedies(plan: Planner, answers: Answers) -> Proposal:
-    """Return a proposal with those changes that, when planned, end its refusal or save much; affordable first."""
-    found = plan(answers)
-    key, changes = next(((each.key, each.changes) for each in found.refusals), ("", tuple(verdict.savings(found))))
-    tried = {frozenset(it.change.answers.items()): it for way in changes for it in _followed(plan, answers, way, key)}
-    remedies = [it for asked, it in tried.items() if not any(less < asked for less in tried)]
-    if found.cluster and key in ("", "budget"):
-        most = WORTH_IT * found.cluster.monthly
-        enough = [it for it in remedies if key and (it.change in changes or key not in it.change.answers)]
-        remedies = [it for it in remedies if it in enough or it.cluster.monthly < most]
-    return replace(found, remedies=tuple(sorted(remedies, key=lambda it: "budget" in it.change.answers)))
+    """Return the proposal with the verified changes that resolve its refusal or save much; within budget first."""
+    proposal = plan(answers)
+    key, changes = next(
+        ((refusal.key, refusal.changes) for refusal in proposal.refusals), ("", tuple(verdict.savings(proposal)))
+    )
+    tried = {
+        frozenset(remedy.change.answers.items()): remedy
+        for change in changes
+        for remedy in _followed(plan, answers, change, key)
+    }
+    remedies = [remedy for edits, remedy in tried.items() if not any(other_edits < edits for other_edits in tried)]
+    if proposal.cluster and key in ("", "budget"):
+        max_price = WORTH_IT * proposal.cluster.monthly
+        sufficient = [
+            remedy for remedy in remedies if key and (remedy.change in changes or key not in remedy.change.answers)
+        ]
+        remedies = [remedy for remedy in remedies if remedy in sufficient or remedy.cluster.monthly < max_price]
+    return replace(proposal, remedies=tuple(sorted(remedies, key=lambda remedy: "budget" in remedy.change.answers)))
 
 
-def _followed(plan: Planner, answers: Answers, change: Change, cures: str, last: bool = False) -> Iterator[Remedy]:
-    """Plan with a change and, unless it is the ``last``, add what further refusals ask for. It must end ``cures``."""
+def _followed(
+    plan: Planner, answers: Answers, change: Change, refusal_key: str, last: bool = False
+) -> Iterator[Remedy]:
+    """Yield the remedies that start with ``change``, which must resolve the refusal ``refusal_key``.
+
+    Unless ``last`` is set, the change is extended by those that any remaining refusal suggests.
+    """
     with suppress(UsageError, WordError):
-        found = plan(understood({**answers.given, **change.answers}))
-        missed = [each.key for each in found.refusals]
-        if found.cluster and not missed:
-            yield Remedy(change, found.cluster)
+        proposal = plan(understood({**answers.given, **change.answers}))
+        missed = [refusal.key for refusal in proposal.refusals]
+        if proposal.cluster and not missed:
+            yield Remedy(change, proposal.cluster)
         # A saving helps even if the budget must still rise.
-        elif not last and (cures == "budget" or cures not in missed):
-            savings = tuple(verdict.savings(found)) if missed == ["budget"] else ()
-            for more in (*savings, *found.refusals[0].changes[:1]):
-                if more.answers.keys().isdisjoint(change.answers):
-                    yield from _followed(plan, answers, change + more, cures, last=more in savings)
+        elif not last and (refusal_key == "budget" or refusal_key not in missed):
+            savings = tuple(verdict.savings(proposal)) if missed == ["budget"] else ()
+            for further_change in (*savings, *proposal.refusals[0].changes[:1]):
+                if further_change.answers.keys().isdisjoint(change.answers):
+                    yield from _followed(
+                        plan, answers, change + further_change, refusal_key, last=further_change in savings
+                    )

@@ -1,4 +1,4 @@
-"""The questions of `holdfast init`. Those whose answer can end the matter come first."""
+"""The questions of `holdfast init`. Questions whose answer can rule Holdfast out come first."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -12,9 +12,9 @@ from holdfast.design.planning.software import DATABASES, SOFTWARE
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """One question: it has a ``menu``, or a quantity to ``read``, or else takes any text.
+    """A question that offers a ``menu``, parses a quantity with ``read``, or else accepts any text.
 
-    ``usual``: the answer that is assumed, "" if it follows from others. ``unit``: its suffix in `Answers`.
+    ``usual``: the default answer, or "" if it is derived from others. ``unit``: the suffix of its field in `Answers`.
     """
 
     text: str

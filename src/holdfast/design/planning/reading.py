@@ -1,4 +1,4 @@
-"""From words, typed or in a file, to `Answers` and back. What is not used or not given is kept on record."""
+"""Convert typed or stored answers to `Answers` and back, recording which are unused or assumed."""
 
 import json
 import re
@@ -29,21 +29,21 @@ ANSWERS_FILE = "answers.yaml"
 LONGEST_ANSWER = 400
 _NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) (know|care)|unknown|no idea|not sure|n/a"
 _SMALL = "(very )?(tiny|small|little|low)|not much"
-# People name these with their software or their database.
-_IMPLIED = {each: each.description for each in (Extra.QUEUE, Extra.CACHE)}
+# Extras that people mention in their answers about software or databases.
+_IMPLIED = {extra: extra.description for extra in (Extra.QUEUE, Extra.CACHE)}
 _LOSSES_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
 _AT_PEAK = r"\b((at|during|in|on) (the |our )?(peak|busiest)\b|(?<!off.)(?<!non.)(?<!no )peak$|^peak\b)"
 _REMARK = r"\(([^()]*)\)"
 
 
 def checked(key: str, text: str) -> str:
-    """Return an answer that can be read; "" for "I don't know". Raises WordError."""
+    """Validate an answer and return it normalized, or "" for "I don't know". Raises WordError."""
     text = " ".join(text.split())
     if len(text) > LONGEST_ANSWER or not text.isprintable():
         raise WordError(f"must be at most {LONGEST_ANSWER} printable characters")
     if key not in QUESTIONS:
-        near = get_close_matches(key.lower(), QUESTIONS, n=1, cutoff=0.75)
-        hint = f"did you mean {near[0]!r}?" if near else f"known: {', '.join(QUESTIONS)}"
+        suggestions = get_close_matches(key.lower(), QUESTIONS, n=1, cutoff=0.75)
+        hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"known: {', '.join(QUESTIONS)}"
         raise WordError("no such question", hint)
     if re.fullmatch(f"{_NOT_KNOWN}|{_SMALL}" if key in ("traffic", "data", "uploads") else _NOT_KNOWN, plain(text)):
         return ""
@@ -52,114 +52,127 @@ def checked(key: str, text: str) -> str:
     except WordError as error:
         hint = f"write for example {QUESTIONS[key].examples}. Put any remark in brackets"
         raise WordError(str(error), error.hint or hint) from None
-    # A number would mean something else once the menu changes.
-    names = {str(at): str(each) for at, each in enumerate(QUESTIONS[key].menu, start=1)}
+    # Replace menu numbers with names, because the numbers change when the menu does.
+    names = {str(number): str(choice) for number, choice in enumerate(QUESTIONS[key].menu, start=1)}
     numbers = re.split("[, ]+", text)
-    return ", ".join(names[each] for each in numbers) if names.keys() >= set(numbers) else text
+    return ", ".join(names[number] for number in numbers) if names.keys() >= set(numbers) else text
 
 
 def _read(key: str, text: str) -> tuple[Any, list[str]]:
-    """Return the meaning of an answer, and its words that play no part in it."""
+    """Return the value of an answer, and the parts of its text that were not used."""
     text = hardware(text)[1] if key == "existing" else text
-    question, words, remarks = QUESTIONS[key], plain(re.sub(_REMARK, " ", text)), re.findall(_REMARK, text)
+    question, normalized, remarks = QUESTIONS[key], plain(re.sub(_REMARK, " ", text)), re.findall(_REMARK, text)
     if question.read:
-        value, rest = quantity(question.read, words)
+        value, rest = quantity(question.read, normalized)
         return value, [rest, *remarks]
     if not question.menu:
-        return text, [text] if key == "notes" and words not in ("no", "none", "nothing") else []
-    if key == "software" and not re.search("[0-9]", words) and not named(words, question.menu)[0]:
-        words, remarks = plain(re.sub("[()]", " ", text)), []  # As in "Omeka (PHP)".
-    value, rests = _loss(words) if key == "loss" else _chosen(key, words)
-    return value, [*rests, *remarks]
+        return text, [text] if key == "notes" and normalized not in ("no", "none", "nothing") else []
+    if key == "software" and not re.search("[0-9]", normalized) and not named(normalized, question.menu)[0]:
+        normalized, remarks = plain(re.sub("[()]", " ", text)), []  # As in "Omeka (PHP)".
+    value, leftovers = _loss(normalized) if key == "loss" else _chosen(key, normalized)
+    return value, [*leftovers, *remarks]
 
 
-def _loss(words: str) -> tuple[Loss, list[str]]:
-    """Read a loss, which people also give as a time, or as "no order may be lost"."""
-    if re.match(r"0|[0-9.-]+ ?[a-z]|an? ", words):
-        lost_s, rest = quantity(time_s, words.replace("'s ", " of "))
+def _loss(normalized: str) -> tuple[Loss, list[str]]:
+    """Parse a data loss goal, which may also be given as a duration, or as "no order may be lost"."""
+    if re.match(r"0|[0-9.-]+ ?[a-z]|an? ", normalized):
+        lost_s, rest = quantity(time_s, normalized.replace("'s ", " of "))
         return next(loss for loss, least_s in _LOSSES_S.items() if lost_s >= least_s), [rest]
-    return _chosen("loss", re.sub(r"^no (lost \w+|\w+ ((may|must|can) be )?lost)$", Loss.NONE, words))
+    return _chosen("loss", re.sub(r"^no (lost \w+|\w+ ((may|must|can) be )?lost)$", Loss.NONE, normalized))
 
 
-def _chosen(key: str, words: str) -> tuple[Any, list[str]]:
-    """Return a choice, or the picks if there may be several, and the other words."""
-    if key in ("software", "database") and _implied(words):
-        words = named(words, _IMPLIED)[1].replace("…", "") or words
+def _chosen(key: str, normalized: str) -> tuple[Any, list[str]]:
+    """Return the choice (a list of picks for a multiple-choice question), and the unused text."""
+    if key in ("software", "database") and _implied(normalized):
+        normalized = named(normalized, _IMPLIED)[1].replace("…", "") or normalized
     menu, other = QUESTIONS[key].menu, {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
-    found = picks(words, menu, other) if key in SEVERAL else [pick(words, menu, other)]
+    selections = picks(normalized, menu, other) if key in SEVERAL else [pick(normalized, menu, other)]
     countable = key in ("software", "staff")
-    rests = [each.rest if countable or each.times == 1 else f"{each.times} {each.rest}".strip() for each in found]
-    rests += [each.name for each in found if each.choice is Extra.OTHER]
-    return found if key in SEVERAL else found[0].choice, rests
+    leftovers = [
+        selection.rest if countable or selection.times == 1 else f"{selection.times} {selection.rest}".strip()
+        for selection in selections
+    ]
+    leftovers += [selection.name for selection in selections if selection.choice is Extra.OTHER]
+    return selections if key in SEVERAL else selections[0].choice, leftovers
 
 
-def _implied(words: str) -> list[Extra]:
-    return [] if re.search(NEGATION, words) else list(named(re.sub(_REMARK, "", words), _IMPLIED)[0])
+def _implied(normalized: str) -> list[Extra]:
+    return [] if re.search(NEGATION, normalized) else list(named(re.sub(_REMARK, "", normalized), _IMPLIED)[0])
 
 
 def understood(given: Mapping[str, str]) -> Answers:
-    """Return the meaning of `checked` answers, with assumptions for the others. Raises WordError if they conflict."""
+    """Interpret `checked` answers, assuming defaults for missing ones. Raises WordError if they conflict."""
     given = {key: given[key] for key in QUESTIONS if given.get(key)}
-    found: dict[str, Any] = {"rush": None, "existing_size": hardware(given.get("existing", ""))[0]}
+    values: dict[str, Any] = {"rush": None, "existing_size": hardware(given.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
         text = given.get(key, question.usual)
         if key == "peak" and not text and re.search(_AT_PEAK, given.get("traffic", "").lower()):
-            text, unused = "the same", [each for each in unused if not re.match(_AT_PEAK, each[1])]
-        value, rests = _read(key, text) if text else (_assumed(key, found), [])
+            text, unused = "the same", [entry for entry in unused if not re.match(_AT_PEAK, entry[1])]
+        value, leftovers = _read(key, text) if text else (_assumed(key, values), [])
         if isinstance(value, Multiple):
-            today_gb, years = found[key.replace("growth", "gb")], found["horizon_s"] / YEAR_S
+            today_gb, years = values[key.replace("growth", "gb")], values["horizon_s"] / YEAR_S
             value = today_gb * (value**years - 1) / years
         if key == "peak" and isinstance(value, Traffic):
-            busiest, usual = (busy_per_s(each, found["business"]) for each in (value, found["traffic"]))
-            found["rush"], value = value, max(1.0, busiest / usual)
-        found[key + question.unit] = value
-        unused += [(key, each) for each in rests if each.strip()]
-    apps = tuple(_apps(found.pop("software"), found.pop("database")))
-    implied = [each for key in ("software", "database") for each in _implied(plain(given.get(key, "")))]
-    found["extras"] = tuple(dict.fromkeys([each.choice for each in found["extras"]] + implied))
-    return _reconciled(Answers(**found, apps=apps, given=given, unused=tuple(unused)))
+            busiest, usual = (busy_per_s(traffic, values["business"]) for traffic in (value, values["traffic"]))
+            values["rush"], value = value, max(1.0, busiest / usual)
+        values[key + question.unit] = value
+        unused += [(key, leftover) for leftover in leftovers if leftover.strip()]
+    apps = tuple(_apps(values.pop("software"), values.pop("database")))
+    implied = [extra for key in ("software", "database") for extra in _implied(plain(given.get(key, "")))]
+    values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied))
+    return _reconciled(Answers(**values, apps=apps, given=given, unused=tuple(unused)))
 
 
 def _reconciled(answers: Answers) -> Answers:
-    """Set aside the answers that other answers make pointless or impossible."""
+    """Mark as unused the answers that other answers make pointless or impossible."""
     apps, given, unused = answers.apps, answers.given, list(answers.unused)
     if answers.rush and answers.peak == 1:
         unused.append(("peak", f"{answers.rush}, which is no more than the usual traffic"))
         answers = replace(answers, rush=None)
-    if Extra.QUEUE in answers.extras and all(each.software.fixed for each in apps):
+    if Extra.QUEUE in answers.extras and all(app.software.fixed for app in apps):
         unused.append(("extras", "queue, which these applications do not need"))
-    contained = all(each.software is software.CONTAINER for each in apps)
-    if Extra.STAGING in answers.extras and (contained or answers.second_place is SecondPlace.STANDBY):
+    only_containers = all(app.software is software.CONTAINER for app in apps)
+    if Extra.STAGING in answers.extras and (only_containers or answers.second_place is SecondPlace.STANDBY):
         unused.append(("extras", "staging, which does not work with two sites or containers: use a lab instead"))
-        answers = replace(answers, extras=tuple(it for it in answers.extras if it != Extra.STAGING) or (Extra.NONE,))
+        answers = replace(
+            answers, extras=tuple(extra for extra in answers.extras if extra != Extra.STAGING) or (Extra.NONE,)
+        )
     if not answers.databases:
         unused += [(key, given[key]) for key in ("data", "data_growth") if key in given]
         answers = replace(answers, data_gb=0.0, data_growth_gb=0.0)
     return replace(answers, unused=tuple(unused))
 
 
-def _apps(chosen: Sequence[Pick], picked: Sequence[Pick]) -> Iterator[App]:
-    """Give each application its database. The answer may name or skip those that have no choice."""
-    # "MySQL for Drupal" counts wherever it stands.
-    order = {plain(app.name): at for at, app in enumerate(chosen)}
-    places = [next((order[app] for app in order if app in each.rest), at) for at, each in enumerate(picked)]
-    databases = [each.choice for _, each in sorted(zip(places, picked, strict=True), key=lambda pair: pair[0])]
-    free = [each.name for each in chosen if not each.choice.fixed]
-    for each in chosen:
-        if each.choice.fixed and len(databases) > len(free) and each.choice.database in databases:
-            databases.remove(each.choice.database)
-    if databases and not free:
-        raise WordError(f"{chosen[0].name} is planned with the database {chosen[0].choice.database} only")
-    if len(set(databases)) > 1 and len(databases) != len(free):
-        raise WordError("each application has one database", f"name one for all, or one each for {', '.join(free)}")
-    in_turn = cycle(databases)
-    for kind, name, times, _ in chosen:
-        yield App(name, times, kind, kind.database if kind.fixed else next(in_turn, kind.database))
+def _apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> Iterator[App]:
+    """Pair each application with its database. The answer may omit applications whose database is fixed."""
+    # "MySQL for Drupal" applies to Drupal regardless of its position in the list.
+    order = {plain(app.name): index for index, app in enumerate(app_picks)}
+    positions = [
+        next((order[app] for app in order if app in database_pick.rest), index)
+        for index, database_pick in enumerate(database_picks)
+    ]
+    databases = [
+        database_pick.choice
+        for _, database_pick in sorted(zip(positions, database_picks, strict=True), key=lambda pair: pair[0])
+    ]
+    configurable = [app_pick.name for app_pick in app_picks if not app_pick.choice.fixed]
+    for app_pick in app_picks:
+        if app_pick.choice.fixed and len(databases) > len(configurable) and app_pick.choice.database in databases:
+            databases.remove(app_pick.choice.database)
+    if databases and not configurable:
+        raise WordError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
+    if len(set(databases)) > 1 and len(databases) != len(configurable):
+        raise WordError(
+            "each application has one database", f"name one for all, or one each for {', '.join(configurable)}"
+        )
+    database_cycle = cycle(databases)
+    for kind, name, times, _ in app_picks:
+        yield App(name, times, kind, kind.database if kind.fixed else next(database_cycle, kind.database))
 
 
 def _assumed(key: str, earlier: Mapping[str, Any]) -> Any:
-    """Return what follows from earlier answers. At today's traffic, data is taken to grow by a quarter a year."""
+    """Derive a default from earlier answers. At constant traffic, data is assumed to grow by 25 % a year."""
     match key:
         case "peak":
             return 1.5 if earlier["business"] in (Business.SERVICE, Business.RECORDS) else 3.0
@@ -168,25 +181,25 @@ def _assumed(key: str, earlier: Mapping[str, Any]) -> Any:
         case "horizon":
             return YEAR_S * (3 if earlier["hosting"] is Hosting.OWN else 1)
         case "uploads":
-            return 5.0 if any(each.choice.database.engine for each in earlier["software"]) else 0.0
+            return 5.0 if any(app_pick.choice.database.engine for app_pick in earlier["software"]) else 0.0
         case "storage":
-            contained = all(each.choice is software.CONTAINER for each in earlier["software"])
-            return Storage.BUCKET if contained else Storage.FOLDERS
+            only_containers = all(app_pick.choice is software.CONTAINER for app_pick in earlier["software"])
+            return Storage.BUCKET if only_containers else Storage.FOLDERS
         case "outage":
             return DAY_S if earlier["servers"] == 1 else 5 * MINUTE_S
         case "loss":
             return Loss.HOUR if earlier["outage_s"] > 4 * HOUR_S or earlier["servers"] == 1 else Loss.NONE
         case "page_ms":
-            # Nobody has said which application gets the traffic, so the slowest counts most.
-            times_ms = [each.choice.page_ms for each in earlier["software"]]
+            # The split of traffic between applications is unknown, so give the slowest the most weight.
+            times_ms = [app_pick.choice.page_ms for app_pick in earlier["software"]]
             return round(mean((max(times_ms), mean(times_ms))))
     return []
 
 
 def matters(answers: Answers, key: str) -> bool:
-    """Tell whether a question makes a difference, given the other answers."""
+    """Return whether a question affects the plan, given the other answers."""
     return {
-        "database": not all(each.software.fixed for each in answers.apps),
+        "database": not all(app.software.fixed for app in answers.apps),
         "trust": answers.shares_mysql,
         "data": bool(answers.databases),
         "data_growth": bool(answers.databases),
@@ -197,15 +210,15 @@ def matters(answers: Answers, key: str) -> bool:
 
 
 def assumptions(answers: Answers) -> list[tuple[str, str]]:
-    """Return the answers that matter and that nobody gave, as (key, value)."""
+    """Return the relevant answers that were assumed rather than given, as (key, value)."""
     keys = (key for key in QUESTIONS if key not in (*answers.given, "horizon", "servers", "name", "notes"))
     return [(key, in_words(answers, key)) for key in keys if matters(answers, key)]
 
 
 def in_words(answers: Answers, key: str) -> str:
-    """Return an answer as it was understood or assumed, in words that can be given as an answer again."""
+    """Format a parsed or assumed answer as text that is itself a valid answer."""
     if key in SEVERAL:
-        databases = [each.database for each in answers.apps]
+        databases = [app.database for app in answers.apps]
         return ", ".join(map(str, {"software": answers.apps, "extras": answers.extras}.get(key, databases)))
     question = QUESTIONS[key]
     value = getattr(answers, key + question.unit)
@@ -217,38 +230,40 @@ def in_words(answers: Answers, key: str) -> str:
         return question.usual if isinf(value) else months(value) if key == "horizon" else amount(value) + yearly
     if key == "growth":
         return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
-    form = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}
-    form |= {"budget": "{} a month", "existing": f"{{}} with {size}" if (size := answers.existing_size) else "{}"}
-    return form.get(key, "{}").format(value) if value else question.usual
+    formats = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}
+    formats |= {"budget": "{} a month", "existing": f"{{}} with {size}" if (size := answers.existing_size) else "{}"}
+    return formats.get(key, "{}").format(value) if value else question.usual
 
 
-def load_answers(file: Path, named: Path | None = None) -> Answers | None:
-    """Return the answers in ``named``, else those beside a cluster file, else None. Raises KnownError."""
-    path = named or file.parent / ANSWERS_FILE
+def load_answers(file: Path, explicit_path: Path | None = None) -> Answers | None:
+    """Load the answers from the given path, else from next to the cluster file, else None. Raises KnownError."""
+    path = explicit_path or file.parent / ANSWERS_FILE
     if path == STDIN or path.exists():
         return read_answers(cluster_text(path), str(path))
-    if named:
-        raise UsageError(f"{named}: no such file")
+    if explicit_path:
+        raise UsageError(f"{explicit_path}: no such file")
     return None
 
 
 def read_answers(text: str, file: str) -> Answers:
-    """Return the answers in a YAML text; ``file`` is its name in problems. Raises SpecError."""
-    root, malformed = yamltext.read(text, file)
-    if malformed or root is None or not isinstance(root.value, dict) or not root.value:
-        raise SpecError(malformed or [Located(file, 1, 1, "this file contains no answers", "write software: PHP")])
+    """Parse answers from YAML; ``file`` is the file name shown in error messages. Raises SpecError."""
+    root, syntax_errors = yamltext.read(text, file)
+    if syntax_errors or root is None or not isinstance(root.value, dict) or not root.value:
+        raise SpecError(
+            syntax_errors or [Located(file, 1, 1, "this file contains no answers", "write software: PHP")]
+        )
     given = {}
-    wrong: list[Located] = []
+    errors: list[Located] = []
     # The databases must fit the applications, so they are read last.
-    for key, entry in sorted(root.value.items(), key=lambda each: each[0] == "database"):
+    for key, entry in sorted(root.value.items(), key=lambda item: item[0] == "database"):
         try:
             given[key] = checked(key, _as_written(entry.node))
-            if key == "database" and not wrong:
+            if key == "database" and not errors:
                 understood(given)
         except WordError as error:
-            wrong.append(Located(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
-    if wrong:
-        raise SpecError(wrong)
+            errors.append(Located(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
+    if errors:
+        raise SpecError(errors)
     return understood(given)
 
 
@@ -262,11 +277,11 @@ def _as_written(node: yamltext.Node) -> str:
 
 
 def answers_text(answers: Answers) -> str:
-    """Return the file that keeps answers in the words in which they were given, each below its question."""
+    """Return the text of the answers file: each answer in its original wording, below its question."""
     lines = ["# Your answers to `holdfast init`. Change them and run it again. `holdfast describe` reads them, too."]
     for key, question in QUESTIONS.items():
         offered = ", ".join(map(str, question.menu)) or question.examples or "any text"
-        lines += ["", *(f"# {each}" for each in wrap(f"{question.text} ({offered})", 114))]
+        lines += ["", *(f"# {line}" for line in wrap(f"{question.text} ({offered})", 114))]
         text = answers.given.get(key, "")
         needs_quotes = not re.fullmatch(r"(?i)(?!true|false|null)\w[^:#]*", text)
         written = json.dumps(text, ensure_ascii=False) if needs_quotes else text

@@ -1,13 +1,13 @@
-"""The software and the databases that people come with, and how each runs in a cluster."""
+"""The applications and databases that users bring, and how each runs in a cluster."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database as its users call it. ``instead``: what protects it, if Holdfast has no ``engine`` for it.
+    """A database product. ``instead``: the recommended protection, if Holdfast has no ``engine`` for it.
 
-    ``connections``: how many it allows by default.
+    ``connections``: its default connection limit.
     """
 
     name: str
@@ -41,10 +41,10 @@ CACHE_WORDS = "a cache for sessions or pages: Redis"
 
 @dataclass(frozen=True, slots=True)
 class Software:
-    """A kind of application. ``sample``: the first application that stands in for it. ``database``: the usual one.
+    """A kind of application. ``sample``: the starter application used as its placeholder. ``database``: the default.
 
     ``page_ms``: processor time for one page with its queries. ``worker_gb``: the memory of one process. Both are
-    rules of thumb. ``unfit``: why Holdfast cannot run it; ``advice`` then says what to do instead.
+    rules of thumb. ``unfit``: the reason why Holdfast cannot run it; ``advice`` then gives an alternative.
     """
 
     name: str
@@ -57,12 +57,12 @@ class Software:
 
     @property
     def hosted(self) -> bool:
-        """Whether every web host runs it."""
+        """Whether any ordinary web host can run this software."""
         return self.sample in ("wordpress", "php", "static")
 
     @property
     def fixed(self) -> bool:
-        """Whether its needs are known: the usual database, and no job queue."""
+        """Whether its requirements are fixed: the default database, and no job queue."""
         return self.sample == "wordpress" or self.database is NO_DATABASE
 
     def __str__(self) -> str:

@@ -1,6 +1,6 @@
-"""Numbers, sizes and times as people write them.
+"""Parse and format numbers, sizes and durations as people write them.
 
-Each reader understands the whole text or raises WordError. What could mean two things is refused, with both.
+Each parser consumes the whole text or raises WordError. Ambiguous text is rejected with both interpretations.
 """
 
 import math
@@ -30,7 +30,9 @@ _TIMES = {
 _SIZES_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
 _FACTORS = {"no( growth| peaks?)?|none|flat|stable|(the )?same": 1.0, "not much|(a )?little|slow(ly)?|hardly": 1.1}
 _FACTORS |= {"twice|doubl(es?|ing)": 2.0, "tripl(es?|ing)": 3.0, "tenfold": 10.0}
-_SPELLED = {word: at for at, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), 1)}
+_SPELLED = {
+    word: value for value, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), 1)
+}
 _ROUGHLY = {"half an?": 0.5, "(?:a )?few|several": 3, "a couple of": 2, "a dozen": 12, "a(?= million| thousand)": 1}
 _HEDGE = (
     r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than|we (?:have|run|use)"
@@ -40,15 +42,15 @@ NEGATION = r"\b(?:no|not|never|without|except|cannot|instead|formerly|away|\w+n'
 
 
 def plain(text: str) -> str:
-    """Return a text in small letters, with numbers in digits, and without "about" and the like."""
+    """Return ``text`` in lower case, with numbers as digits, and without hedges such as "about"."""
     text = re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
-    for words, value in (_ROUGHLY | _SPELLED).items():
-        text = re.sub(rf"\b(?:{words})(?= |$)", str(value), text)
+    for pattern, value in (_ROUGHLY | _SPELLED).items():
+        text = re.sub(rf"\b(?:{pattern})(?= |$)", str(value), text)
     return text
 
 
 def slug(text: str) -> str:
-    """Return a text as the name of a cluster or a layer; "" if it has no Latin letter."""
+    """Convert ``text`` to a valid cluster or layer name; "" if it has no Latin letter."""
     letters = unicodedata.normalize("NFKD", text.casefold()).encode("ascii", "ignore").decode()
     return re.sub("[^a-z0-9]+", "-", letters.replace(".", "")).lstrip("-0123456789")[:31].rstrip("-")
 
@@ -59,74 +61,76 @@ def unclear(text: str) -> WordError:
 
 
 def number(text: str, whole: bool = False) -> float:
-    """Return a number in English or continental notation. ``whole``: it counts things, so 1.500 is 1500."""
-    found = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
-    if not found:
+    """Parse a number in English or continental notation. ``whole``: the number is a count, so 1.500 is 1500."""
+    match = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
+    if not match:
         raise unclear(text)
-    digits, times = found[1], _MULTIPLES.get(found[2], 1)
-    if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (whole and times == 1):
-        small = float(digits.replace(",", "."))
-        raise WordError(f"{digits} can be read in two ways", f"write {small * 1000:.0f} or {round(small, 2):g}")
+    digits, multiplier = match[1], _MULTIPLES.get(match[2], 1)
+    if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (whole and multiplier == 1):
+        decimal = float(digits.replace(",", "."))
+        raise WordError(f"{digits} can be read in two ways", f"write {decimal * 1000:.0f} or {round(decimal, 2):g}")
     if grouped := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):
         digits = grouped[1].replace(grouped[2], "") + (grouped[3] or "")
     if not re.fullmatch(r"[0-9]+([.,][0-9]+)?(e[0-9])?", digits):
         raise unclear(text)
-    return float(digits.replace(",", ".")) * times
+    return float(digits.replace(",", ".")) * multiplier
 
 
 def time_s(text: str) -> float:
-    """Return a length of time: 90s, 1 hour, 1h30m, half a day."""
-    part, written = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?", re.sub("^(an?|next) ", "1 ", text)
-    if re.fullmatch("0|zero|none|never", written):
+    """Parse a duration, such as 90s, 1 hour, 1h30m or half a day."""
+    part_pattern, normalized = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?", re.sub("^(an?|next) ", "1 ", text)
+    if re.fullmatch("0|zero|none|never", normalized):
         return 0.0
-    if re.fullmatch(_DIGITS, written):
-        raise WordError(f"{written} needs a unit", f"write {written} seconds, {written} minutes or {written} hours")
-    parts = re.findall(part, written)
-    if not parts or re.sub(part, "", written) or not all(_unit_s(unit) for _, unit in parts):
+    if re.fullmatch(_DIGITS, normalized):
+        raise WordError(
+            f"{normalized} needs a unit", f"write {normalized} seconds, {normalized} minutes or {normalized} hours"
+        )
+    parts = re.findall(part_pattern, normalized)
+    if not parts or re.sub(part_pattern, "", normalized) or not all(_unit_s(unit) for _, unit in parts):
         raise unclear(text)
     return sum(number(digits) * _unit_s(unit) for digits, unit in parts)
 
 
 def size_gb(text: str) -> float:
-    """Return an amount of data: 500 MB, 1,5 TB."""
+    """Parse an amount of data, such as 500 MB or 1,5 TB."""
     if re.fullmatch("0|no( uploads| files)?|none|nothing", text):
         return 0.0
     if re.fullmatch(_DIGITS, text):
         raise WordError(f"{text} needs a unit", f"write {text} MB, {text} GB or {text} TB")
-    found = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|igs?|(?<=[gt]))", text)
-    if not found:
+    match = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|igs?|(?<=[gt]))", text)
+    if not match:
         raise unclear(text)
-    binary = 1.024 ** (list(_SIZES_GB).index(found[2]) + 1) if found[3] == "ib" else 1.0
-    return number(found[1]) * _SIZES_GB[found[2]] * binary
+    binary = 1.024 ** (list(_SIZES_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
+    return number(match[1]) * _SIZES_GB[match[2]] * binary
 
 
 def per(text: str) -> tuple[str, float]:
     """Split "40 orders a month" into "40 orders" and the period in seconds, which is 0 if the text names none."""
-    joint = r" ?/ ?| (?:(?:in|within|over)(?: an?| the first)?|on a|an?|per|each|every) | (?=\w+ly$)"
-    found = re.fullmatch(rf"(.+?)(?:{joint})({_DIGITS})? ?([a-z]+(?: day)?)", text)
+    separator = r" ?/ ?| (?:(?:in|within|over)(?: an?| the first)?|on a|an?|per|each|every) | (?=\w+ly$)"
+    match = re.fullmatch(rf"(.+?)(?:{separator})({_DIGITS})? ?([a-z]+(?: day)?)", text)
     # "/m" may be a minute or a month.
-    period_s = number(found[2] or "1") * _unit_s(found[3]) if found and found[3] != "m" else 0.0
-    return (found[1], period_s) if found and period_s else (text, 0.0)
+    period_s = number(match[2] or "1") * _unit_s(match[3]) if match and match[3] != "m" else 0.0
+    return (match[1], period_s) if match and period_s else (text, 0.0)
 
 
 def factor(text: str) -> float:
-    """Return how many times as much: 3, x10, twice, 20 % more."""
+    """Parse a multiplier, such as 3, x10, twice or 20 % more."""
     text = re.sub("(?: as (?:many|much)|(?<=times) more)?(?: (?:as|than) (?:usual|normal|now)| all year)?$", "", text)
-    for words, value in _FACTORS.items():
-        if re.fullmatch(words, text):
+    for pattern, value in _FACTORS.items():
+        if re.fullmatch(pattern, text):
             return value
-    if found := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
-        share = number(found[2]) / 100
-        if share > 1 and not (found[1] or found[3]):
+    if match := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
+        share = number(match[2]) / 100
+        if share > 1 and not (match[1] or match[3]):
             raise WordError(f"{text} can be read in two ways", f"write {share:g} times or {text} more")
         return 1 + share
-    if found := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?", text):
-        return number(found[1])
+    if match := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?", text):
+        return number(match[1])
     raise unclear(text)
 
 
 def amount(length_s: float) -> str:
-    """Return a time with its unit, in round numbers."""
+    """Format a duration as a round number with a suitable unit."""
     for unit_s, name in ((YEAR_S, "year"), (DAY_S, "day"), (HOUR_S, "hour"), (MINUTE_S, "minute")):
         if length_s >= 2 * unit_s or length_s == unit_s:
             count = round(length_s / unit_s, 1 if length_s < 10 * unit_s else 0)
@@ -135,16 +139,16 @@ def amount(length_s: float) -> str:
 
 
 def months(length_s: float) -> str:
-    """Return a time in whole months."""
+    """Format a duration in whole months."""
     count = round(length_s / MONTH_S)
     return f"{count} month{'s' * (count != 1)}"
 
 
 def rounded(value: float) -> str:
-    """Return an estimate with two significant figures."""
+    """Format an estimate with two significant figures."""
     digits = 1 - math.floor(math.log10(value)) if value > 0 else 0
     return f"{round(value, digits):,.15g}"
 
 
 def _unit_s(word: str) -> float:
-    return next((length_s for words, length_s in _TIMES.items() if re.fullmatch(words, word)), 0.0)
+    return next((length_s for pattern, length_s in _TIMES.items() if re.fullmatch(pattern, word)), 0.0)
