@@ -1,1 +1,1 @@
-"""The door to the servers: run, put, get."""
+"""Connections to the servers: SSH, and clients for HTTP, SQL and the cache."""

@@ -1,4 +1,4 @@
-"""The one way to reach a machine."""
+"""The interface for running commands on a machine, and the errors of all connections."""
 
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
 from dataclasses import dataclass
@@ -16,15 +16,15 @@ class WireError(KnownError):
 
 
 class NotSentError(Exception):
-    """The request certainly never reached the other side: no connection came about."""
+    """The request certainly did not reach the server, because no connection was established."""
 
 
 class UnansweredError(Exception):
-    """The request was, or may have been, sent, and no whole answer came back: it may have had its effect."""
+    """The request may have been sent, but no complete response arrived. It may have taken effect."""
 
 
 class RefusedError(Exception):
-    """The other side answered with an error. ``state``: its code, as the service defines it; the message says why."""
+    """The server responded with an error. ``state`` is the service's own error code."""
 
     def __init__(self, state: str, message: str) -> None:
         super().__init__(message)
@@ -33,13 +33,13 @@ class RefusedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where a machine is and who we are there; ``known_keys`` is the file of host keys seen before.
+    """The SSH connection settings of a machine. ``known_keys`` is the file of previously seen host keys.
 
-    ``address``: the one in the cluster, by which its host key is remembered. ``name``: what ``ssh`` would be given to
-    reach it, if that is something else. ``user``: "" leaves the choice to ``~/.ssh/config``; by default it is root.
-    ``keepalive_timeout_s``: a connection over which nothing comes for so long is given up.
-    ``listed``: if there are any, only these public keys are used to log in.
-    ``host_key``: the fingerprint that it must show, if one is pinned. ``in_lab``: ``~/.ssh/config`` does not apply.
+    ``address``: its cluster address, under which its host key is stored. ``name``: the SSH destination, if different.
+    ``user``: "" leaves the choice to ``~/.ssh/config``, and defaults to root.
+    ``keepalive_timeout_s``: the connection is dropped after this long without a response.
+    ``listed``: if not empty, only these public keys are used to log in.
+    ``host_key``: the pinned fingerprint, if any. ``in_lab``: ``~/.ssh/config`` does not apply.
     """
 
     host: str
@@ -57,7 +57,7 @@ class Address:
 
     @property
     def destination(self) -> str:
-        """What ``ssh`` would be given."""
+        """The destination argument for ``ssh``."""
         return self.name or self.address
 
     def __str__(self) -> str:
@@ -65,10 +65,10 @@ class Address:
 
 
 class Wire(Protocol):
-    """An open door to one machine. Commands are argument vectors; they run as root."""
+    """An open connection to one machine. Commands are argument vectors; they run as root."""
 
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
-        """Run a command to its end. Exit code 124 when time ran out. Raises WireError."""
+        """Run a command to completion. The exit code is 124 on timeout. Raises WireError."""
 
     def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its standard output line by line, while standard input is fed from ``stdin``.
@@ -77,27 +77,27 @@ class Wire(Protocol):
         """
 
     def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
-        """As `lines`, but yield the bytes of standard output as they come."""
+        """Like `lines`, but yield the bytes of standard output as they arrive."""
 
     def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
-        """Send a request to a command that answers one after the other, and yield the lines before an empty one.
+        """Send a request to a command that serves requests in turn, and yield its response up to an empty line.
 
-        The command may be kept for the next request. Raises WireError, also when it fails.
+        The process may be reused for the next request. Raises WireError, also when the command fails.
         """
 
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
-        """Return a port of this computer that leads to a port as the machine itself reaches it.
+        """Return a local port that is forwarded to ``address`` and ``port``, as seen from the machine.
 
-        The same answer every time, for as long as the connection lives. Raises WireError when it is lost.
+        Repeated calls return the same port while the connection lasts. Raises WireError when it is lost.
         """
 
     def is_lost(self) -> bool:
-        """Return whether the connection has ended. It never comes back."""
+        """Return whether the connection has ended. It is never re-established."""
 
     async def close(self) -> None:
-        """Give the connection back."""
+        """Close the connection."""
 
 
 async def once(data: bytes) -> AsyncIterator[bytes]:
-    """Yield one chunk: standard input that ends after it."""
+    """Yield ``data`` as the only chunk of a command's standard input."""
     yield data

@@ -1,4 +1,4 @@
-"""The cache as a client outside the cluster speaks to it. The one module that imports the cache's client."""
+"""A cache client for use outside the cluster. The only module that imports the cache's client library."""
 
 import asyncio
 import contextlib
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
-# Loading the client takes longer than designing a cluster, and only drills need it.
+# Imported lazily: loading the library takes longer than designing a cluster, and only drills need it.
 if TYPE_CHECKING:
     from redis.asyncio import SSLConnection
 
@@ -18,7 +18,7 @@ SCAN_AT_ONCE = 1000
 
 @dataclass(frozen=True, slots=True)
 class CacheAddress:
-    """Where the cache is asked and as whom. ``port``: on this computer (a forwarded one)."""
+    """The connection settings of a cache. ``port`` is a forwarded port on this computer."""
 
     port: int
     user: str
@@ -29,12 +29,12 @@ class CacheAddress:
 class CacheSession(Protocol):
     """An open session; one command at a time.
 
-    Every method raises RefusedError (``state``: the first word of the answer) when the server says no, and
-    UnansweredError when no whole answer came in time.
+    Every method raises RefusedError if the server returns an error (``state`` is its first word), and
+    UnansweredError if no complete response arrives in time.
     """
 
     async def put(self, key: str, value: str, expire_s: int, *, timeout_s: float) -> None:
-        """Set a key that goes away by itself."""
+        """Set a key that expires after ``expire_s``."""
 
     async def keys(self, prefix: str, *, timeout_s: float) -> frozenset[str]:
         """Return all keys that begin with a prefix (of letters, digits, ``:``, ``_`` and ``-``)."""
@@ -43,7 +43,7 @@ class CacheSession(Protocol):
         """Delete keys."""
 
     def hang_up(self) -> None:
-        """Give the session up at once."""
+        """Abort the session immediately."""
 
     async def close(self) -> None:
         """End the session."""
@@ -61,39 +61,39 @@ class _Session:
 
     async def keys(self, prefix: str, *, timeout_s: float) -> frozenset[str]:
         """Return all keys with a prefix; see `CacheSession.keys`."""
-        found: set[str] = set()
+        keys: set[str] = set()
         cursor = b"0"
         while True:
             cursor, page = await self._ask(timeout_s, "SCAN", cursor, "MATCH", f"{prefix}*", "COUNT", SCAN_AT_ONCE)
-            found |= {each.decode() for each in page}
+            keys |= {key.decode() for key in page}
             if int(cursor) == 0:
-                return frozenset(found)
+                return frozenset(keys)
 
     async def remove(self, keys: frozenset[str], *, timeout_s: float) -> None:
         """Delete keys; see `CacheSession.remove`."""
         if keys:
             await self._ask(timeout_s, "UNLINK", *sorted(keys))
 
-    async def _ask(self, timeout_s: float, *words: str | bytes | int) -> Any:
-        self._asking = asyncio.create_task(self._exchange(words))
+    async def _ask(self, timeout_s: float, *command: str | bytes | int) -> Any:
+        self._asking = asyncio.create_task(self._exchange(command))
         try:
             done, _ = await asyncio.wait({self._asking}, timeout=timeout_s)
             if not done or self._given_up:
                 raise UnansweredError(f"no answer within {timeout_s:g} s")
             return self._asking.result()
         except Exception as error:
-            if (known := translated(error)) is None:
+            if (wire_error := translated(error)) is None:
                 raise
-            raise known from error
+            raise wire_error from error
         finally:
             self._asking.cancel()
 
-    async def _exchange(self, words: tuple[str | bytes | int, ...]) -> Any:
-        await self._connection.send_command(*words)
+    async def _exchange(self, command: tuple[str | bytes | int, ...]) -> Any:
+        await self._connection.send_command(*command)
         return await self._connection.read_response()
 
     def hang_up(self) -> None:
-        """Give the session up; see `CacheSession.hang_up`."""
+        """Abort the session; see `CacheSession.hang_up`."""
         self._given_up = True
         if self._asking:
             self._asking.cancel()
@@ -111,7 +111,7 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
     from redis.backoff import NoBackoff
 
     connection = SSLConnection(
-        # The certificates of all routers are good for their own loopback.
+        # Every router's certificate is valid for the loopback address.
         host="127.0.0.1",
         port=address.port,
         username=address.user,
@@ -119,7 +119,7 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
         protocol=2,
         driver_info=None,
         socket_timeout=None,
-        # What is repeated behind our back would be one operation with two effects.
+        # An automatic retry could make one operation take effect twice.
         retry=Retry(NoBackoff(), 0),
     )
     connection.ssl_context = _tls(str(address.ca))
@@ -129,29 +129,29 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
     except TimeoutError as error:
         raise NotSentError(f"no session within {timeout_s:g} s") from error
     except Exception as error:
-        if (known := translated(error)) is None:
+        if (wire_error := translated(error)) is None:
             raise
-        raise NotSentError(str(known)) from error
+        raise NotSentError(str(wire_error)) from error
     return _Session(connection)
 
 
 @cache
 def _tls(ca: str) -> Any:
-    # Made once: it takes longer than the connection, and meanwhile no other client of this program goes on.
+    # Cached: creating the context takes longer than connecting, and blocks all other clients in this process.
     from redis.asyncio import SSLConnection
 
     return SSLConnection(ssl_ca_certs=ca).ssl_context
 
 
 def translated(error: Exception) -> NotSentError | RefusedError | UnansweredError | None:
-    """Return an error of the client in our words; None for an error that is not its own."""
+    """Convert an error of the client library into a wire error. Returns None for unrelated errors."""
     from redis.exceptions import RedisError, ResponseError
 
-    text = str(error) or type(error).__name__
+    message = str(error) or type(error).__name__
     if isinstance(error, UnansweredError):
         return error
     if isinstance(error, RedisError) and error.status_code:
-        return RefusedError(error.status_code, text)
+        return RefusedError(error.status_code, message)
     if isinstance(error, ResponseError):
-        return RefusedError(text.partition(" ")[0], text)
-    return UnansweredError(text) if isinstance(error, RedisError | OSError) else None
+        return RefusedError(message.partition(" ")[0], message)
+    return UnansweredError(message) if isinstance(error, RedisError | OSError) else None

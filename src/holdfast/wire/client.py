@@ -1,6 +1,6 @@
-"""asyncssh, without its search for a library of key exchanges that we do not use.
+"""Import asyncssh without letting it search for a key exchange library that Holdfast does not use.
 
-That search starts ldconfig, a compiler and a linker, each twice, with every command of an operator.
+That search would run ldconfig, a compiler and a linker, twice each, for every command of an operator.
 """
 
 import ctypes.util

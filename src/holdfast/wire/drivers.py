@@ -1,4 +1,4 @@
-"""How a session with a database is opened, by the driver that its dialect names."""
+"""The functions that open a database session, by the driver name in the SQL dialect."""
 
 from holdfast.wire import mysql, sql
 

@@ -1,4 +1,4 @@
-"""HTTP as a client outside the cluster speaks it. The one module that imports the HTTP library."""
+"""An HTTP client for use outside the cluster. The only module that imports the HTTP library."""
 
 import asyncio
 import contextlib
@@ -11,15 +11,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holdfast.wire.base import NotSentError, UnansweredError
 
-# Loading the library takes longer than designing a cluster, and only clients from outside need it: no other
-# command waits for it.
+# Imported lazily: loading the library takes longer than designing a cluster, and most commands do not need it.
 if TYPE_CHECKING:
     import aiohttp
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A whole HTTP answer; names of headers are in lower case."""
+    """A complete HTTP response. Header names are in lower case."""
 
     status: int
     headers: Mapping[str, str]
@@ -27,7 +26,7 @@ class Answer:
 
 
 class Door(Protocol):
-    """Where requests go in; the fake of tests has the same shape."""
+    """The interface of an HTTP client, which the fakes in tests implement too."""
 
     async def ask(
         self,
@@ -38,12 +37,12 @@ class Door(Protocol):
         data: Any = None,
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
-        """Send one request, with ``data`` as JSON, and return its answer. Raises NotSentError, UnansweredError."""
+        """Send one request with ``data`` as JSON, and return the response. Raises NotSentError, UnansweredError."""
 
 
 @dataclass(slots=True)
 class _Pool:
-    """Open connections that are given up together, as soon as nobody uses them any more."""
+    """A pool of connections. Once retired, it is closed as soon as its last request ends."""
 
     session: "aiohttp.ClientSession"
     made_s: float
@@ -53,14 +52,13 @@ class _Pool:
 
 @dataclass(slots=True)
 class HttpDoor:
-    """The door of a cluster at one base address (``https://10.0.0.100``), checked with the cluster's own CA.
+    """An HTTP client for one base URL (``https://10.0.0.100``). ``ca`` is the CA certificate to verify it with.
 
-    ``name``: the name that is asked for there, when the address alone does not say which site is meant.
+    ``name`` is the Host header, for when the address alone does not identify the site.
 
-    After a failure all connections are made again, at most once in ``renewal_s``: when a floating address has moved,
-    every old connection leads to a machine that is gone; but when machines are only overloaded, handshakes for every
-    request would keep them so. ``connect_timeout_s`` bounds the making of a connection.
-    ``connections``: how many there may be at once, 0 for as many as there are requests.
+    After a failure all connections are replaced, because a floating address may have moved away from their machine.
+    This happens at most once in ``renewal_s``: a handshake for every request would keep busy machines overloaded.
+    ``connect_timeout_s`` limits connecting. ``connections`` limits concurrent connections; 0 means no limit.
     """
 
     base_url: str
@@ -85,24 +83,24 @@ class HttpDoor:
         data: Any = None,
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
-        """Send one request; see `Door.ask`. ``timeout_s`` bounds all of it."""
+        """Send one request; see `Door.ask`. ``timeout_s`` covers the whole exchange."""
         async with self._borrowed() as session:
             try:
-                # Reading counts, too: an answer is whole, or there is none.
+                # The timeout includes reading the body: a partial response counts as none.
                 async with (
                     asyncio.timeout(timeout_s),
-                    session.request(method, path, json=data, headers=headers, allow_redirects=False) as got,
+                    session.request(method, path, json=data, headers=headers, allow_redirects=False) as response,
                 ):
-                    body = await got.read()
+                    body = await response.read()
             except TimeoutError as error:
                 if isinstance(translated(error), NotSentError):
                     raise UnansweredError(f"no connection within {self.connect_timeout_s:g} s") from error
                 raise UnansweredError(f"no answer within {timeout_s:g} s") from error
             except Exception as error:
-                if (known := translated(error)) is None:
+                if (wire_error := translated(error)) is None:
                     raise
-                raise known from error
-        return Answer(got.status, {name.lower(): text for name, text in got.headers.items()}, body)
+                raise wire_error from error
+        return Answer(response.status, {name.lower(): value for name, value in response.headers.items()}, body)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -126,7 +124,7 @@ class HttpDoor:
     def _retire(self, pool: _Pool) -> None:
         if time.monotonic() - pool.made_s < self.renewal_s:
             return
-        # Others may still wait for answers on connections of this pool: it closes with the last of them.
+        # Other requests may still be using this pool. The last of them closes it.
         pool.retired = True
         if self._pool is pool:
             self._pool = None
@@ -137,20 +135,20 @@ class HttpDoor:
         session = aiohttp.ClientSession(
             base_url=self.base_url,
             headers={"Host": self.name} if self.name else None,
-            # Without a limit an open load never waits for its own earlier requests.
+            # Without a limit, an open-loop load never waits for its own earlier requests.
             connector=aiohttp.TCPConnector(ssl=self._tls, limit=self.connections),
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=self.connect_timeout_s),
             cookie_jar=aiohttp.DummyCookieJar(),
         )
-        # The library sends a GET again in silence when its connection breaks. No customer would notice, but whoever
-        # measures must. There is no public word for it; the library's own test client says it like this.
+        # The library silently retries a GET when its connection breaks, which would hide failures from measurements.
+        # There is no public option to disable that; the library's own test client sets this attribute too.
         session._retry_connection = False
         return _Pool(session, made_s=time.monotonic())
 
 
 @dataclass(slots=True)
 class Doors:
-    """Several addresses of one name. Clients keep to one, and go on to the next when it takes no connection."""
+    """A client for several addresses of one name. It uses one address until connecting fails, then the next."""
 
     doors: tuple[HttpDoor, ...]
     _current: int = 0
@@ -165,22 +163,22 @@ class Doors:
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
         """Send one request to one address; see `Door.ask`."""
-        asked = self._current
+        index = self._current
         try:
-            return await self.doors[asked].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
+            return await self.doors[index].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
         except (NotSentError, UnansweredError) as error:
-            if asked == self._current and _never_connected(error):
-                self._current = (asked + 1) % len(self.doors)
+            if index == self._current and _never_connected(error):
+                self._current = (index + 1) % len(self.doors)
             raise
 
 
 def _never_connected(error: Exception) -> bool:
-    """A connection that timed out counts as unanswered, like every timeout; only its cause tells."""
+    """Return whether connecting failed. The cause is checked, since a connect timeout is an UnansweredError."""
     return isinstance(error.__cause__, Exception) and isinstance(translated(error.__cause__), NotSentError)
 
 
 def translated(error: Exception) -> NotSentError | UnansweredError | None:
-    """Return an error of the HTTP library in our words; None for an error that is not the library's."""
+    """Convert an error of the HTTP library into a wire error. Returns None for unrelated errors."""
     import aiohttp
 
     reason = str(error) or type(error).__name__

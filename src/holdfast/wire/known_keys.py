@@ -1,4 +1,4 @@
-"""The SSH host keys that an operator's folder remembers."""
+"""The SSH host keys that are stored in an operator's state folder."""
 
 import json
 from pathlib import Path
@@ -13,34 +13,34 @@ class KnownKeys:
         self._path = path
 
     def accepts(self, address: str, key: str) -> bool:
-        """Return whether a machine's key is the known one; a first key is written down."""
-        known = self._read()
-        if address not in known:
-            self._write(known | {address: key})
+        """Return whether ``key`` matches the stored key. The first key seen at an address is stored and accepted."""
+        keys = self._read()
+        if address not in keys:
+            self._write(keys | {address: key})
             return True
-        return known[address] == key
+        return keys[address] == key
 
     def get(self, address: str) -> str:
         """Return the key seen before at an address; "" for none."""
         return self._read().get(address, "")
 
     def learn(self, address: str, key: str) -> None:
-        """Remember a machine's key in the place of the one seen before."""
+        """Store a machine's key, replacing any earlier one."""
         self._write(self._read() | {address: key})
 
     def forget(self, address: str) -> None:
-        """Let the next machine at an address count as one that was never seen."""
-        known = self._read()
-        if known.pop(address, ""):
-            self._write(known)
+        """Remove the stored key of an address, so that the next key seen there is accepted."""
+        keys = self._read()
+        if keys.pop(address, ""):
+            self._write(keys)
 
-    def _write(self, known: dict[str, str]) -> None:
+    def _write(self, keys: dict[str, str]) -> None:
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        files.replace(self._path.resolve(), json.dumps(known, indent=1, sort_keys=True) + "\n")
+        files.replace(self._path.resolve(), json.dumps(keys, indent=1, sort_keys=True) + "\n")
 
     def _read(self) -> dict[str, str]:
         try:
-            found: dict[str, str] = json.loads(self._path.read_text())
+            keys: dict[str, str] = json.loads(self._path.read_text())
         except FileNotFoundError:
             return {}
-        return found
+        return keys

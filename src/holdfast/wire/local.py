@@ -1,4 +1,4 @@
-"""This computer as a machine: commands run here, without SSH. What lies under the machines of a lab is reached so."""
+"""Run commands on this computer, without SSH. This is how the hypervisor of a lab is reached."""
 
 import asyncio
 import contextlib
@@ -15,10 +15,10 @@ LINE_LIMIT = 16 * 2**20
 
 
 class LocalWire:
-    """A door to this computer. Commands get a session of their own: Ctrl-C at our terminal does not reach them."""
+    """A `Wire` to this computer. Each command gets its own session, so Ctrl-C at the terminal does not reach it."""
 
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
-        """Run a command to its end; see `Wire.run`. Exit code 127 when there is no such command."""
+        """Run a command to completion; see `Wire.run`. The exit code is 127 if it cannot be started."""
         try:
             process = await _begin(argv, stderr=PIPE)
         except OSError as error:
@@ -33,30 +33,30 @@ class LocalWire:
         return Output(process.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
-        """Run a command and yield its output line by line; see `Wire.lines`. What it complains of is not kept."""
+        """Run a command and yield its output line by line; see `Wire.lines`. Standard error is discarded."""
         async with _stdout_of(argv, stdin) as stdout:
             while line := await stdout.readline():
                 yield line.decode(errors="replace").rstrip("\n")
 
     async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
-        """Run a command and yield its output as it comes; see `Wire.pipe`."""
+        """Run a command and yield its output as it arrives; see `Wire.pipe`."""
         async with _stdout_of(argv, stdin) as stdout:
             while chunk := await stdout.read(2**16):
                 yield chunk
 
     async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
-        """Yield the answer to a request from a command that is started for it alone; see `Wire.exchange`."""
+        """Start a new process for the request and yield its response; see `Wire.exchange`."""
         async with contextlib.aclosing(self.lines(argv, once(request))) as lines:
             async for line in lines:
                 if line:
                     yield line
 
     def is_lost(self) -> bool:
-        """There is no connection to lose."""
+        """Return False: there is no connection to lose."""
         return False
 
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
-        """Return the port itself: this computer reaches its own ports already; see `Wire.forward`."""
+        """Return ``port`` unchanged, since local ports need no forwarding; see `Wire.forward`."""
         if address != "127.0.0.1":
             raise WireError(f"this computer: {address} is not one of its own addresses")
         return port
@@ -71,13 +71,13 @@ async def _stdout_of(argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncI
         process = await _begin(argv, stderr=DEVNULL)
     except OSError as error:
         raise WireError(f"this computer: {argv[0]}: {error.strerror}") from error
-    feeding = asyncio.create_task(_feed(process, stdin))
+    feeder = asyncio.create_task(_feed(process, stdin))
     try:
         assert process.stdout is not None
         yield process.stdout
         await process.wait()
     finally:
-        feeding.cancel()
+        feeder.cancel()
         await _end(process)
     if process.returncode:
         raise WireError(f"this computer: local helper ended with {process.returncode}")
@@ -111,7 +111,7 @@ async def _feed(process: Process, stdin: AsyncIterable[bytes]) -> None:
 
 
 async def _end(process: Process) -> None:
-    """Leave nothing running of a command that was given up."""
+    """Kill the process group of a command that is still running."""
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""SQL in MySQL's protocol as a client outside the cluster speaks it. The one module that imports its driver."""
+"""A client of the MySQL protocol for use outside the cluster. The only module that imports its driver."""
 
 import asyncio
 import ssl
@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, LiteralString
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 from holdfast.wire.sql import BulkSession, Rows, SqlAddress, one_line
 
-# Loading the driver takes time, and only drills need it.
+# Imported lazily: loading the driver takes time, and only drills need it.
 if TYPE_CHECKING:
     import aiomysql  # type: ignore[import-untyped]
 
-# The driver tells numbers of errors, not their SQLSTATE; these are what other engines say for the same. In order: a
-# server that has no majority or no room, one that only reads; a conflict with others (the last is that of a row which
-# changed since it was read), a lock that was not to be had, a statement that took too long, constraints.
+# The driver reports error numbers, not SQLSTATEs; these are the states that other engines use for the same errors.
+# In order: no quorum, too many connections, read-only server, two write conflicts (the second: a row changed since
+# it was read), lock timeout, statement timeout, and two constraint violations.
 _STATES = {
     1047: "57P03",
     1040: "53300",
@@ -26,7 +26,7 @@ _STATES = {
     1062: "23505",
     4025: "23514",
 }
-# Errors from here on are the driver's own: no answer came.
+# These errors come from the driver itself, and mean that no response arrived.
 _OF_CLIENT = range(2000, 3000)
 _UNKNOWN = "HY000"
 
@@ -37,18 +37,18 @@ class _Session:
         self._asking: asyncio.Task[Rows] | None = None
 
     async def ask(self, statement: LiteralString, values: Sequence[Any] = (), *, timeout_s: float) -> Rows:
-        """Run one statement; see `SqlSession.ask`. One that changes rows answers what it put by LAST_INSERT_ID."""
-        self._asking = asking = asyncio.create_task(self._run(statement, values))
+        """Run one statement; see `SqlSession.ask`. A write returns its LAST_INSERT_ID, if it set one, as a row."""
+        self._asking = task = asyncio.create_task(self._run(statement, values))
         try:
-            await asyncio.wait({asking}, timeout=timeout_s)
+            await asyncio.wait({task}, timeout=timeout_s)
         finally:
-            if not asking.done():
-                # The driver breaks the line; it asks the server nothing.
+            if not task.done():
+                # Only drop the connection: the driver sends no cancel request to the server.
                 self.hang_up()
-                await asyncio.gather(asking, return_exceptions=True)
-        if asking.cancelled():
+                await asyncio.gather(task, return_exceptions=True)
+        if task.cancelled():
             raise UnansweredError(f"no answer within {timeout_s:g} s")
-        return asking.result()
+        return task.result()
 
     async def _run(self, statement: str, values: Sequence[Any]) -> Rows:
         import aiomysql
@@ -64,7 +64,7 @@ class _Session:
         return Rows(rows, tag=statement.split()[0])
 
     async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
-        """Run statements as they are; see `BulkSession.pour`. This protocol has no data after them."""
+        """Run statements verbatim; see `BulkSession.pour`. This protocol does not support ``data``."""
         import aiomysql
 
         assert data is None
@@ -78,7 +78,7 @@ class _Session:
             raise translated(error) from error
 
     def hang_up(self) -> None:
-        """Break the line; see `SqlSession.hang_up`."""
+        """Drop the connection; see `SqlSession.hang_up`."""
         if self._asking:
             self._asking.cancel()
         self._connection.close()
@@ -89,14 +89,14 @@ class _Session:
 
 
 async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
-    """Open a session in which every statement commits by itself. Raises NotSentError."""
+    """Open a session in autocommit mode. Raises NotSentError."""
     import aiomysql
 
     limits = ", ".join(f"SESSION {name} = {value}" for name, value in address.limits)
     try:
         async with asyncio.timeout(timeout_s):
             connection = await aiomysql.connect(
-                # The certificates of all members and routers are good for their own loopback.
+                # The certificates of all members and routers are valid for the loopback address.
                 host="127.0.0.1",
                 port=address.port,
                 db=address.database,
@@ -114,8 +114,8 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 
 def translated(error: Exception) -> RefusedError | UnansweredError:
-    """Return an error of the driver in our words: only an answer of the server has a number of its own."""
-    number, text = error.args[0] if error.args else None, one_line(error)
-    if isinstance(number, int) and number and number not in _OF_CLIENT and not isinstance(error, OSError):
-        return RefusedError(_STATES.get(number, _UNKNOWN), text)
-    return UnansweredError(text)
+    """Convert a driver error into a wire error. Only a server's error number makes it a RefusedError."""
+    error_code, message = error.args[0] if error.args else None, one_line(error)
+    if isinstance(error_code, int) and error_code and error_code not in _OF_CLIENT and not isinstance(error, OSError):
+        return RefusedError(_STATES.get(error_code, _UNKNOWN), message)
+    return UnansweredError(message)

@@ -1,4 +1,4 @@
-"""The way to a machine's sshd, as the cluster file and the operator's ``~/.ssh/config`` describe it."""
+"""Resolve how to reach a machine's sshd, from the cluster file and the operator's ``~/.ssh/config``."""
 
 import asyncio
 import contextlib
@@ -14,17 +14,17 @@ from typing import Any
 from holdfast.wire.base import Address
 from holdfast.wire.client import asyncssh
 
-# A dead host is told apart from a slow one early: TCP answers within a round trip, a busy sshd does not.
+# Detects a dead host early: TCP responds within a round trip, even when sshd is busy.
 DIAL_TIMEOUT_S = 3.0
-# OpenSSH goes by whichever comes first.
+# OpenSSH uses whichever of these comes first.
 _PROXIES = ("ProxyJump", "ProxyCommand")
-# Nobody sees its questions. And it must not carry the connections of others: it ends with its own.
+# Prompts would be invisible. The proxy must not be a control master either: it is killed with its connection.
 _UNATTENDED = ("-o", "BatchMode=yes", "-o", "ControlMaster=no")
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """Where to connect, and as whom. ``proxy``: a command whose standard input and output lead there, if any."""
+    """The host, port and user of an SSH connection. ``proxy`` is the command that carries it, if any."""
 
     hostname: str
     port: int
@@ -33,24 +33,24 @@ class Route:
 
 
 class ProxyError(Exception):
-    """A proxy has ended before the machine let us in; the message has its last words."""
+    """A proxy command exited before the login succeeded. The message is the end of its standard error."""
 
 
-def route_to(where: Address) -> Route:
-    """Return the way to a machine. Raises ValueError or OSError for a ``~/.ssh/config`` that cannot be read.
+def route_to(address: Address) -> Route:
+    """Return the route to a machine. Raises ValueError or OSError if ``~/.ssh/config`` cannot be read.
 
-    The cluster file's user and jump host come first. Its port does not: that is where sshd listens, and a router may
-    forward another one to it.
+    The cluster file's user and jump host take precedence. Its port does not: that is where sshd listens, and a router
+    may forward another port to it.
     """
-    if where.in_lab:
-        return Route(where.destination, where.port, where.user or "root")
-    config = _config(where, where.user, 0)
-    port, user = int(config.get("Port") or where.port), str(config.get("User") or "root")
-    # Again, as a ProxyCommand may name both.
-    config = _config(where, user, port)
-    hostname = str(config.get("Hostname") or where.destination)
-    settings = [("ProxyJump", where.jump)] if where.jump else config.items()
-    match next(((name, text) for name, text in settings if name in _PROXIES), None):
+    if address.in_lab:
+        return Route(address.destination, address.port, address.user or "root")
+    config = _config(address, address.user, 0)
+    port, user = int(config.get("Port") or address.port), str(config.get("User") or "root")
+    # Read again, because a ProxyCommand may refer to the user and the port.
+    config = _config(address, user, port)
+    hostname = str(config.get("Hostname") or address.destination)
+    settings = [("ProxyJump", address.jump)] if address.jump else config.items()
+    match next(((name, value) for name, value in settings if name in _PROXIES), None):
         case ("ProxyJump", str(hops)):
             return Route(hostname, port, user, _jump(hops, hostname, port))
         case ("ProxyCommand", str(command)):
@@ -58,65 +58,76 @@ def route_to(where: Address) -> Route:
     return Route(hostname, port, user)
 
 
-def identity_files(where: Address, route: Route) -> list[str] | None:
-    """Return the keys that ``~/.ssh/config`` names, None if it names none. Like OpenSSH, it skips missing ones."""
-    named = None if where.in_lab else _config(where, route.user, route.port).get("IdentityFile")
-    return None if named is None else [each for each in map(os.path.expanduser, named) if Path(each).is_file()]
+def identity_files(address: Address, route: Route) -> list[str] | None:
+    """Return the existing IdentityFile paths of ``~/.ssh/config``, as OpenSSH does; None if it names none."""
+    identity_paths = None if address.in_lab else _config(address, route.user, route.port).get("IdentityFile")
+    return (
+        None
+        if identity_paths is None
+        else [path for path in map(os.path.expanduser, identity_paths) if Path(path).is_file()]
+    )
 
 
-def _config(where: Address, user: str, port: int) -> dict[str, Any]:
+def _config(address: Address, user: str, port: int) -> dict[str, Any]:
     options = asyncssh.SSHClientConnectionOptions(
-        config=(), host=where.destination, username=user or (), port=port or (), client_keys=None, known_hosts=None
+        config=(), host=address.destination, username=user or (), port=port or (), client_keys=None, known_hosts=None
     )
     return dict(options.config.get_options(False))
 
 
 def _jump(hops: str, hostname: str, port: int) -> tuple[str, ...]:
-    """Return the command that OpenSSH makes of a ProxyJump, so that jump hosts work just as they do for ``ssh``."""
-    earlier, _, last = hops.rpartition(",")
-    through = ("-J", earlier) if earlier else ()
-    return ("ssh", *_UNATTENDED, *through, "-W", f"[{hostname}]:{port}", f"ssh://{last.removeprefix('ssh://')}")
+    """Return the command that OpenSSH derives from a ProxyJump, so that jump hosts work as they do for ``ssh``."""
+    earlier_hops, _, last_hop = hops.rpartition(",")
+    jump_options = ("-J", earlier_hops) if earlier_hops else ()
+    return (
+        "ssh",
+        *_UNATTENDED,
+        *jump_options,
+        "-W",
+        f"[{hostname}]:{port}",
+        f"ssh://{last_hop.removeprefix('ssh://')}",
+    )
 
 
 @contextlib.asynccontextmanager
 async def dialled(route: Route) -> AsyncIterator[socket.socket]:
-    """Yield a socket that leads to sshd; whoever speaks over it closes it. Raises OSError or ProxyError."""
+    """Yield a socket connected to sshd, which the caller must close. Raises OSError or ProxyError."""
     if route.proxy:
-        async with _proxied(route.proxy) as line:
-            yield line
+        async with _proxied(route.proxy) as sock:
+            yield sock
     else:
         yield await asyncio.wait_for(_direct(route), DIAL_TIMEOUT_S)
 
 
 async def _direct(route: Route) -> socket.socket:
     loop = asyncio.get_running_loop()
-    found = await loop.getaddrinfo(route.hostname, route.port, type=socket.SOCK_STREAM)
-    # IPv4 if the name has both: many networks lose IPv6 without a word.
-    family, kind, _, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
-    line = socket.socket(family, kind)
+    candidates = await loop.getaddrinfo(route.hostname, route.port, type=socket.SOCK_STREAM)
+    # Prefer IPv4: many networks silently drop IPv6.
+    family, socket_type, _, _, socket_address = min(candidates, key=lambda candidate: candidate[0] != socket.AF_INET)
+    sock = socket.socket(family, socket_type)
     try:
-        line.setblocking(False)
-        await loop.sock_connect(line, address)
+        sock.setblocking(False)
+        await loop.sock_connect(sock, socket_address)
     except BaseException:
-        line.close()
+        sock.close()
         raise
-    return line
+    return sock
 
 
 @contextlib.asynccontextmanager
 async def _proxied(argv: tuple[str, ...]) -> AsyncIterator[socket.socket]:
-    ours, theirs = socket.socketpair()
-    with tempfile.TemporaryFile("w+", errors="replace") as said:
-        with theirs:
-            # A session of its own: after Ctrl-C we still need it, to clean up.
+    local_end, proxy_end = socket.socketpair()
+    with tempfile.TemporaryFile("w+", errors="replace") as stderr_file:
+        with proxy_end:
+            # A separate session lets the proxy survive Ctrl-C; it is still needed for cleaning up.
             process = await asyncio.create_subprocess_exec(
-                *argv, stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=said, start_new_session=True
+                *argv, stdin=proxy_end.fileno(), stdout=proxy_end.fileno(), stderr=stderr_file, start_new_session=True
             )
         try:
-            yield ours
+            yield local_end
         except (asyncssh.ConnectionLost, ConnectionError) as error:
-            said.seek(0)
-            raise ProxyError(" / ".join(said.read().strip().splitlines()[-3:]) or "it has ended") from error
+            stderr_file.seek(0)
+            raise ProxyError(" / ".join(stderr_file.read().strip().splitlines()[-3:]) or "it has ended") from error
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)

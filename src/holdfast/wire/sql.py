@@ -1,4 +1,4 @@
-"""SQL as a client outside the cluster speaks it. The one module that imports psycopg."""
+"""An SQL client for use outside the cluster. The only module that imports psycopg."""
 
 import asyncio
 import contextlib
@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Any, LiteralString, Protocol
 
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
-# Loading the driver takes longer than designing a cluster, and only drills need it.
+# Imported lazily: loading the driver takes longer than designing a cluster, and only drills need it.
 if TYPE_CHECKING:
     import psycopg
 
 
 @dataclass(frozen=True, slots=True)
 class SqlAddress:
-    """Where a database is asked and as whom. ``port``: on this computer (a forwarded one).
+    """The connection settings of a database. ``port`` is a forwarded port on this computer.
 
-    ``limits``: settings of every session, such as its time limits.
+    ``limits`` are settings for every session, such as timeouts.
     """
 
     port: int
@@ -34,7 +34,7 @@ class SqlAddress:
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """A whole answer. ``warnings``: what the server warned of; ``tag``: what it says it did (``COMMIT``)."""
+    """The complete result of a statement, with the server's warnings and its command tag (such as ``COMMIT``)."""
 
     rows: tuple[tuple[Any, ...], ...] = ()
     warnings: tuple[str, ...] = ()
@@ -47,24 +47,24 @@ class SqlSession(Protocol):
     async def ask(self, statement: LiteralString, values: Sequence[Any] = (), *, timeout_s: float) -> Rows:
         """Run one statement; outside of BEGIN and COMMIT it is a transaction of its own.
 
-        Raises RefusedError (``state``: the SQLSTATE) when the server answered with an error, and UnansweredError
-        when no whole answer came in time: then the session is over. It never asks the server to cancel anything.
+        Raises RefusedError (``state`` is the SQLSTATE) if the server returns an error. Raises UnansweredError, and
+        ends the session, if no complete response arrives in time. It never sends a cancel request to the server.
         """
 
     def hang_up(self) -> None:
-        """Break the line at once; a statement under way ends with UnansweredError."""
+        """Drop the connection immediately. A running statement ends with UnansweredError."""
 
     async def close(self) -> None:
         """End the session."""
 
 
 class BulkSession(SqlSession, Protocol):
-    """A session that also takes statements as somebody else wrote them."""
+    """A session that can also run arbitrary SQL text, such as a dump."""
 
     async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
-        """Run statements as they are, however long that takes; ``data``: what the server reads after them.
+        """Run statements verbatim, without a timeout. ``data`` is the input that the server reads after them.
 
-        Returns the answer to the last one. Raises what `ask` does.
+        Returns the result of the last statement. Raises the same errors as `ask`.
         """
 
 
@@ -81,18 +81,18 @@ class _Session:
     async def ask(self, statement: LiteralString, values: Sequence[Any] = (), *, timeout_s: float) -> Rows:
         """Run one statement; see `SqlSession.ask`."""
         self._warnings.clear()
-        asking = asyncio.create_task(self._run(statement, values))
-        limit = asyncio.get_running_loop().call_later(timeout_s, self.hang_up)
+        task = asyncio.create_task(self._run(statement, values))
+        timer = asyncio.get_running_loop().call_later(timeout_s, self.hang_up)
         try:
-            return await asyncio.shield(asking)
+            return await asyncio.shield(task)
         except asyncio.CancelledError:
-            # The driver would ask the server to cancel. That ends the wait of a commit for its standby, and so
-            # makes visible what may be lost: the client would itself make the anomaly it looks for.
+            # The driver would send a cancel request. That ends a commit's wait for its standby and exposes data
+            # that may yet be lost, so the client would itself cause the anomaly that it looks for.
             self.hang_up()
-            await asyncio.gather(asking, return_exceptions=True)
+            await asyncio.gather(task, return_exceptions=True)
             raise
         finally:
-            limit.cancel()
+            timer.cancel()
 
     async def _run(self, statement: LiteralString, values: Sequence[Any]) -> Rows:
         import psycopg
@@ -105,10 +105,10 @@ class _Session:
         return Rows(rows, tuple(self._warnings), cursor.statusmessage or "")
 
     async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
-        """Run statements as they are; see `BulkSession.pour`."""
+        """Run statements verbatim; see `BulkSession.pour`."""
         import psycopg
 
-        # What breaks is raised; the driver would print it, too.
+        # Errors are raised; keep the driver from printing them as well.
         logging.getLogger("psycopg").setLevel(logging.ERROR)
         try:
             async with self._connection.cursor() as cursor:
@@ -118,16 +118,16 @@ class _Session:
                         pass
                     return Rows(tuple(await cursor.fetchall()) if cursor.description else ())
                 async with cursor.copy(text) as copy:
-                    for piece in data:
-                        await copy.write(piece)
+                    for chunk in data:
+                        await copy.write(chunk)
                 return Rows()
         except psycopg.Error as error:
             raise translated(error) from error
 
     def hang_up(self) -> None:
-        """Break the line; see `SqlSession.hang_up`."""
-        with contextlib.suppress(Exception), socket.socket(fileno=os.dup(self._connection.fileno())) as line:
-            line.shutdown(socket.SHUT_RDWR)
+        """Drop the connection; see `SqlSession.hang_up`."""
+        with contextlib.suppress(Exception), socket.socket(fileno=os.dup(self._connection.fileno())) as sock:
+            sock.shutdown(socket.SHUT_RDWR)
 
     async def close(self) -> None:
         """End the session."""
@@ -135,12 +135,12 @@ class _Session:
 
 
 async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
-    """Open a session in which every statement commits by itself. Raises NotSentError."""
+    """Open a session in autocommit mode. Raises NotSentError."""
     import psycopg
 
     try:
         async with asyncio.timeout(timeout_s):
-            # Values are put in here and the simple protocol is spoken: what it calls done is committed.
+            # With client-side binding and the simple protocol, a statement reported as complete is committed.
             connection = await psycopg.AsyncConnection.connect(
                 **_parameters(address), autocommit=True, cursor_factory=psycopg.AsyncClientCursor
             )
@@ -153,7 +153,7 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
 
 def _parameters(address: SqlAddress) -> dict[str, Any]:
     return {
-        # The certificates of all members and routers are good for their own loopback.
+        # The certificates of all members and routers are valid for the loopback address.
         "host": "127.0.0.1",
         "port": address.port,
         "dbname": address.database,
@@ -168,9 +168,9 @@ def _parameters(address: SqlAddress) -> dict[str, Any]:
 
 
 def translated(error: "psycopg.Error") -> RefusedError | UnansweredError:
-    """Return an error of the driver in our words: only an answer of the server has a SQLSTATE."""
-    text = one_line(error)
-    return RefusedError(error.sqlstate, text) if error.sqlstate else UnansweredError(text)
+    """Convert a driver error into a wire error. Only errors from the server have a SQLSTATE."""
+    message = one_line(error)
+    return RefusedError(error.sqlstate, message) if error.sqlstate else UnansweredError(message)
 
 
 def one_line(error: Exception) -> str:
