@@ -1,1 +1,1 @@
-"""Looking at servers and changing them: converge, observe, and the folders of what happened."""
+"""Inspect and change servers: observe them, converge them to the design, and record each run."""

@@ -1,4 +1,4 @@
-"""Having hosts bring parts about, side by side; `converge.py` decides which, and when."""
+"""Apply parts on several hosts concurrently. `converge.py` decides which parts, and when."""
 
 import asyncio
 from collections.abc import Awaitable, Mapping
@@ -16,7 +16,7 @@ from holdfast.runner.manifest import to_act
 from holdfast.runner.releases import pieces_of
 from holdfast.wire.base import Wire, WireError
 
-# By host: members, and which of their parts.
+# By host: members, each with the parts to apply.
 Requests = dict[str, list[tuple[Member, list[Part]]]]
 
 
@@ -25,12 +25,12 @@ async def act_on_hosts(
     requests: Requests,
     restart: Mapping[Member, list[str]] = MappingProxyType({}),
 ) -> None:
-    """Bring parts about on several hosts side by side. Raises RunError when all have ended."""
+    """Apply parts on several hosts concurrently. Failures raise RunError after all hosts have finished."""
 
-    async def one(host: str, members: list[tuple[Member, list[Part]]]) -> None:
+    async def act_on_host(host: str, members: list[tuple[Member, list[Part]]]) -> None:
         for archive in [part for _, parts in members for part in parts if isinstance(part, Archive)]:
             await _unpack(ctx, host, archive)
-        data = [
+        member_requests = [
             {
                 "name": member.name,
                 "parts": [to_act(part, ctx.values) for part in parts if not isinstance(part, Archive)],
@@ -38,27 +38,27 @@ async def act_on_hosts(
             }
             for member, parts in members
         ]
-        if any(each["parts"] or each["restart"] for each in data):
-            await act(ctx, host, ctx.fleet.wires[host], {"members": data})
+        if any(request["parts"] or request["restart"] for request in member_requests):
+            await act(ctx, host, ctx.fleet.wires[host], {"members": member_requests})
 
-    await side_by_side({host: one(host, members) for host, members in requests.items()})
+    await side_by_side({host: act_on_host(host, members) for host, members in requests.items()})
 
 
 async def side_by_side(work: Mapping[str, Awaitable[None]]) -> None:
-    """Do something on each host. Raises RunError when all have ended: nobody is cut off because another failed."""
-    ends = await asyncio.gather(*work.values(), return_exceptions=True)
+    """Await each host's work. Failures raise RunError only after all have finished, so no host is interrupted."""
+    results = await asyncio.gather(*work.values(), return_exceptions=True)
     reasons: dict[str, list[str]] = {}
-    for host, end in zip(work, ends, strict=True):
-        if isinstance(end, RunError):
-            reasons.setdefault(str(end).removeprefix(f"{host}: "), []).append(host)
-        elif end is not None:
-            raise end
+    for host, result in zip(work, results, strict=True):
+        if isinstance(result, RunError):
+            reasons.setdefault(str(result).removeprefix(f"{host}: "), []).append(host)
+        elif result is not None:
+            raise result
     if reasons:
         raise RunError("\n".join(f"{', '.join(hosts)}: {reason}" for reason, hosts in reasons.items()))
 
 
 async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
-    """Have a host unpack an archive. Raises RunError naming the machine and the reason."""
+    """Send an archive to a host and unpack it there. Raises RunError with the host and the reason."""
     wire, packed = ctx.fleet.wires[host], ctx.packed(archive.digest)
     try:
         await send_archive.send_pieces(host, wire, archive.path, pieces_of(packed), ctx.packed, ctx.tell)
@@ -68,17 +68,19 @@ async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
 
 
 async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -> None:
-    """Send one request to act, telling its events. Raises RunError naming the machine and the reason."""
-    whole = {"remove": [], "stop": [], "members": [], "vault": ctx.vault, "version": __version__} | request
-    starting = ""
+    """Send one ``act`` request and report its events. Raises RunError with the host and the reason."""
+    full_request = {"remove": [], "stop": [], "members": [], "vault": ctx.vault, "version": __version__} | request
+    starting_unit = ""
     try:
-        async for event in agent.events(wire, "act", whole):
-            starting = event.get("unit", "")
+        async for event in agent.events(wire, "act", full_request):
+            starting_unit = event.get("unit", "")
             if event["event"] in ("unit", "step", "note"):
-                words = event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
-                ctx.say(f"{host}: {words}")
+                message = (
+                    event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
+                )
+                ctx.say(f"{host}: {message}")
     except AskError as error:
-        cause = await gate.last_error(ctx, host, starting) if starting else ""
-        raise RunError(f"{host}: {error}" + (f"\nlast error of {starting}: {cause}" if cause else "")) from error
+        cause = await gate.last_error(ctx, host, starting_unit) if starting_unit else ""
+        raise RunError(f"{host}: {error}" + (f"\nlast error of {starting_unit}: {cause}" if cause else "")) from error
     except WireError as error:
         raise RunError(f"{host}: {error}") from error

@@ -1,4 +1,4 @@
-"""Talking to the helper modules that run on a server: one request, one round trip."""
+"""Call the helper modules that run on a server, with one round trip per request."""
 
 import base64
 import json
@@ -16,8 +16,8 @@ from holdfast.model.templates import module
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
-# A line of standard input holds the modules and the request. What follows it is the next one if the helper is to
-# stay, and else left for the modules to read.
+# One line of stdin holds the modules and the request. If the helper stays, the next line is the next request;
+# otherwise the rest of stdin is left for the modules to read.
 _BOOT = (
     "import sys,json,types,zlib,base64\n"
     "for line in sys.stdin.buffer:\n"
@@ -34,38 +34,40 @@ Data = dict[str, Any]
 
 
 class AskError(KnownError):
-    """A server answered that it could not do what was asked; the message is its reason."""
+    """A helper on a server reported that the request failed. The message is its reason."""
 
 
 @cache
-def _modules(ask: str) -> list[tuple[str, str]]:
-    """Each request carries the modules that it needs, and no more: looking is frequent, and must stay cheap."""
+def _modules(helper: str) -> list[tuple[str, str]]:
+    """Return name and source of only the modules that a helper needs: inspections are frequent and must be cheap."""
     parents = [(name, "") for name in ("holdfast", "holdfast.host", "holdfast.model", "holdfast.runner", _PACKAGE)]
-    needed = dict.fromkeys((*with_imports(f"{_PACKAGE}.{ask}"), *with_imports(f"{_PACKAGE}.entry")))
+    needed = dict.fromkeys((*with_imports(f"{_PACKAGE}.{helper}"), *with_imports(f"{_PACKAGE}.entry")))
     return parents + [(name, module(name)) for name in needed]
 
 
 def source(name: str) -> str:
-    """Return the text of a helper module."""
+    """Return the source of a helper module."""
     return (files(_PACKAGE) / f"{name}.py").read_text()
 
 
-def payload(ask: str, request: Data, stay: bool = False) -> bytes:
-    """Return what is sent over standard input for a request; ``stay``: the helper then waits for another one."""
-    data = json.dumps({"modules": _modules(ask), "request": {"ask": ask} | request, "stay": stay})
+def payload(helper: str, request: Data, stay: bool = False) -> bytes:
+    """Encode a request as one line for the server's stdin. With ``stay``, the helper then waits for another one."""
+    data = json.dumps({"modules": _modules(helper), "request": {"ask": helper} | request, "stay": stay})
     return base64.b64encode(zlib.compress(data.encode(), 1)) + b"\n"
 
 
 async def events(
-    wire: Wire, ask: str, request: Data, talk: AsyncIterable[bytes] | None = None
+    wire: Wire, helper: str, request: Data, stream: AsyncIterable[bytes] | None = None
 ) -> AsyncGenerator[Data]:
-    """Ask and yield the server's events as they come; ``talk`` is what it hears after the request.
+    """Send a request and yield the server's events as they arrive. ``stream`` follows the request on stdin.
 
-    Raises AskError for a failure, WireError for a lost wire.
+    Raises AskError if the request fails, and WireError if the connection is lost.
     """
     answered = False
-    sent = payload(ask, request, stay=talk is None)
-    async for line in wire.exchange(ARGV, sent) if talk is None else wire.lines(ARGV, _after(sent, talk)):
+    request_line = payload(helper, request, stay=stream is None)
+    async for line in (
+        wire.exchange(ARGV, request_line) if stream is None else wire.lines(ARGV, _after(request_line, stream))
+    ):
         event = event_of(line)
         if event["event"] == "failed":
             raise AskError(event["why"])
@@ -75,10 +77,10 @@ async def events(
         raise WireError("the helper on the server exited without an answer")
 
 
-async def ask(wire: Wire, ask: str, request: Data, talk: AsyncIterable[bytes] | None = None) -> Data:
-    """Ask and return the answer; see `events`. Raises AskError for a failure, WireError for a lost wire."""
+async def ask(wire: Wire, helper: str, request: Data, stream: AsyncIterable[bytes] | None = None) -> Data:
+    """Send a request and return its answer. See `events` for the arguments and errors."""
     answer: Data = {}
-    async for event in events(wire, ask, request, talk):
+    async for event in events(wire, helper, request, stream):
         answer = event.get("answer", answer)
     return answer
 
@@ -99,16 +101,16 @@ async def from_file(path: Path) -> AsyncIterator[bytes]:
             yield piece
 
 
-async def _after(first: bytes, more: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+async def _after(first: bytes, rest: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
     yield first
-    async for chunk in more:
+    async for chunk in rest:
         yield chunk
 
 
 def event_of(line: str) -> Data:
-    """Return the event of a line that a server wrote. Raises WireError for anything else."""
+    """Parse a line of a helper's output as an event. Raises WireError if it is not JSON."""
     try:
-        found: Data = json.loads(line)
+        event: Data = json.loads(line)
     except ValueError:
         raise WireError(f"unexpected answer: {line[:200]}") from None
-    return found
+    return event

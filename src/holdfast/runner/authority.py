@@ -1,4 +1,4 @@
-"""The cluster's own certificate authorities, and the narrow ones by which each server renews its certificates."""
+"""The cluster's certificate authorities, and the name-constrained issuers with which servers renew certificates."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from holdfast.host.certificates import BACKDATE, LIFETIME
 from holdfast.model.parts import Certificate
 
-# The lifetime of the certificates that they sign stands in `host/certificates.py`: servers need it, too.
+# The lifetime of issued certificates is in `host/certificates.py`, because servers need it too.
 AUTHORITY_LIFETIME = timedelta(days=3650)
 AUTHORITY_RENEW_BEFORE = timedelta(days=730)
 
@@ -28,7 +28,7 @@ class Pair:
 
     @property
     def pem(self) -> str:
-        """Both in one text: what is one file cannot be half old and half new."""
+        """Key and certificate in one text, so that a single file replaces both atomically."""
         return self.key + self.certificate
 
 
@@ -39,7 +39,7 @@ def new_authority(cluster: str, now: datetime, purpose: str = "") -> Pair:
 
 
 def successor(authority: Pair, now: datetime) -> Pair:
-    """Return a CA with a new key to replace one. Its name differs by a number: clients look CAs up by name."""
+    """Return a replacement CA with a new key. Its name gets a random number, as clients look CAs up by name."""
     subject = _load(authority.certificate).subject
     number = x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{x509.random_serial_number():x}"[:8])
     name = x509.Name([*subject.get_attributes_for_oid(NameOID.COMMON_NAME), number])
@@ -47,63 +47,67 @@ def successor(authority: Pair, now: datetime) -> Pair:
 
 
 def renewed_authority(authority: Pair, now: datetime) -> Pair:
-    """Return the CA, signed again when it ends soon or cannot delegate yet.
+    """Return the CA, signed again if it expires soon or cannot sign intermediate CAs yet.
 
-    Key and name stay: whoever trusts the old one or the new one accepts whatever either signed directly.
+    Key and name stay the same, so a client that trusts either version accepts whatever either one signed directly.
     """
     ca = _load(authority.certificate)
-    delegates = ca.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length != 0
-    if delegates and ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
+    can_delegate = ca.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length != 0
+    if can_delegate and ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
         return authority
     return _root(ca.subject, _private_key(authority), now)
 
 
 def _root(
-    name: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, only: x509.NameConstraints | None = None
+    name: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, constraints: x509.NameConstraints | None = None
 ) -> Pair:
     builder = (
         _builder(name, name, key.public_key(), now, AUTHORITY_LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
         .add_extension(_usage(authority=True), critical=True)
     )
-    builder = builder.add_extension(only, critical=True) if only else builder
+    builder = builder.add_extension(constraints, critical=True) if constraints else builder
     return Pair(_pem(builder.sign(key, hashes.SHA256())), _key_pem(key))
 
 
-def name_constrained(authority: Pair, certificates: Iterable[Certificate], known: str, now: datetime) -> str:
-    """Return the CA's certificate for people: whoever trusts it does so for the names of these certificates only.
+def name_constrained(authority: Pair, certificates: Iterable[Certificate], current_pem: str, now: datetime) -> str:
+    """Return a CA certificate for users to import, valid only for the names in ``certificates``.
 
-    ``known``: the one that people have; it stays while it is right. Its key and name are those of the CA.
+    It has the CA's key and name. ``current_pem``, the one that users have now, is returned if it is still correct.
     """
-    ca, only = _load(authority.certificate), _only(*certificates)
-    if known:
-        before = _load(known)
-        same = before.extensions.get_extension_for_class(x509.NameConstraints).value == only
-        if same and before.public_key() == ca.public_key() and before.not_valid_after_utc >= ca.not_valid_after_utc:
-            return known
-    return _root(ca.subject, _private_key(authority), now, only).certificate
+    ca, constraints = _load(authority.certificate), _only(*certificates)
+    if current_pem:
+        current = _load(current_pem)
+        same_constraints = current.extensions.get_extension_for_class(x509.NameConstraints).value == constraints
+        if (
+            same_constraints
+            and current.public_key() == ca.public_key()
+            and current.not_valid_after_utc >= ca.not_valid_after_utc
+        ):
+            return current_pem
+    return _root(ca.subject, _private_key(authority), now, constraints).certificate
 
 
 def cross_signed(newer: Pair, authority: Pair, now: datetime) -> str:
     """Return the certificate of a newer CA as signed by an older one (cross-signed).
 
-    Shown along, it has the newer one's certificates accepted by those who know the older one only.
+    With it in the chain, clients that trust only the older CA accept the newer CA's certificates.
     """
     builder = _issued_by(authority, _load(newer.certificate).subject, _private_key(newer), now, LIFETIME, is_ca=True)
     return _sign(builder, authority)
 
 
-def delegate(authority: Pair, wanted: Certificate, now: datetime) -> Pair:
+def delegate(authority: Pair, requested: Certificate, now: datetime) -> Pair:
     """Return an issuer that can sign certificates for the names and addresses of one certificate only."""
     key = ec.generate_private_key(ec.SECP256R1())
     builder = _issued_by(
-        authority, _name(f"Holdfast issuer of {wanted.name}"), key, now, AUTHORITY_LIFETIME, is_ca=True
+        authority, _name(f"Holdfast issuer of {requested.name}"), key, now, AUTHORITY_LIFETIME, is_ca=True
     )
-    return Pair(_sign(builder.add_extension(_only(wanted), critical=True), authority), _key_pem(key))
+    return Pair(_sign(builder.add_extension(_only(requested), critical=True), authority), _key_pem(key))
 
 
-def can_renew(issuer: Pair, wanted: Certificate, authority: Pair) -> bool:
-    """Return whether an issuer still fits: same names, same CA, and it lives no shorter than that."""
+def can_renew(issuer: Pair, requested: Certificate, authority: Pair) -> bool:
+    """Return whether an issuer is still usable: same names, same CA, and it does not expire before the CA."""
     certificate = _load(issuer.certificate)
     ca = _load(authority.certificate)
     try:
@@ -111,30 +115,35 @@ def can_renew(issuer: Pair, wanted: Certificate, authority: Pair) -> bool:
     except (ValueError, InvalidSignature):
         return False
     return (
-        certificate.extensions.get_extension_for_class(x509.NameConstraints).value == _only(wanted)
+        certificate.extensions.get_extension_for_class(x509.NameConstraints).value == _only(requested)
         and certificate.not_valid_after_utc >= ca.not_valid_after_utc
     )
 
 
-def issue(authority: Pair, wanted: Certificate, now: datetime) -> Pair:
+def issue(authority: Pair, requested: Certificate, now: datetime) -> Pair:
     """Return a certificate for server and client use, signed by the authority itself."""
     key = ec.generate_private_key(ec.SECP256R1())
     uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     builder = (
-        _issued_by(authority, _name(wanted.common_name), key, now, LIFETIME, is_ca=False)
+        _issued_by(authority, _name(requested.common_name), key, now, LIFETIME, is_ca=False)
         .add_extension(uses, critical=False)
-        .add_extension(x509.SubjectAlternativeName(_alternatives(wanted)), critical=False)
+        .add_extension(x509.SubjectAlternativeName(_alternatives(requested)), critical=False)
     )
     return Pair(_sign(builder, authority), _key_pem(key))
 
 
 def _issued_by(
-    authority: Pair, subject: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, life: timedelta, is_ca: bool
+    authority: Pair,
+    subject: x509.Name,
+    key: ec.EllipticCurvePrivateKey,
+    now: datetime,
+    lifetime: timedelta,
+    is_ca: bool,
 ) -> x509.CertificateBuilder:
-    """Begin a certificate below an authority; one that ``is_ca`` can sign no further CA."""
+    """Return a builder for a certificate under ``authority``. With ``is_ca`` it is a CA that can sign no other CA."""
     signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(_private_key(authority).public_key())
     return (
-        _builder(subject, _load(authority.certificate).subject, key.public_key(), now, life)
+        _builder(subject, _load(authority.certificate).subject, key.public_key(), now, lifetime)
         .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
         .add_extension(_usage(authority=is_ca), critical=True)
         .add_extension(signer, critical=False)
@@ -150,7 +159,7 @@ def _load(pem: str) -> x509.Certificate:
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, now: datetime, life: timedelta
+    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, now: datetime, lifetime: timedelta
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
@@ -159,7 +168,7 @@ def _builder(
         .public_key(key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - BACKDATE)
-        .not_valid_after(now + life)
+        .not_valid_after(now + lifetime)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )
 
@@ -172,22 +181,22 @@ def _private_key(pair: Pair) -> ec.EllipticCurvePrivateKey:
 
 
 def _name(common_name: str) -> x509.Name:
-    # X.509 allows 64 characters. With a long name of the cluster, the end tells authorities apart.
+    # X.509 allows 64 characters. Keep the end, which distinguishes the CAs of a cluster with a long name.
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name[-64:])])
 
 
-def _alternatives(wanted: Certificate) -> list[x509.GeneralName]:
-    dns = [x509.DNSName(name) for name in sorted(set(wanted.dns))]
-    addresses = [x509.IPAddress(ip_address(each)) for each in sorted(set(wanted.addresses))]
+def _alternatives(requested: Certificate) -> list[x509.GeneralName]:
+    dns = [x509.DNSName(name) for name in sorted(set(requested.dns))]
+    addresses = [x509.IPAddress(ip_address(address)) for address in sorted(set(requested.addresses))]
     return [*dns, *addresses]
 
 
-def _only(*wanted: Certificate) -> x509.NameConstraints:
-    # A name also allows what is below it, so a wildcard needs no mark of its own.
-    names = {name.removeprefix("*.") for each in wanted for name in each.dns}
-    addresses = {address for each in wanted for address in each.addresses}
+def _only(*certificates: Certificate) -> x509.NameConstraints:
+    # A name constraint also permits all subdomains, so a wildcard needs no entry of its own.
+    names = {name.removeprefix("*.") for certificate in certificates for name in certificate.dns}
+    addresses = {address for certificate in certificates for address in certificate.addresses}
     dns = [x509.DNSName(name) for name in sorted(names)]
-    return x509.NameConstraints([*dns, *(x509.IPAddress(ip_network(each)) for each in sorted(addresses))], None)
+    return x509.NameConstraints([*dns, *(x509.IPAddress(ip_network(address)) for address in sorted(addresses))], None)
 
 
 def _usage(authority: bool) -> x509.KeyUsage:
@@ -209,10 +218,10 @@ def _pem(certificate: x509.Certificate) -> str:
 
 
 def _key_pem(key: ec.EllipticCurvePrivateKey) -> str:
-    plain = serialization.NoEncryption()
-    return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, plain).decode()
+    no_encryption = serialization.NoEncryption()
+    return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, no_encryption).decode()
 
 
 def now() -> datetime:
-    """Return the present moment, in UTC."""
+    """Return the current time in UTC."""
     return datetime.now(UTC)

@@ -1,4 +1,4 @@
-"""Having a server build a release; what comes of it is kept here, from where every server gets it."""
+"""Build a release on a server and store the result locally, for delivery to all servers."""
 
 import base64
 from collections.abc import Mapping
@@ -21,16 +21,16 @@ from holdfast.runner.releases import Releases, Split, Tree, is_piece, pack, pack
 from holdfast.runner.send_archive import Tell, send_pieces
 from holdfast.wire.base import Wire, once
 
-# What a server sends goes to all others: one that was taken over is not to reach them that way.
+# A build's output goes to all other servers, so a compromised server must not be able to reach them through it.
 DISTRUST = "the build was discarded. Check that server for a compromise before you build there again"
 
 
 @dataclass(frozen=True, slots=True)
 class Build:
-    """What it takes to make a release.
+    """The inputs of a release's build.
 
-    ``source``: the files of the application. ``given``: variables for the commands that nobody else may
-    see, such as the password of a registry. ``shared``: the pieces of its earlier releases, which need not be sent.
+    ``source``: the application's files. ``given``: secret variables for the build commands, such as the password of
+    a registry. ``shared``: the pieces of the application's earlier releases, which the server need not send back.
     """
 
     release: str
@@ -40,60 +40,60 @@ class Build:
     shared: frozenset[str] = frozenset()
 
 
-async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Tell) -> None:
-    """Make what is missing of a release. Raises RunError with the last words of what failed; nothing is kept then."""
-    own, needed = contents(what.release)
-    digests = {"release": own, "dependencies": needed}
-    wanted = [name for name, digest in digests.items() if digest in releases.missing(what.release)]
-    wishes = {"wanted": wanted, "there": sorted(what.shared)}
-    folders = dict(zip(("own", "needed"), places(what.recipe.home, what.release), strict=True))
-    given = "".join(f"{name}={systemd_value(text)}\n" for name, text in what.given.items())
-    hidden = {text: name for name, text in what.given.items()}
-    request = asdict(what.recipe) | folders | wishes | {"given": given}
+async def build(host: str, wire: Wire, job: Build, releases: Releases, report: Tell) -> None:
+    """Build the missing parts of a release. On failure, store nothing and raise RunError with the last output."""
+    release_digest, dependencies_digest = contents(job.release)
+    digests = {"release": release_digest, "dependencies": dependencies_digest}
+    missing = [name for name, digest in digests.items() if digest in releases.missing(job.release)]
+    selection = {"wanted": missing, "there": sorted(job.shared)}
+    folders = dict(zip(("own", "needed"), places(job.recipe.home, job.release), strict=True))
+    environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.given.items())
+    hidden = {text: name for name, text in job.given.items()}
+    request = asdict(job.recipe) | folders | selection | {"given": environment}
     with ExitStack() as stack:
-        # What comes first is put in place last: a release is there when all that it names is.
+        # The file opened first is stored last, so a release exists only once all contents that it names do.
         files: dict[str, BinaryIO] = {}
         try:
-            place = f"{FOLDER}/sources/{Path(what.recipe.home).name}/next"
-            parts = await _send_pieces(host, wire, place, what.source if "release" in wanted else (), tell)
+            source_folder = f"{FOLDER}/sources/{Path(job.recipe.home).name}/next"
+            parts = await _send_pieces(host, wire, source_folder, job.source if "release" in missing else (), report)
             rest = packed(parts.rest)
-            request |= {"source": place, "pieces": parts.names, "size_bytes": len(rest)}
+            request |= {"source": source_folder, "pieces": parts.names, "size_bytes": len(rest)}
             async for event in agent.events(wire, "build", request, once(rest)):
                 if event["event"] == "data":
                     part: str = event["part"]
                     if part not in files:
-                        if part not in wanted and (part in digests.values() or not _may_be_piece(part, releases)):
+                        if part not in missing and (part in digests.values() or not _may_be_piece(part, releases)):
                             raise RunError(f"{host} sent {part!r}, which was not requested: {DISTRUST}")
                         files[part] = stack.enter_context(releases.receiving(digests.get(part, part)))
                     files[part].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
                     text, waiting = redacted(event["text"], hidden), event["event"] == "progress"
-                    tell(Event(f"{host}: {text[:150] if waiting else text}", waiting=waiting))
+                    report(Event(f"{host}: {text[:150] if waiting else text}", waiting=waiting))
         except AskError as error:
             raise RunError(f"{host}: {redacted(str(error), hidden)}\nnothing was changed") from None
         for part, file in files.items():
             file.flush()
             path = Path(file.name)
-            # Whatever a release names is sent to its hosts, this one among them: so nothing of another application.
-            allowed = what.shared | files.keys() if part == "release" else frozenset()
+            # Every piece that a release names is sent to its hosts, including this one: allow no other application's.
+            allowed = job.shared | files.keys() if part == "release" else frozenset()
             if not (pieces_of(path) <= allowed if part in digests else is_piece(part, path)):
                 raise RunError(f"{host} sent {part} with invalid content: {DISTRUST}")
 
 
 def _may_be_piece(name: str, releases: Releases) -> bool:
-    """Return whether a name is that of a piece, which would take the place of no release in the store."""
+    """Return whether a name is a valid piece name that would not overwrite a release in the store."""
     return bool(PIECE.fullmatch(name)) and (name not in releases.there() or is_piece(name, releases.packed(name)))
 
 
-async def _send_pieces(host: str, wire: Wire, place: str, source: Tree, tell: Tell) -> Split:
-    """Bring the pieces of a source to the server that builds it, and return its parts. Raises AskError."""
-    with TemporaryDirectory() as name:
-        parts, outgoing = split(source, Path(name)), Path(name, "outgoing")
+async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: Tell) -> Split:
+    """Split a source, send its pieces to the build server, and return the split. Raises AskError."""
+    with TemporaryDirectory() as temp_folder:
+        parts, outgoing = split(source, Path(temp_folder)), Path(temp_folder, "outgoing")
 
         def packed_piece(piece: str) -> Path:
             with outgoing.open("wb") as file:
                 pack([parts.pieces[piece]], file)
             return outgoing
 
-        await send_pieces(host, wire, place, parts.pieces, packed_piece, tell)
+        await send_pieces(host, wire, source_folder, parts.pieces, packed_piece, report)
     return parts

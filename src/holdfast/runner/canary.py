@@ -1,4 +1,4 @@
-"""Finding out whether a thief with a server's keys could delete the off-site backups."""
+"""Test whether an attacker with a server's keys could delete the off-site backups."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ from holdfast.wire.base import Wire, WireError
 
 
 async def try_canaries(cluster: Cluster) -> list[Canary]:
-    """Have one server try each storage: all have the same keys. Raises UnreachableError."""
+    """Test each off-site storage from one server; all servers have the same keys. Raises UnreachableError."""
     keys = cluster.design.by_host(lambda engine: engine.backups.storage_keys)
     if not keys or not folder_of(cluster.design.spec):
         return []
@@ -19,17 +19,17 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
             return []
         site = cluster.design.spec.at(cluster.design.spec.host(host).site)
         attempts = []
-        for each in repositories(site, site.of_kind("backup")[0]):
-            if each.elsewhere:
-                where = {"storage": each.elsewhere.model_dump(), "folder": folder_of(site)}
-                request = where | {"keys": f"{keys[host]}/{each.number}."}
-                attempts.append(_try(each.place, host, fleet.wires[host], request))
+        for repository in repositories(site, site.of_kind("backup")[0]):
+            if repository.elsewhere:
+                location = {"storage": repository.elsewhere.model_dump(), "folder": folder_of(site)}
+                request = location | {"keys": f"{keys[host]}/{repository.number}."}
+                attempts.append(_try(repository.place, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)
 
 
 async def _try(place: str, host: str, wire: Wire, request: agent.Data) -> Canary:
     try:
-        found = await agent.ask(wire, "canary", request)
+        result = await agent.ask(wire, "canary", request)
     except (agent.AskError, WireError) as error:
         return Canary(place, host, Verdict.UNKNOWN, str(error))
-    return Canary(place, host, Verdict(found["verdict"]), found["why"])
+    return Canary(place, host, Verdict(result["verdict"]), result["why"])

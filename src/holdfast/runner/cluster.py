@@ -1,4 +1,4 @@
-"""A cluster as its operator handles it: the file, the design, the vault, and what is done with them."""
+"""The operator's handle on a cluster: its file, design and vault, and the operations on them."""
 
 import asyncio
 import time
@@ -53,21 +53,21 @@ from holdfast.runner.version import refuse_newer
 
 NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and apply"
 NOBODY_TOLD = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
-# Alerts wait for others like them before they are sent, and a server may be slow to refuse one.
+# Alerts are grouped before they are sent, and a receiver may be slow to reject one.
 ALERT_TIMEOUT_S = 90.0
-# Enough to take the lock, not to build or to wait for a task. A colleague's change is refused all the same.
+# Long enough to take the lock, too short to build or wait for a task. A colleague's change is refused regardless.
 FRESH_PLAN_S = 2.0
 
 
 class StaleError(KnownError):
-    """A plan no longer fits the servers; the message says what changed."""
+    """A plan no longer matches the servers; the message says what changed."""
 
 
 @dataclass(frozen=True)
 class Cluster:
-    """One cluster file and everything that hangs on it.
+    """A cluster file with its design, its vault and the means to reach its hosts.
 
-    ``without``: hosts left out on purpose. ``drawn``: gives values of the design that are drawn here.
+    ``without``: hosts excluded on purpose. ``drawn``: returns the design's values that are rendered locally.
     """
 
     file: Path
@@ -81,32 +81,32 @@ class Cluster:
     reach: Reach | None = None
 
     async def plan(self) -> Plan:
-        """Return what would have to change; changes nothing, here or there.
+        """Return the changes that bring the servers to the design, without changing anything.
 
-        Raises UnreachableError when no host answers, RunError for one that another vault has set up.
+        Raises UnreachableError if no host answers, and RunError if a host was set up with another vault.
         """
         refuse_layout(self.vault.path.parent, self.design)
         async with self.connected() as fleet:
             return await self._plan_on(fleet)
 
     async def build(self, layer: str, recipe: Recipe, release: str, source: Tree) -> None:
-        """Have a host of an application make a release; see `builds.build`. Raises RunError, UnreachableError."""
+        """Build a release on a host of the application; see `builds.build`. Raises RunError, UnreachableError."""
         async with self.reachable() as fleet:
-            own = [host for host in self.design.spec.layers[layer].hosts if host in fleet.wires]
-            # The same one each time: it has what it made before.
-            host = max(own or fleet.wires)
+            app_hosts = [host for host in self.design.spec.layers[layer].hosts if host in fleet.wires]
+            # Always choose the same host, which still has its previous build.
+            host = max(app_hosts or fleet.wires)
             releases = Releases.beside(self.file)
-            what = Build(release, recipe, source, self.vault.given_to(layer, recipe.secrets), releases.pieces(layer))
-            await builds.build(host, fleet.wires[host], what, releases, self.tell)
+            job = Build(release, recipe, source, self.vault.given_to(layer, recipe.secrets), releases.pieces(layer))
+            await builds.build(host, fleet.wires[host], job, releases, self.tell)
 
     async def status(self, thorough: bool = False) -> Status:
-        """Return the status now, with the causes of what is wrong; ``thorough``: see `with_root_causes`."""
+        """Return the current status, with the root causes of problems; ``thorough``: see `with_root_causes`."""
         async with self.connected() as fleet:
             readings = await survey(self.design, fleet)
             return judge(self.design, await with_root_causes(self.design, fleet, self._values, readings, thorough))
 
     async def pull_state(self, key: str) -> state.Joined:
-        """Put the newest state that the servers keep into this folder; that of a storage elsewhere if none does.
+        """Fetch the newest state from the servers into the state folder, or from off-site storage if they have none.
 
         Raises RunError, UnreachableError.
         """
@@ -118,12 +118,12 @@ class Cluster:
                 if not copies:
                     raise
             host, wire = next(iter(fleet.wires.items()))
-            places = " and ".join(dict.fromkeys(each.place for each in copies))
+            places = " and ".join(dict.fromkeys(copy.place for copy in copies))
             self.tell(Event(f"no server has the cluster's state: {host} fetches it from {places}"))
             return await state.pull_from_storage(wire, copies, self.vault.files_of(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:
-        """Return how some members are now; nothing else is asked. Those of hosts left out on purpose are unknown.
+        """Probe only the given members and return their readings. Members of excluded hosts are unknown.
 
         Raises UnreachableError when no host answers.
         """
@@ -131,44 +131,44 @@ class Cluster:
             return dict.fromkeys(members, NOT_ASKED) | await observe(self.design, fleet, frozenset(members))
 
     async def backups(self, thorough: bool = False, folder: str = "") -> tuple[Backups, ...]:
-        """Return what is kept of every database, and where; ``thorough``: also test that WAL or binlog arrives.
+        """Return every database's backups and their locations; ``thorough``: also test WAL or binlog archiving.
 
-        ``folder``: that of another site instead. Raises UnreachableError when no host answers.
+        ``folder``: list this storage folder of another site instead. Raises UnreachableError if no host answers.
         """
         async with self.reachable() as fleet:
             return await list_backups(self.design, fleet, thorough, folder)
 
     async def logs(self, query: LogQuery) -> tuple[LogLine, ...]:
-        """Return the log lines that meet a query, the oldest first. Raises RunError, UnreachableError."""
+        """Return the log lines that match a query, oldest first. Raises RunError, UnreachableError."""
         async with self.reachable() as fleet:
             return await logs.search(self.design, fleet, query, self.tell)
 
     async def follow_logs(self, query: LogQuery) -> AsyncGenerator[LogLine]:
-        """Yield the log lines that meet a query, and then each new one. Raises RunError, UnreachableError."""
+        """Yield the log lines that match a query, then new ones as they arrive. Raises RunError, UnreachableError."""
         async with self.reachable() as fleet:
             async for line in logs.follow(self.design, fleet, query, self.tell):
                 yield line
 
     async def prepared(self, component: str) -> Mapping[str, datetime]:
-        """Return for which releases an application's data were made ready, and when; nothing when nobody can tell."""
+        """Return the releases for which an application's data was prepared, with the times; empty if unknown."""
         async with self.connected() as fleet:
             return await post_restore.prepared(self.design, fleet, component) or {}
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
-        """Return the alerts that are in force, urgent ones first. Raises RunError when nobody can tell."""
+        """Return the active alerts, urgent ones first. Raises RunError if no host can list them."""
         answers = await self._run_alert_command(lambda commands: commands.listing)
         reasons = []
         for commands, host, output in answers:
             try:
-                return tuple(sorted(commands.read(output), key=lambda each: (not each.urgent, each.since)))
+                return tuple(sorted(commands.read(output), key=lambda alert: (not alert.urgent, alert.since)))
             except ValueError as error:
                 reasons.append(f"{host}: {error}")
         raise RunError("; ".join(reasons) or NO_ALERTS)
 
     async def try_alerts(self) -> str:
-        """Have an alert sent that says it is a trial; return the host from which everybody has taken it.
+        """Send a test alert, and return the host from which all receivers accepted it.
 
-        Raises RunError with the words of those who refused it.
+        Raises RunError with the error messages if no host succeeds.
         """
         answers = await self._run_alert_command(lambda commands: commands.trial)
         for _, host, output in answers:
@@ -179,31 +179,33 @@ class Cluster:
     async def _run_alert_command(
         self, command: Callable[[AlertCommands], tuple[str, ...]]
     ) -> list[tuple[AlertCommands, str, Output]]:
-        """Run a command on one host that sends alerts after the other, until it works."""
-        found = []
+        """Run a command on the hosts that send alerts, one after the other, until it succeeds."""
+        answers = []
         async with self.reachable() as fleet:
             for host, commands in self.design.by_host(lambda engine: engine.monitoring.alert_commands).items():
                 if host in fleet.wires and (argv := command(commands)):
-                    found.append((commands, host, await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)))
-                    if not found[-1][2].exit_code:
+                    answers.append((commands, host, await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)))
+                    if not answers[-1][2].exit_code:
                         break
-        # The one that worked, if any did, comes first.
-        return found[::-1]
+        # The successful attempt, if any, comes first.
+        return answers[::-1]
 
     async def search(
-        self, component: str, wanted: str, readings: Mapping[Member, Reading]
+        self, component: str, requested: str, readings: Mapping[Member, Reading]
     ) -> tuple[RecoveryTarget, ...]:
-        """Return the recovery targets for what the operator asked; the leader is asked first.
+        """Return the recovery targets that match the operator's request, querying the leader first.
 
-        Raises NoRecoveryTargetError with the reasons of all who were asked.
+        Raises NoRecoveryTargetError with the reason from each member that was queried.
         """
         engine, reasons = self.design.components[component], []
-        members = sorted(self.design.of(component), key=lambda each: readings[each].role not in engine.leading.roles)
+        members = sorted(
+            self.design.of(component), key=lambda member: readings[member].role not in engine.leading.roles
+        )
         async with self.connected() as fleet:
             for member in members:
                 if engine.recovery is None or member.host not in fleet.wires:
                     continue
-                question = engine.recovery.search(self.design.contexts[member], wanted)
+                question = engine.recovery.search(self.design.contexts[member], requested)
                 answer = await fleet.wires[member.host].run(question.argv, timeout_s=question.timeout_s)
                 try:
                     return question.targets(answer)
@@ -216,19 +218,19 @@ class Cluster:
     async def apply(
         self, plan: Plan, command: str = "apply", begin: Callable[[], None] = lambda: None, take_over: bool = False
     ) -> None:
-        """Make the changes of a plan: an operation of one step; see `carry_out`."""
+        """Apply a plan as an operation with a single step; see `carry_out`."""
         await self.carry_out(Operation(command, (plan,)), begin, take_over)
 
     async def carry_out(
         self, operation: Operation, begin: Callable[[], None] = lambda: None, take_over: bool = False
     ) -> None:
-        """Carry out the steps of an operation, under the lock. Running it again after any cut goes on from there.
+        """Run the steps of an operation under the lock. After an interruption, running it again resumes the work.
 
-        ``begin`` is called right before the first change of a plan; ``take_over``: also changes that end others'
-        services.
+        ``begin`` is called right before the first change of a plan. ``take_over``: allow changes that stop services
+        that Holdfast did not start.
 
-        Raises StaleError when the servers changed since a plan was made, LockedError when somebody else
-        is at work, RunError for what failed on a machine.
+        Raises StaleError if the servers have changed since a plan was made, LockedError if another operator holds
+        the lock, and RunError if a step fails on a machine.
         """
         refuse_layout(self.vault.path.parent, self.design)
         for step in operation.steps:
@@ -253,12 +255,12 @@ class Cluster:
                             await remote_tasks.carry_out(ctx, step)
                 if any(isinstance(step, Plan) for step in operation.steps):
                     Releases.beside(self.file).settle()
-                # The history that the servers keep has this run with its end.
+                # End the run first, so that the history on the servers includes its outcome.
                 run.end("done")
                 await self.keep_state(ctx, operation.command, interim=False)
 
     async def remove(self) -> None:
-        """Take the cluster off its servers; the data stays. Raises LockedError, RunError."""
+        """Remove the cluster from its servers, but keep the data. Raises LockedError, RunError."""
         with recorded(self.file, "remove", self.design.digest) as run:
             async with self.operating(run, "remove") as ctx:
                 await removal.remove_cluster(ctx)
@@ -266,61 +268,61 @@ class Cluster:
 
     async def _confirmed(self, ctx: RunContext, plan: Plan) -> Plan:
         fresh = await self._plan_on(ctx.fleet)
-        if silent := [f"{host}: {why}" for host, why in fresh.unreachable.items()]:
-            # Their changes are missing from it, which does not mean that they are no longer needed.
-            raise UnreachableError("\n".join([*silent, "the plan could not be checked, so it was not begun"]))
+        if failures := [f"{host}: {reason}" for host, reason in fresh.unreachable.items()]:
+            # The fresh plan lacks the changes of these hosts, although they may still be needed.
+            raise UnreachableError("\n".join([*failures, "the plan could not be checked, so it was not begun"]))
         if fresh.fingerprint != plan.fingerprint:
             raise StaleError(what_changed(plan, fresh))
         return fresh
 
     async def _converge(self, ctx: RunContext, plan: Plan, command: str, begin: Callable[[], None]) -> None:
-        # Packing a large release takes longer than servers keep the lock of somebody who is silent.
+        # In a thread: packing a large release takes longer than the lock survives without a heartbeat.
         await asyncio.to_thread(begin)
-        # Before the servers get new secrets: should this computer be lost meanwhile, nobody else would have them.
+        # Copy the state before the servers get new secrets: if this computer is lost meanwhile, so are the secrets.
         await self.keep_state(ctx, command)
-        keep = partial(self.keep_state, command=command)
-        await self._transition().carry_out(ctx, plan, command, self._values, keep)
+        keep_state = partial(self.keep_state, command=command)
+        await self._transition().carry_out(ctx, plan, command, self._values, keep_state)
         self.vault.remember(await public_keys(self.design, ctx.fleet, self.vault.public_keys))
         if not self.vault.is_apart:
             await self._part(ctx, command)
 
     async def _part(self, ctx: RunContext, command: str) -> None:
-        """Once every server has a certificate for each purpose, have none accept the one of earlier versions."""
-        rest = await self._plan_on(ctx.fleet)
+        """Stop accepting the all-purpose certificates of earlier versions once every server has one per purpose."""
+        remaining = await self._plan_on(ctx.fleet)
         if self.vault.is_apart:
             ctx.say("every server has its new certificates: from now on each is valid for one purpose only")
             await self.keep_state(ctx, command)
-            await converge.apply(replace(ctx, values=self._values()), rest)
+            await converge.apply(replace(ctx, values=self._values()), remaining)
 
     async def keep_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
-        """Save the vault, and bring the copies of the state up to date that the servers keep."""
+        """Save the vault, and update the servers' copies of the state."""
         key = self.vault.recovery_key
         self.vault.save()
         failures = await state.keep(self.design, ctx.fleet, self.vault.path.parent, key, command, interim)
-        for host, why in failures.items():
-            ctx.say(f"{host} still has an older copy of the cluster's state: {why}")
+        for host, reason in failures.items():
+            ctx.say(f"{host} still has an older copy of the cluster's state: {reason}")
 
     @asynccontextmanager
     async def operating(self, run: Run, command: str) -> AsyncIterator[RunContext]:
-        """Yield the context of a run, under the lock. Raises LockedError, UnreachableError, RunError."""
+        """Take the lock and yield the context of a run. Raises LockedError, UnreachableError, RunError."""
 
         def tell(event: Event) -> None:
             run.note(event)
             self.tell(event)
 
-        async with self.connected() as fleet, locked(fleet, command) as left:
+        async with self.connected() as fleet, locked(fleet, command) as running_tasks:
             if fleet.unreachable:
                 raise UnreachableError(
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
                 )
             # Every operation ends by writing this folder's state over that of the servers.
-            stamps = [each["stamp"] for each in (await state.listings(fleet)).values()]
+            stamps = [listing["stamp"] for listing in (await state.listings(fleet)).values()]
             state.refuse_stale(stamps, self.vault.path.parent)
             values = self._values()
             packed = Releases.beside(self.file).packed
             hidden = self.vault.hidden()
             ctx = RunContext(self.design, fleet, values, self.vault.id, packed, tell, self.gate_timeout_s, hidden)
-            for host, task in left.items():
+            for host, task in running_tasks.items():
                 await remote_tasks.follow(ctx, host, task)
             try:
                 yield ctx
@@ -333,12 +335,12 @@ class Cluster:
 
     @asynccontextmanager
     async def undisturbed(self, command: str) -> AsyncIterator[Fleet]:
-        """Yield the servers; nobody else changes the cluster meanwhile. Raises LockedError."""
+        """Yield the fleet under the lock, so that nobody else changes the cluster. Raises LockedError."""
         async with self.connected() as fleet, locked(fleet, command):
             yield fleet
 
     def connected(self) -> AbstractAsyncContextManager[Fleet]:
-        """Connect to the hosts for the length of a block; some or all may be unreachable."""
+        """Connect to the hosts for the duration of a block; some or all may be unreachable."""
         return connected(self.design, self.connect, self.without)
 
     @asynccontextmanager
@@ -360,7 +362,7 @@ class Cluster:
         host_states, unreachable = await look(self.design, fleet, self._values())
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
         self._refuse_foreign(host_states)
-        state.refuse_stale((each.ledger["state"] for each in host_states.values()), self.vault.path.parent)
+        state.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
         plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
         moves = await self._transition().checked(fleet, host_states)
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await left_behind(plan, fleet)))
@@ -385,13 +387,13 @@ class Cluster:
 
 
 def refuse_takeovers(plan: Plan, agreed: bool) -> None:
-    """Raise RunError when a plan ends what somebody else runs and nobody has agreed, or when it cannot be ended."""
-    stuck = [each for each in plan.takeovers if not each.key.endswith((".service", ".socket"))]
-    if stuck:
-        words = "\n".join(f"{each.member.host}: {each.what}" for each in stuck)
-        raise RunError(f"{words}\nthis is not a systemd service, so stop it yourself; nothing was changed")
+    """Raise RunError if a plan would stop a foreign service without consent, or one that systemd cannot stop."""
+    unstoppable = [change for change in plan.takeovers if not change.key.endswith((".service", ".socket"))]
+    if unstoppable:
+        listing = "\n".join(f"{change.member.host}: {change.what}" for change in unstoppable)
+        raise RunError(f"{listing}\nthis is not a systemd service, so stop it yourself; nothing was changed")
     if plan.takeovers and not agreed:
-        words = "\n".join(f"{each.member.host}: {each.what}" for each in plan.takeovers)
+        listing = "\n".join(f"{change.member.host}: {change.what}" for change in plan.takeovers)
         raise RunError(
-            f"{words}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
+            f"{listing}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
         )

@@ -1,4 +1,4 @@
-"""What every step of a run needs at hand: the design, the connections, the secrets, and where to report."""
+"""The context that all steps of a run share: the design, the connections, the secrets and the event callback."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -13,9 +13,9 @@ from holdfast.runner.fleet import Fleet
 class RunContext:
     """The context of one run on a cluster.
 
-    ``packed``: the file with a content of releases. ``gate_timeout_s``: how long a changed member may take to
-    become healthy. ``hidden``: what must never be told, with its name. ``successors``: by component, the hosts that
-    may get its lead, the best first; by default the engine chooses.
+    ``packed``: returns the archive file for a digest in the release store. ``gate_timeout_s``: how long a changed
+    member may take to become healthy. ``hidden``: maps secret values, which must never be printed, to their names.
+    ``successors``: by component, the candidate hosts for its leader, best first; by default the engine chooses.
     """
 
     design: Design
@@ -29,5 +29,5 @@ class RunContext:
     successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def say(self, text: str, **facts: str | float) -> None:
-        """Tell one event in words."""
+        """Report an event with a text and optional facts."""
         self.tell(Event(text, facts))

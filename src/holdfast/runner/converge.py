@@ -1,4 +1,4 @@
-"""Converging: bringing the servers to the design, stage by stage, behind health gates."""
+"""Bring the servers to the design, stage by stage, with health gates in between."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
@@ -21,14 +21,14 @@ from holdfast.runner.key_pairs import with_keys
 from holdfast.runner.plan import FOREIGN, Change, HostState, Plan, member_changes
 from holdfast.runner.remote_tasks import carry_out, run_once
 
-# What was done once for all members: component and key.
+# The Once parts that have already run, as pairs of component and key.
 Done = Set[tuple[str, str]]
-# A stage that still wants changes after so many rounds never will be content.
+# A stage that still has changes after this many rounds will never converge.
 ROUNDS = 5
 
 
 async def apply(ctx: RunContext, plan: Plan) -> None:
-    """Make the changes of a plan. Raises RunError at the first that fails; running it again goes on from there."""
+    """Make the changes of a plan. Raises RunError at the first failure; running it again resumes from there."""
     await prepare(ctx, plan)
     ctx = await with_keys(ctx)
     await take_over(ctx, plan)
@@ -41,7 +41,7 @@ async def apply(ctx: RunContext, plan: Plan) -> None:
 
 
 def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...], ...]:
-    """Return the stages to go through: until something is changed, all is as the plan has just seen it."""
+    """Return the stages from the first one with a change; the plan has just found the earlier ones up to date."""
     changed = {change.member.component for change in plan.changes}
     return tuple(dropwhile(changed.isdisjoint, design.stages))
 
@@ -49,7 +49,7 @@ def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...
 async def apply_component(ctx: RunContext, *stage: str) -> None:
     """Bring the members of one component, or several of one stage, to the design. Raises RunError."""
     members = _members(ctx, stage)
-    changes = (each for own in (await stage_changes(ctx, members)).values() for each in own)
+    changes = (change for pending in (await stage_changes(ctx, members)).values() for change in pending)
     plan = Plan(ctx.design.spec.name, ctx.design.digest, tuple(changes))
     await prepare(ctx, plan)
     await _deliver(ctx, plan)
@@ -59,53 +59,57 @@ async def apply_component(ctx: RunContext, *stage: str) -> None:
 async def prepare(ctx: RunContext, plan: Plan) -> None:
     """Write the early files and install all packages of a host in one go, before any engine is configured."""
     requests = _wanted(ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early))
-    hosts = [host for host, own in requests.items() if any(isinstance(part, Package) for _, ps in own for part in ps)]
+    hosts = [
+        host
+        for host, entries in requests.items()
+        if any(isinstance(part, Package) for _, parts in entries for part in parts)
+    ]
     if hosts:
         ctx.say(f"installing packages on {', '.join(hosts)}")
     await act_on_hosts(ctx, requests)
 
 
 async def _deliver(ctx: RunContext, plan: Plan) -> None:
-    """Bring new releases to all hosts at once: nobody is out of use while one is on its way.
+    """Deliver new releases to all hosts in parallel, so that no member is drained during a transfer.
 
-    A damaged one that is live waits for its member's turn.
+    A live release that is damaged is repaired later, when its member is changed.
     """
     quiet = replace(plan, changes=tuple(change for change in plan.changes if not _interrupts([change])))
     await act_on_hosts(ctx, _wanted(ctx, quiet, lambda part: isinstance(part, Archive)))
 
 
-def _wanted(ctx: RunContext, plan: Plan, chosen: Callable[[Part], bool]) -> Requests:
-    """Return the parts of some kind that a plan changes."""
+def _wanted(ctx: RunContext, plan: Plan, is_selected: Callable[[Part], bool]) -> Requests:
+    """Return the parts that a plan changes and that ``is_selected`` accepts, by host."""
     changed = {(change.member, change.key) for change in plan.changes}
     parts = {
-        member: [part for part in own if chosen(part) and (member, key_of(part)) in changed]
-        for member, own in ctx.design.parts.items()
+        member: [part for part in member_parts if is_selected(part) and (member, key_of(part)) in changed]
+        for member, member_parts in ctx.design.parts.items()
         if member.host in ctx.fleet.wires
     }
     return _by_host(parts)
 
 
 def _by_host(parts: Mapping[Member, list[Part]]) -> Requests:
-    found: Requests = {}
-    for member, own in parts.items():
-        if own:
-            found.setdefault(member.host, []).append((member, own))
-    return found
+    requests: Requests = {}
+    for member, member_parts in parts.items():
+        if member_parts:
+            requests.setdefault(member.host, []).append((member, member_parts))
+    return requests
 
 
 async def take_over(ctx: RunContext, plan: Plan) -> None:
-    """End what runs in the place of ours; that was agreed to."""
+    """Stop and disable the foreign services that are in the way; the operator has already agreed."""
     for host, wire in ctx.fleet.wires.items():
-        own = [each.key.removeprefix(FOREIGN) for each in plan.takeovers if each.member.host == host]
-        if own:
-            ctx.say(f"{host}: stopping and disabling {', '.join(own)}")
-            await act(ctx, host, wire, {"stop": own})
+        units = [change.key.removeprefix(FOREIGN) for change in plan.takeovers if change.member.host == host]
+        if units:
+            ctx.say(f"{host}: stopping and disabling {', '.join(units)}")
+            await act(ctx, host, wire, {"stop": units})
 
 
 async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Member, Reading]) -> None:
-    """Make the changes of a stage in rounds, looking again each time: one change may bring another about.
+    """Make the changes of a stage in rounds, comparing again each time, because one change can cause another.
 
-    (A parameter that is written needs a restart, and only the engine knows.) What interrupts nobody goes first.
+    Only the engine can report that a new parameter needs a restart, for example. Non-interrupting changes go first.
     """
     members = _members(ctx, stage)
     touched: dict[Member, None] = {}
@@ -115,29 +119,31 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Me
         if not changes:
             await wait_for(ctx, touched)
             return
-        # A step may have been put off until all data are there.
+        # A step may have been deferred until the member has a full copy of its data.
         await wait_for(ctx, touched, lasting)
         done = done_once(ctx.design, members, changes)
-        if first := once_parts(ctx.design, changes, done):
-            await _do_once(ctx, first, changes)
+        if pending_once := once_parts(ctx.design, changes, done):
+            await _do_once(ctx, pending_once, changes)
             continue
-        now = {member: due(ctx.design, member, own) for member, own in changes.items()}
-        # Who was down may serve by now, and who once served is not down for good: both are changed one by one.
-        seen = await observe_only(ctx, tuple(member for member in now if _interrupts(now[member])))
-        readings |= {member: reading for member, reading in seen.items() if reading.state is not State.DOWN}
-        together, alone = split(ctx.design, members, now, readings)
+        due_changes = {member: due(ctx.design, member, pending) for member, pending in changes.items()}
+        # A member that was down may serve by now, and one that served may come back: change both one by one.
+        fresh_readings = await observe_only(
+            ctx, tuple(member for member in due_changes if _interrupts(due_changes[member]))
+        )
+        readings |= {member: reading for member, reading in fresh_readings.items() if reading.state is not State.DOWN}
+        together, alone = split(ctx.design, members, due_changes, readings)
         touched |= dict.fromkeys(together)
         if together:
-            await _change_together(ctx, together, now)
+            await _change_together(ctx, together, due_changes)
             continue
-        # Nobody is interrupted while one that was just changed is sick.
+        # Interrupt no member while one that was just changed is unhealthy.
         await wait_for(ctx, (member for member in touched if member not in changes))
         for member in alone:
-            # What was done along with another (a leader that had to restart before its replicas) needs no more.
-            if left := (await stage_changes(ctx, (member,))).get(member):
-                await _change_alone(ctx, member, due(ctx.design, member, left))
-    never = "; ".join(change.what for own in changes.values() for change in own)
-    raise GateError(f"{', '.join(stage)} does not converge; these changes keep coming back: {never}")
+            # Skip changes made along with another member's (a leader that had to restart before its replicas).
+            if remaining := (await stage_changes(ctx, (member,))).get(member):
+                await _change_alone(ctx, member, due(ctx.design, member, remaining))
+    recurring = "; ".join(change.what for pending in changes.values() for change in pending)
+    raise GateError(f"{', '.join(stage)} does not converge; these changes keep coming back: {recurring}")
 
 
 def _members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:
@@ -145,10 +151,12 @@ def _members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:
 
 
 async def stage_changes(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
-    """Look again right before acting: the plan was a forecast."""
+    """Return the current changes by member; the plan may be out of date by the time they are made."""
     host_states = await _look_at(ctx, members)
-    found = {each: member_changes(each, ctx.design.parts[each], host_states[each.host], {}) for each in members}
-    return {member: changes for member, changes in found.items() if changes}
+    by_member = {
+        member: member_changes(member, ctx.design.parts[member], host_states[member.host], {}) for member in members
+    }
+    return {member: changes for member, changes in by_member.items() if changes}
 
 
 async def _look_at(ctx: RunContext, members: tuple[Member, ...]) -> dict[str, HostState]:
@@ -161,7 +169,7 @@ async def _look_at(ctx: RunContext, members: tuple[Member, ...]) -> dict[str, Ho
 
 
 def done_once(design: Design, members: Iterable[Member], changes: Mapping[Member, Iterable[Change]]) -> Done:
-    """Return what was done once for all members of a component: one of them has it behind it."""
+    """Return the Once parts that have already run: at least one member of the component has no change for them."""
     return {
         (member.component, key_of(part))
         for member in members
@@ -171,46 +179,48 @@ def done_once(design: Design, members: Iterable[Member], changes: Mapping[Member
 
 
 def once_parts(design: Design, changes: Mapping[Member, Iterable[Change]], done: Done) -> dict[Member, list[Once]]:
-    """Return what is left to do once for all members of a component, by the first of them that can."""
-    first: dict[str, Member] = {}
-    found: dict[Member, list[Once]] = {}
+    """Return the Once parts that still have to run, assigned to the first member of each component that can."""
+    first_member: dict[str, Member] = {}
+    pending: dict[Member, list[Once]] = {}
     for member in sorted(changes):
         keys = {change.key for change in changes[member]}
-        own = [part for part in design.parts[member] if isinstance(part, Once) and key_of(part) in keys]
-        left = [part for part in own if (member.component, key_of(part)) not in done]
-        if left and first.setdefault(member.component, member) == member:
-            found[member] = left
-    return found
+        changed = [part for part in design.parts[member] if isinstance(part, Once) and key_of(part) in keys]
+        remaining = [part for part in changed if (member.component, key_of(part)) not in done]
+        if remaining and first_member.setdefault(member.component, member) == member:
+            pending[member] = remaining
+    return pending
 
 
 async def _do_once(
-    ctx: RunContext, first: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
+    ctx: RunContext, pending_once: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
 ) -> None:
-    """Do what is done once, before anybody changes. Who does it stays in use, and none of its units changes."""
-    keys = {(member, change.key) for member in first for change in changes[member]}
+    """Run Once parts before any member changes. The member that runs them stays in use, with its units untouched."""
+    keys = {(member, change.key) for member in pending_once for change in changes[member]}
     parts = {
-        member: [part for part in ctx.design.parts[member] if (member, key_of(part)) in keys and _is_due(part, own)]
-        for member, own in first.items()
+        member: [
+            part for part in ctx.design.parts[member] if (member, key_of(part)) in keys and _is_due(part, member_once)
+        ]
+        for member, member_once in pending_once.items()
     }
     await act_on_hosts(ctx, _by_host(parts))
-    for member, own in first.items():
-        for part in own:
+    for member, member_once in pending_once.items():
+        for part in member_once:
             await run_once(ctx, member, part)
 
 
-def _is_due(part: Part, before: Iterable[Once]) -> bool:
+def _is_due(part: Part, once_steps: Iterable[Once]) -> bool:
     if isinstance(part, File):
-        return not part.unit or any(part.path in each.reads for each in before)
+        return not part.unit or any(part.path in step.reads for step in once_steps)
     return isinstance(part, (User, Directory))
 
 
 def due(design: Design, member: Member, changes: tuple[Change, ...]) -> tuple[Change, ...]:
-    """Return what of a member's changes comes first: a step that interrupts waits for all others.
+    """Return the changes of a member that are due now; a step that interrupts waits for all other changes.
 
-    They may make it needless, or harmless: a parameter that keeps a server from starting is put right first.
+    Those may make the step unnecessary or harmless, for example by fixing a parameter that prevents a start.
     """
-    last = {key_of(part) for part in design.parts[member] if _is_interrupting(part)}
-    return tuple(change for change in changes if change.key not in last) or changes
+    deferred_keys = {key_of(part) for part in design.parts[member] if _is_interrupting(part)}
+    return tuple(change for change in changes if change.key not in deferred_keys) or changes
 
 
 def _is_interrupting(part: Part) -> bool:
@@ -223,7 +233,7 @@ def split(
     changes: Mapping[Member, tuple[Change, ...]],
     readings: Mapping[Member, Reading],
 ) -> tuple[tuple[Member, ...], tuple[Member, ...]]:
-    """Decide what is done together, as it interrupts nobody, and what one by one, the leader last."""
+    """Split members into two groups: changed together without interruption, and one by one with the leader last."""
     touched = [member for member in members if member in changes]
     alone = {member for member in touched if _interrupts(changes[member]) and _serving(member, readings)}
     together = tuple(member for member in touched if member not in alone)
@@ -231,7 +241,7 @@ def split(
 
 
 def _turn(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
-    """Return when it is a member's turn: a leader comes last, and who is in the middle of something late."""
+    """Return the sort key for the order of changes: idle members, then busy ones, then the leader."""
     return leads(design, member, readings), member in readings and bool(readings[member].busy), member
 
 
@@ -240,7 +250,7 @@ def _interrupts(changes: Iterable[Change]) -> bool:
 
 
 def _serving(member: Member, readings: Mapping[Member, Reading]) -> bool:
-    # One of which nothing is known may serve: it is changed alone.
+    # A member in an unknown state may be serving, so it is changed alone.
     return member in readings and readings[member].state is not State.DOWN
 
 
@@ -249,21 +259,21 @@ async def _change_together(
 ) -> None:
     ctx.say(f"changing {', '.join(member.name for member in members)}")
     parts = {member: _parts_to_act(ctx.design, member, changes[member]) for member in members}
-    # A step may speak for all members: none begins before every host has accepted its files.
-    for last in (False, True):
-        own = {
-            member: [part for part in each if (isinstance(part, Step) and not part.ahead) is last]
-            for member, each in parts.items()
+    # A step may affect all members, so steps run only after every host has accepted its files.
+    for is_step_pass in (False, True):
+        selected = {
+            member: [part for part in member_parts if (isinstance(part, Step) and not part.ahead) is is_step_pass]
+            for member, member_parts in parts.items()
         }
-        await act_on_hosts(ctx, _by_host(own), {} if last else restarts(changes))
+        await act_on_hosts(ctx, _by_host(selected), {} if is_step_pass else restarts(changes))
 
 
 async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
     await let_finish(ctx, member)
     ctx.say(f"changing {member.name}")
-    wanted = await standbys(ctx, member.component)
+    standby_count = await standbys(ctx, member.component)
     if await switch_over(ctx, member):
-        await wait_for_standbys(ctx, member.component, wanted)
+        await wait_for_standbys(ctx, member.component, standby_count)
     async with drained(ctx, member):
         parts = _parts_to_act(ctx.design, member, changes)
         try:
@@ -273,18 +283,18 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
                 await _put_back_untouched(ctx, member, changes)
             raise
         if await gate.needs_steps(ctx, member):
-            # Its change has made a step due that `due` puts off, such as a restart for a parameter just shared.
+            # The change needs a step that `due` defers, such as a restart for a parameter that was just shared.
             steps = [part for part in ctx.design.parts[member] if _is_interrupting(part)]
             await act_on_hosts(ctx, _by_host({member: steps}))
             # A step that has to wait for the other site comes back in the next round.
             await wait_for(ctx, (member,), gate.recovering)
-    await wait_for_standbys(ctx, member.component, wanted)
+    await wait_for_standbys(ctx, member.component, standby_count)
 
 
 async def _put_back_untouched(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
-    """Put a member back into use that has refused its changes, and runs as before. Raises RunError."""
-    left = {change.key for change in (await stage_changes(ctx, (member,))).get(member, ())}
-    untouched = all(change.key in left for change in changes if _interrupts([change]))
+    """Undrain a member if it rejected its changes and is still healthy. Raises RunError."""
+    remaining_keys = {change.key for change in (await stage_changes(ctx, (member,))).get(member, ())}
+    untouched = all(change.key in remaining_keys for change in changes if _interrupts([change]))
     if untouched and not gate.unhealthy(await observe_only(ctx, (member,))):
         await put_back(ctx, member)
 
@@ -293,23 +303,23 @@ async def restart(ctx: RunContext, component: str) -> None:
     """Restart all units of a component, one member after the other, the leader last. Raises RunError."""
     members = _members(ctx, (component,))
     readings = await observe_only(ctx, members)
-    for member in sorted(members, key=lambda each: _turn(ctx.design, each, readings)):
+    for member in sorted(members, key=lambda member: _turn(ctx.design, member, readings)):
         units = [part for part in ctx.design.parts[member] if isinstance(part, Unit) and part.running]
         changes = [Change(member, key_of(unit), "~", Effect.RESTART, "asked for") for unit in units]
         await _change_alone(ctx, member, changes)
 
 
 def restarts(changes: Mapping[Member, Iterable[Change]]) -> dict[Member, list[str]]:
-    """Return the units that are restarted for their own sake, not because a file of ours changes."""
+    """Return, by member, the units whose restart is a change of its own, not the result of a changed file."""
     units = {
-        member: [each.key for each in own if each.key.startswith("unit:") and _interrupts([each])]
-        for member, own in changes.items()
+        member: [change.key for change in pending if change.key.startswith("unit:") and _interrupts([change])]
+        for member, pending in changes.items()
     }
     return {member: [key.removeprefix("unit:") for key in keys] for member, keys in units.items()}
 
 
 def _parts_to_act(design: Design, member: Member, changes: Iterable[Change]) -> list[Part]:
-    """Return what is sent, in the design's order; steps that interrupt nobody look themselves if they are due."""
+    """Return the parts to send, in design order. Non-interrupting steps always go: they check if they are due."""
     keys = {change.key for change in changes}
     return [
         part
@@ -319,7 +329,7 @@ def _parts_to_act(design: Design, member: Member, changes: Iterable[Change]) -> 
 
 
 async def switch_over(ctx: RunContext, member: Member) -> bool:
-    """Move the leading role away from a member if it has it; return whether it had. Raises RunError."""
+    """Switch over from a member if it is the leader, and return whether it was. Raises RunError."""
     component = ctx.design.components[member.component]
     if component.leading.switchover is None or len(ctx.design.contexts[member].peers) < 2:
         return False
@@ -329,13 +339,17 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
 
 
 async def _finish(ctx: RunContext, plan: Plan) -> None:
-    """Remove what the design gave up, and write the design's digest into every ledger."""
+    """Remove files and units that the design no longer has, and write the design's digest into every ledger."""
 
     def request(host: str) -> dict[str, Any]:
-        gone = [each.key.partition(":") for each in plan.changes if each.action == "-" and each.member.host == host]
+        removed = [
+            change.key.partition(":")
+            for change in plan.changes
+            if change.action == "-" and change.member.host == host
+        ]
         return {
-            "remove": [name for kind, _, name in gone if kind == "file"],
-            "stop": [name for kind, _, name in gone if kind == "unit"],
+            "remove": [name for kind, _, name in removed if kind == "file"],
+            "stop": [name for kind, _, name in removed if kind == "unit"],
             "design": ctx.design.digest,
         }
 

@@ -1,4 +1,4 @@
-"""What an outage was: where it began, what followed from it, and what customers noticed, from log lines alone."""
+"""Diagnose an outage from log lines alone: its cause, its consequences, and what customers noticed."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -9,12 +9,12 @@ from itertools import pairwise
 from holdfast.model.diagnosis import Diagnosis, Event, Rank, Symptom
 from holdfast.model.logs import LogLine
 
-# What follows within so long belongs to the same outage. A machine or process that fails or is silent after a shorter
-# pause begins another one: that is told at once.
+# Events within the first gap belong to one outage. A machine or process that fails or falls silent begins a new
+# outage after the shorter gap already, because such failures are logged at once.
 APART, NEW_CAUSE_AFTER = timedelta(seconds=60), timedelta(seconds=15)
-# A host that writes nothing for so long while others cannot hear it stands still; one that writes is cut off.
+# An unreachable host that logs nothing for this long is frozen; if it keeps logging, its network has failed.
 STILL = timedelta(seconds=6)
-# The first words of a journal after a start, and the last before an orderly end.
+# The journal's first message after a boot, and its last one before a clean shutdown.
 STARTED, STOPPED = "Journal started", "Journal stopped"
 CUT_OFF = "{host} kept running but could not reach the other hosts: its network failed"
 STOOD_STILL = "{host} stood still for {seconds} s and went on"
@@ -25,7 +25,7 @@ SILENT = "{host} has been silent since: it is off or unreachable"
 
 @dataclass(frozen=True, slots=True)
 class Reported:
-    """An event, how near it is to a cause, and the hosts whose lines tell it."""
+    """An event, its rank as a possible cause, and the hosts that logged it."""
 
     rank: Rank
     event: Event
@@ -33,111 +33,119 @@ class Reported:
 
 
 def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near: datetime) -> Diagnosis:
-    """Return what the outage nearest to a moment was; one without a first event when these lines tell of none.
+    """Diagnose the outage nearest to the time ``near``. The result has no first event if the lines show no outage.
 
-    It began with the symptom that is nearest to a cause: a machine before a process, a process before silence.
+    The cause is the symptom with the lowest rank: a machine before a process, a process before silence.
     """
-    outages = _outages(sorted(_events(sorted(lines), symptoms), key=lambda each: each.event.at))
+    outages = _outages(sorted(_events(sorted(lines), symptoms), key=lambda report: report.event.at))
     if not outages:
         return Diagnosis(None)
-    begun, found = min(outages, key=lambda outage: abs(outage[0].event.at - near))
-    left = [each for each in found if each is not begun and not _is_explained(each, begun)]
+    cause, reports = min(outages, key=lambda outage: abs(outage[0].event.at - near))
+    others = [report for report in reports if report is not cause and not _is_explained(report, cause)]
     return Diagnosis(
-        begun.event,
-        tuple(each.event for each in left if each.rank < Rank.SILENCE),
-        tuple(each.event for each in left if each.rank >= Rank.SILENCE and each.rank is not Rank.NOTICED),
-        tuple(each.event for each in found if each.rank is Rank.NOTICED),
+        cause.event,
+        tuple(report.event for report in others if report.rank < Rank.SILENCE),
+        tuple(report.event for report in others if report.rank >= Rank.SILENCE and report.rank is not Rank.NOTICED),
+        tuple(report.event for report in reports if report.rank is Rank.NOTICED),
     )
 
 
-def _is_explained(each: Reported, begun: Reported) -> bool:
-    """Say whether a machine that is dead or alone accounts for something: it is on it, or known from it only."""
-    host = begun.event.host
-    return begun.rank is Rank.MACHINE and (each.event.host == host or each.reporters <= {host})
+def _is_explained(report: Reported, cause: Reported) -> bool:
+    """Return whether a failed machine explains an event: the event is about it, or only that machine logged it."""
+    host = cause.event.host
+    return cause.rank is Rank.MACHINE and (report.event.host == host or report.reporters <= {host})
 
 
-def _outages(found: list[Reported]) -> list[tuple[Reported, list[Reported]]]:
-    """Return the events between two long pauses that have a cause among them, each time with where they began."""
+def _outages(reports: list[Reported]) -> list[tuple[Reported, list[Reported]]]:
+    """Group events at long pauses, and return (cause, events) for each group that contains a possible cause."""
     groups: list[list[Reported]] = []
-    for part in _parts(found):
-        pause = NEW_CAUSE_AFTER if any(each.rank <= Rank.SILENCE for each in part) else APART
-        if not groups or part[0].event.at - groups[-1][-1].event.at > pause:
+    for burst in _parts(reports):
+        pause = NEW_CAUSE_AFTER if any(report.rank <= Rank.SILENCE for report in burst) else APART
+        if not groups or burst[0].event.at - groups[-1][-1].event.at > pause:
             groups.append([])
-        groups[-1] += part
-    whole = [_merged(own) for own in groups]
-    return [(_beginning(own), own) for own in whole if any(each.rank.begins for each in own)]
+        groups[-1] += burst
+    merged_groups = [_merged(group) for group in groups]
+    return [(_beginning(group), group) for group in merged_groups if any(report.rank.begins for report in group)]
 
 
-def _parts(found: list[Reported]) -> Iterator[list[Reported]]:
-    """Yield the events between two short pauses."""
-    part: list[Reported] = []
-    for each in found:
-        if part and each.event.at - part[-1].event.at > NEW_CAUSE_AFTER:
-            yield part
-            part = []
-        part.append(each)
-    if part:
-        yield part
+def _parts(reports: list[Reported]) -> Iterator[list[Reported]]:
+    """Yield the bursts of events that short pauses separate."""
+    burst: list[Reported] = []
+    for report in reports:
+        if burst and report.event.at - burst[-1].event.at > NEW_CAUSE_AFTER:
+            yield burst
+            burst = []
+        burst.append(report)
+    if burst:
+        yield burst
 
 
-def _merged(found: Iterable[Reported]) -> list[Reported]:
-    """Return each event of an outage once, with how often it was told and by whom."""
+def _merged(reports: Iterable[Reported]) -> list[Reported]:
+    """Return each event of an outage once, with its count and all hosts that logged it."""
     merged: dict[tuple[str, str], Reported] = {}
-    for each in found:
-        former = merged.get((each.event.host, each.event.what), replace(each, event=replace(each.event, times=0)))
+    for report in reports:
+        former = merged.get(
+            (report.event.host, report.event.what), replace(report, event=replace(report.event, times=0))
+        )
         event = replace(former.event, times=former.event.times + 1)
-        merged[event.host, event.what] = Reported(former.rank, event, former.reporters | each.reporters)
+        merged[event.host, event.what] = Reported(former.rank, event, former.reporters | report.reporters)
     return list(merged.values())
 
 
-def _beginning(found: Iterable[Reported]) -> Reported:
-    """Return the event with which an outage began, the nearest to a cause.
+def _beginning(reports: Iterable[Reported]) -> Reported:
+    """Return the event that most likely began an outage.
 
-    A host that hears nobody says so of all others: of machines the one is meant that most others tell of.
+    An isolated host reports all others as unreachable, so within a rank the host that most others report wins.
     """
-    causes = (each for each in found if each.rank.begins)
-    return min(causes, key=lambda each: (each.rank, -len(each.reporters - {each.event.host}), each.event.at))
+    causes = (report for report in reports if report.rank.begins)
+    return min(
+        causes, key=lambda report: (report.rank, -len(report.reporters - {report.event.host}), report.event.at)
+    )
 
 
 def _events(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> Iterator[Reported]:
-    """Yield what each line tells."""
-    # What says most of a line comes first.
-    patterns = [(each, re.compile(each.pattern)) for each in sorted(symptoms, key=lambda each: each.rank)]
-    hosts: dict[str, list[LogLine]] = {}
+    """Yield an event for each line that matches a symptom."""
+    # Try the most informative symptom first.
+    patterns = [
+        (symptom, re.compile(symptom.pattern)) for symptom in sorted(symptoms, key=lambda symptom: symptom.rank)
+    ]
+    lines_by_host: dict[str, list[LogLine]] = {}
     for line in lines:
-        hosts.setdefault(line.host, []).append(line)
+        lines_by_host.setdefault(line.host, []).append(line)
     for line in lines:
         for symptom, pattern in patterns:
             if symptom.unit not in ("", line.unit) or not (match := pattern.search(line.text)):
                 continue
-            own = {name: text for name, text in match.groupdict().items() if text}
-            event = _event(symptom, {"host": line.host, "unit": line.unit} | own, line, hosts)
+            groups = {name: text for name, text in match.groupdict().items() if text}
+            event = _event(symptom, {"host": line.host, "unit": line.unit} | groups, line, lines_by_host)
             if event.what:
                 yield Reported(symptom.rank, event, frozenset({line.host}))
             break
 
 
-def _event(symptom: Symptom, groups: dict[str, str], line: LogLine, hosts: Mapping[str, Sequence[LogLine]]) -> Event:
-    host, at, what = groups["host"], line.at, symptom.what.format(**groups)
+def _event(
+    symptom: Symptom, groups: dict[str, str], line: LogLine, lines_by_host: Mapping[str, Sequence[LogLine]]
+) -> Event:
+    host, at, description = groups["host"], line.at, symptom.what.format(**groups)
     if symptom.is_host:
-        at, what = _fate(host, line.at, hosts.get(host, ()))
-    return Event(at, host, what, symptom.remedy.format(**groups), line.text)
+        at, description = _fate(host, line.at, lines_by_host.get(host, ()))
+    return Event(at, host, description, symptom.remedy.format(**groups), line.text)
 
 
-def _fate(host: str, at: datetime, own: Sequence[LogLine]) -> tuple[datetime, str]:
-    """Return what happened to a host that others could not hear, and when, from its own lines; "" for nothing."""
-    if own and own[0].at >= at and own[0].text.startswith(STARTED):
-        # It was never there before.
+def _fate(host: str, at: datetime, host_lines: Sequence[LogLine]) -> tuple[datetime, str]:
+    """Return when and why a host became unreachable, from its own log lines; the text is "" if nothing failed."""
+    if host_lines and host_lines[0].at >= at and host_lines[0].text.startswith(STARTED):
+        # This is the host's first start.
         return at, ""
-    for before, after in pairwise(own):
+    for before, after in pairwise(host_lines):
         if before.at <= at + STILL and after.at >= at and after.text.startswith(STARTED):
             if before.text.startswith(STOPPED) and after.at - before.at < STILL:
                 # Only the journal was restarted, for new settings.
                 return at, ""
-            words = RESTARTED if before.text.startswith(STOPPED) else LOST_POWER
-            return before.at, words.format(host=host, back=f"{after.at:%H:%M:%S}")
+            template = RESTARTED if before.text.startswith(STOPPED) else LOST_POWER
+            return before.at, template.format(host=host, back=f"{after.at:%H:%M:%S}")
         if before.at <= at <= after.at and after.at - at > STILL:
             return before.at, STOOD_STILL.format(host=host, seconds=round((after.at - before.at).total_seconds()))
-    if not own or own[-1].at <= at + STILL:
-        return own[-1].at if own else at, SILENT.format(host=host)
+    if not host_lines or host_lines[-1].at <= at + STILL:
+        return host_lines[-1].at if host_lines else at, SILENT.format(host=host)
     return at, CUT_OFF.format(host=host)

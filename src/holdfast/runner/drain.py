@@ -1,4 +1,4 @@
-"""Draining: clients stop using a member before it is touched, and use it again afterwards."""
+"""Drain a member, so that clients stop using it before it is changed, and undrain it afterwards."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -20,41 +20,45 @@ COMMAND_TIMEOUT_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Drainer:
-    """A client that can take a member out of use and put it back."""
+    """A client that can drain and undrain a member, with the commands for both."""
 
     client: Member
     drain: Drain
 
 
 def drainers(ctx: RunContext, member: Member) -> tuple[Drainer, ...]:
-    """Return every reachable client that can take a member out of use."""
-    found: list[Drainer] = []
+    """Return every reachable client that can drain a member."""
+    clients: list[Drainer] = []
     for binding in ctx.design.bindings:
-        make = ctx.design.components[binding.client.component].drain
-        if binding.server == member and make is not None and binding.client.host in ctx.fleet.wires:
-            drain = make(ctx.design.contexts[binding.client], member)
-            found += [Drainer(binding.client, drain)] if drain else []
-    return tuple(dict.fromkeys(found))
+        make_drain = ctx.design.components[binding.client.component].drain
+        if binding.server == member and make_drain is not None and binding.client.host in ctx.fleet.wires:
+            drain = make_drain(ctx.design.contexts[binding.client], member)
+            clients += [Drainer(binding.client, drain)] if drain else []
+    return tuple(dict.fromkeys(clients))
 
 
 async def take_out(ctx: RunContext, member: Member) -> None:
-    """Have all clients stop using a member. Raises RunError."""
-    found = drainers(ctx, member)
-    if found:
+    """Make all clients stop using a member. Raises RunError."""
+    clients = drainers(ctx, member)
+    if clients:
         ctx.say(f"draining {member.name}")
-        await asyncio.gather(*(ctx.fleet.run(each.client.host, each.drain.out, COMMAND_TIMEOUT_S) for each in found))
-        await asyncio.sleep(max(each.drain.settle_s for each in found))
+        await asyncio.gather(
+            *(ctx.fleet.run(drainer.client.host, drainer.drain.out, COMMAND_TIMEOUT_S) for drainer in clients)
+        )
+        await asyncio.sleep(max(drainer.drain.settle_s for drainer in clients))
 
 
 async def put_back(ctx: RunContext, member: Member) -> None:
-    """Have all clients use a member again. Raises RunError."""
-    found = drainers(ctx, member)
-    await asyncio.gather(*(ctx.fleet.run(each.client.host, each.drain.back, COMMAND_TIMEOUT_S) for each in found))
+    """Make all clients use a member again. Raises RunError."""
+    clients = drainers(ctx, member)
+    await asyncio.gather(
+        *(ctx.fleet.run(drainer.client.host, drainer.drain.back, COMMAND_TIMEOUT_S) for drainer in clients)
+    )
 
 
 @asynccontextmanager
 async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
-    """Keep a member out of use for a while; it stays out when it did not become healthy. Raises RunError."""
+    """Drain a member for the duration of a block; it stays drained if the block fails. Raises RunError."""
     await take_out(ctx, member)
     async with AsyncExitStack() as stack:
         for user in folder_users(ctx.design, member):
@@ -64,24 +68,24 @@ async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
 
 
 def folder_users(design: Design, member: Member) -> tuple[Member, ...]:
-    """Return the members that lose a shared folder while this one, which mounts it, restarts."""
-    mounts = (each for each in design.bindings if isinstance(each.offer.terms, SharedFolderTerms))
-    return tuple(dict.fromkeys(each.client for each in mounts if each.server == member))
+    """Return the members that lose a shared folder while ``member``, which mounts the folder, restarts."""
+    mounts = (binding for binding in design.bindings if isinstance(binding.offer.terms, SharedFolderTerms))
+    return tuple(dict.fromkeys(binding.client for binding in mounts if binding.server == member))
 
 
 @asynccontextmanager
 async def _spared(ctx: RunContext, member: Member) -> AsyncIterator[None]:
-    """Keep a member that does not change out of use, if another one can do its work.
+    """Drain a member that is not itself being changed, provided that a healthy peer can do its work.
 
-    Failures are ignored: a new edge host cannot drain yet, and a drain that stays shows in the status and expires.
+    Failures are ignored: a new edge host cannot drain yet, and a leftover drain shows in the status and expires.
     """
     peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
-    readings = await observe_only(ctx, tuple(each for each in peers if each != member and drainers(ctx, each)))
-    stand_in = next((each for each, reading in readings.items() if reading.state is State.OK), None)
+    readings = await observe_only(ctx, tuple(peer for peer in peers if peer != member and drainers(ctx, peer)))
+    stand_in = next((peer for peer, reading in readings.items() if reading.state is State.OK), None)
     try:
         if stand_in:
             with suppress(RunError):
-                # A command that was killed may have left it drained.
+                # A killed command may have left the stand-in drained.
                 await put_back(ctx, stand_in)
                 await take_out(ctx, member)
         yield
@@ -92,11 +96,11 @@ async def _spared(ctx: RunContext, member: Member) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def servers_drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
-    """Have the servers behind a member let go of their clients for a while. Raises RunError."""
+    """Drain the servers that a member uses on its own host, for the duration of a block. Raises RunError."""
     design = ctx.design
-    servers = (each.server for each in design.contexts[member].bindings if each.server.host == member.host)
-    found = (design.components[each.component].drain_host(design.contexts[each]) for each in servers)
-    drains = [drain for drain in found if drain]
+    servers = (binding.server for binding in design.contexts[member].bindings if binding.server.host == member.host)
+    candidates = (design.components[server.component].drain_host(design.contexts[server]) for server in servers)
+    drains = [drain for drain in candidates if drain]
     for drain in drains:
         await ctx.fleet.run(member.host, drain.out, COMMAND_TIMEOUT_S)
         await asyncio.sleep(drain.settle_s)

@@ -1,4 +1,4 @@
-"""The ways in which work on a cluster fails."""
+"""Errors raised by operations on a cluster."""
 
 from holdfast.model.errors import Exit, KnownError
 
@@ -12,6 +12,6 @@ class GateError(RunError):
 
 
 class UnreachableError(RunError):
-    """Hosts do not answer, so nothing was begun; the message says which and why."""
+    """Hosts are unreachable, so nothing was started; the message names them and the reasons."""
 
     exit = Exit.DEGRADED

@@ -1,4 +1,4 @@
-"""All servers of a cluster at once."""
+"""Connect to all servers of a cluster and query them in parallel."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
@@ -30,7 +30,7 @@ Connect = Callable[[str], Awaitable[Wire]]
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """Open wires by host, and the hosts that could not be reached with the reason."""
+    """The open connections by host, and the unreachable hosts with the reasons."""
 
     wires: dict[str, Wire]
     unreachable: Mapping[str, str]
@@ -42,9 +42,9 @@ class Fleet:
 
     async def run(self, host: str, argv: tuple[str, ...], timeout_s: float) -> None:
         """Run a command on a host. Raises RunError with its output when it fails."""
-        done = await self.wires[host].run(argv, timeout_s=timeout_s)
-        if done.exit_code:
-            raise RunError(f"{host}: {' '.join(argv)}: {(done.stderr or done.stdout).strip()}")
+        result = await self.wires[host].run(argv, timeout_s=timeout_s)
+        if result.exit_code:
+            raise RunError(f"{host}: {' '.join(argv)}: {(result.stderr or result.stdout).strip()}")
 
 
 @asynccontextmanager
@@ -60,7 +60,7 @@ async def connected(design: Design, connect: Connect, without: frozenset[str] = 
 
 
 async def each_host(fleet: Fleet, work: Callable[[str, Wire], Awaitable[T]]) -> tuple[dict[str, T], dict[str, str]]:
-    """Do something on all reachable hosts in parallel; return the answers, and the reasons of failures, by host."""
+    """Run ``work`` on all reachable hosts in parallel; return the results and the failure reasons, both by host."""
     return await _gather({host: work(host, wire) for host, wire in fleet.wires.items()})
 
 
@@ -80,50 +80,50 @@ async def _gather(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[
 async def look(
     design: Design, fleet: Fleet, values: Mapping[str, str], only: frozenset[Member] | None = None
 ) -> tuple[dict[str, HostState], dict[str, str]]:
-    """Look at the parts of all members (or ``only`` some) on every host: one round trip each."""
+    """Return the state of all members' parts (or ``only`` some) and the failures, by host; one round trip each."""
 
-    async def one(host: str, wire: Wire) -> HostState:
+    async def look_at_host(host: str, wire: Wire) -> HostState:
         members = _those(design, host, only)
         parts = [to_look(part, values) for member in members for part in design.parts[member] if is_on_servers(part)]
-        # Others' services matter before anything is changed; afterwards what runs is ours.
-        wanted = {"wanted": claims(design, host)} if only is None else {"partial": True}
+        # Foreign services matter only before the first change; afterwards the running services are Holdfast's.
+        scope = {"wanted": claims(design, host)} if only is None else {"partial": True}
         try:
-            answer = await agent.ask(wire, "look", {"parts": parts} | wanted)
+            answer = await agent.ask(wire, "look", {"parts": parts} | scope)
         except (WireError, AskError):
             await explain_failure(host, wire)
             raise
         return HostState(answer["states"], answer["extra"], answer["ledger"], tuple(answer["foreign"]))
 
-    host_states, failures = await each_host(fleet, one)
+    host_states, failures = await each_host(fleet, look_at_host)
     return host_states, {**fleet.unreachable, **failures}
 
 
 def claims(design: Design, host: str) -> Data:
-    """Return the units and TCP ports of a host that the engines of a design want for themselves, by member."""
+    """Return the units and TCP ports that the design's engines need on a host, each with the member's name."""
     engines = [member for member in design.on(host) if not design.components[member.component].system]
-    units = {part.name: each.name for each in engines for part in design.parts[each] if isinstance(part, Unit)}
+    units = {part.name: member.name for member in engines for part in design.parts[member] if isinstance(part, Unit)}
     ports: dict[str, str] = {}
     for member in engines:
         declared = design.declarations[member]
-        own = [offer.port for offer in declared.offers]
-        own += [peer.port for peer in declared.peers if peer.protocol == "tcp"]
-        ports |= {str(port): member.name for port in own}
+        member_ports = [offer.port for offer in declared.offers]
+        member_ports += [peer.port for peer in declared.peers if peer.protocol == "tcp"]
+        ports |= {str(port): member.name for port in member_ports}
     return {"units": units, "ports": ports}
 
 
 async def observe(design: Design, fleet: Fleet, only: frozenset[Member] | None = None) -> dict[Member, Reading]:
     """Return the reading of all members (or ``only`` some); members of hosts that do not answer are down.
 
-    Only what is asked for is probed: probes take processor time of the servers that are looked at. They get more
-    time than in a `survey`, as something will be decided by what they say.
+    Only the requested members are probed, because probes cost the servers CPU time. Their timeouts are longer than
+    in a `survey`, because decisions depend on the results.
     """
 
-    async def one(host: str, wire: Wire) -> dict[Member, Reading]:
+    async def observe_host(host: str, wire: Wire) -> dict[Member, Reading]:
         members = _those(design, host, only)
         answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members, RETRY_TIMEOUT_FACTOR)})
         return readings_of(design, members, answer)
 
-    answers, failures = await each_host(fleet, one)
+    answers, failures = await each_host(fleet, observe_host)
     return _and_silent(design, fleet, answers.values(), failures, only)
 
 
@@ -134,41 +134,43 @@ def _and_silent(
     failures: Mapping[str, str],
     only: frozenset[Member] | None = None,
 ) -> dict[Member, Reading]:
-    readings = {member: reading for each in answers for member, reading in each.items()}
+    readings = {member: reading for answer in answers for member, reading in answer.items()}
     for host, reason in {**fleet.unreachable, **failures}.items():
         readings |= unreachable(_those(design, host, only), reason)
     return readings
 
 
 async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
-    """Return the reading of all members as `observe` does, and what no probe notices: their units and releases."""
+    """Return the readings of all members like `observe`, and also check their units and releases."""
     in_use: dict[tuple[Member, str], bool] = {}
 
-    async def one(host: str, wire: Wire) -> dict[Member, Reading]:
+    async def survey_host(host: str, wire: Wire) -> dict[Member, Reading]:
         members = design.on(host)
-        units = {each: read_at_start(design.parts[each]) for each in members}
-        packages = {unit: names for own in units.values() for unit, names in own.items()}
-        archives = [(each, part) for each in members for part in design.parts[each] if isinstance(part, Archive)]
+        units = {member: read_at_start(design.parts[member]) for member in members}
+        packages = {unit: names for member_units in units.values() for unit, names in member_units.items()}
+        archives = [
+            (member, part) for member in members for part in design.parts[member] if isinstance(part, Archive)
+        ]
         request: Data = {"probes": probes_to_run(design, members), "packages": packages}
         request["archives"] = {part.path: part.beside for _, part in archives}
         answer = await agent.ask(wire, "survey", request)
-        found = readings_of(design, members, answer["probes"])
-        for member, own in units.items():
-            if own.keys() & answer["outdated"].keys():
-                found[member] = warned(found[member], Code.RESTART_NEEDED, OUTDATED)
-            idle = [name for name in own if name in answer["idle"]]
-            if idle and found[member].state is State.OK:
-                # No customer may have noticed yet: a timer, for instance.
-                found[member] = replace(found[member], state=State.DEGRADED, reason=f"{idle[0]} does not run")
-            if own and "unanswered" in answer and found[member].state is State.OK:
-                found[member] = replace(found[member], state=State.UNKNOWN, reason=answer["unanswered"])
+        readings = readings_of(design, members, answer["probes"])
+        for member, member_units in units.items():
+            if member_units.keys() & answer["outdated"].keys():
+                readings[member] = warned(readings[member], Code.RESTART_NEEDED, OUTDATED)
+            idle = [name for name in member_units if name in answer["idle"]]
+            if idle and readings[member].state is State.OK:
+                # The probes can pass although a unit is stopped: a timer, for instance.
+                readings[member] = replace(readings[member], state=State.DEGRADED, reason=f"{idle[0]} does not run")
+            if member_units and "unanswered" in answer and readings[member].state is State.OK:
+                readings[member] = replace(readings[member], state=State.UNKNOWN, reason=answer["unanswered"])
         for member, part in archives:
             state = answer["archives"].get(part.path, {})
-            found[member] = with_release(found[member], part.path, state)
+            readings[member] = with_release(readings[member], part.path, state)
             in_use[member, part.path] = state.get("in_use", True)
-        return found
+        return readings
 
-    answers, failures = await each_host(fleet, one)
+    answers, failures = await each_host(fleet, survey_host)
     return with_outdated(_and_silent(design, fleet, answers.values(), failures), in_use)
 
 
@@ -191,7 +193,7 @@ def with_outdated(readings: dict[Member, Reading], in_use: dict[tuple[Member, st
 
 
 def with_release(reading: Reading, path: str, state: Data) -> Reading:
-    """Return a reading with what a server says of the files of a release: no probe opens them all."""
+    """Add the server's check of a release's files to a reading; no probe reads all of those files."""
     if state.get("unchecked"):
         return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNCHECKED})
     if not state.get("live"):
@@ -202,36 +204,46 @@ def with_release(reading: Reading, path: str, state: Data) -> Reading:
 
 
 async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str = "") -> tuple[Backups, ...]:
-    """Return what all members together know of backups; a database is called like its layer."""
+    """Return the backups that all members report, merged; each database is named after its layer."""
 
-    async def one(host: str, wire: Wire) -> tuple[Backups, ...]:
+    async def list_on_host(host: str, wire: Wire) -> tuple[Backups, ...]:
         questions = _inventories(design, host, thorough, folder)
-        # Side by side: a dead repository takes its time.
-        said = await asyncio.gather(*(wire.run(each.argv, timeout_s=each.timeout_s) for each in questions))
-        return tuple(one for each, output in zip(questions, said, strict=True) for one in each.read(output))
+        # In parallel, because an unreachable repository is slow to fail.
+        outputs = await asyncio.gather(
+            *(wire.run(question.argv, timeout_s=question.timeout_s) for question in questions)
+        )
+        return tuple(
+            backups for question, output in zip(questions, outputs, strict=True) for backups in question.read(output)
+        )
 
-    answers, _ = await each_host(fleet, one)
-    if thorough and any(each.is_cut for answer in answers.values() for each in answer):
+    answers, _ = await each_host(fleet, list_on_host)
+    if thorough and any(backups.is_cut for answer in answers.values() for backups in answer):
         # One member may have listed a gap while another one was filling it.
-        answers, _ = await each_host(fleet, one)
-    return tuple(replace(each, database=_layer(design, each.database)) for each in merged(tuple(answers.values())))
+        answers, _ = await each_host(fleet, list_on_host)
+    return tuple(
+        replace(backups, database=_layer(design, backups.database)) for backups in merged(tuple(answers.values()))
+    )
 
 
-def unlisted(design: Design, without: frozenset[str], found: Iterable[Backups]) -> list[str]:
-    """Return the databases and files that `list_backups` should have named: never saved, or their listing failed."""
-    return sorted(expected_backups(design, without) - {each.database for each in found})
+def unlisted(design: Design, without: frozenset[str], listed: Iterable[Backups]) -> list[str]:
+    """Return the databases and files missing from `list_backups`: never backed up, or their listing failed."""
+    return sorted(expected_backups(design, without) - {backups.database for backups in listed})
 
 
 def expected_backups(design: Design, without: frozenset[str]) -> set[str]:
     """Return the databases and files that are to be backed up, as `list_backups` names them."""
-    hosts = {each.name for each in design.spec.hosts} - without
-    asked = (each for host in hosts for each in _inventories(design, host))
-    return {_layer(design, name) for each in asked for name in each.expected}
+    hosts = {host.name for host in design.spec.hosts} - without
+    inventories = (inventory for host in hosts for inventory in _inventories(design, host))
+    return {_layer(design, name) for inventory in inventories for name in inventory.expected}
 
 
 def _inventories(design: Design, host: str, thorough: bool = False, folder: str = "") -> list[Inventory]:
-    able = ((member, design.components[member.component].backups.inventory) for member in design.on(host))
-    return [ask(design.contexts[member], thorough, folder) for member, ask in able if ask]
+    factories = ((member, design.components[member.component].backups.inventory) for member in design.on(host))
+    return [
+        make_inventory(design.contexts[member], thorough, folder)
+        for member, make_inventory in factories
+        if make_inventory
+    ]
 
 
 def _layer(design: Design, database: str) -> str:
@@ -239,10 +251,12 @@ def _layer(design: Design, database: str) -> str:
 
 
 def read_at_start(parts: Iterable[Part]) -> dict[str, list[str]]:
-    """Return every unit that shall run, with the packages that it reads only when it starts."""
-    own = tuple(parts)
-    units = (part.name for part in own if isinstance(part, Unit) and part.running)
-    return {name: [part.name for part in own if isinstance(part, Package) and part.unit == name] for name in units}
+    """Return every unit that should run, with the packages that it reads only when it starts."""
+    all_parts = tuple(parts)
+    units = (part.name for part in all_parts if isinstance(part, Unit) and part.running)
+    return {
+        name: [part.name for part in all_parts if isinstance(part, Package) and part.unit == name] for name in units
+    }
 
 
 def _those(design: Design, host: str, only: frozenset[Member] | None) -> tuple[Member, ...]:
@@ -261,7 +275,7 @@ def _probes_of_all(design: Design, members: Iterable[Member]) -> dict[str, tuple
 
 
 def probes_to_run(design: Design, members: Iterable[Member], factor: int = 1) -> list[Data]:
-    """Return the probes of a host's members as they travel, with their timeouts multiplied by ``factor``."""
+    """Return the probes of a host's members as request data, with their timeouts multiplied by ``factor``."""
     return [
         {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * factor}
         for key, (_, probe) in _probes_of_all(design, members).items()
@@ -269,9 +283,9 @@ def probes_to_run(design: Design, members: Iterable[Member], factor: int = 1) ->
 
 
 def readings_of(design: Design, members: tuple[Member, ...], outputs: Mapping[str, Data]) -> dict[Member, Reading]:
-    """Return the readings of a host's members from what their `probes_to_run` answered there."""
-    found: dict[Member, list[Reading]] = {}
+    """Return the readings of a host's members, given the outputs of their `probes_to_run`."""
+    by_member: dict[Member, list[Reading]] = {}
     for key, (member, probe) in _probes_of_all(design, members).items():
-        found.setdefault(member, []).append(reading_of(probe, Output(**outputs[key])))
-    silent = {member: Reading(State.OK) for member in members if member not in found}
-    return silent | {member: worst(tuple(readings)) for member, readings in found.items()}
+        by_member.setdefault(member, []).append(reading_of(probe, Output(**outputs[key])))
+    unprobed = {member: Reading(State.OK) for member in members if member not in by_member}
+    return unprobed | {member: worst(tuple(readings)) for member, readings in by_member.items()}

@@ -1,4 +1,4 @@
-"""Gates: waiting until members are healthy, saying all the time what is waited for."""
+"""Health gates: wait until members are healthy, and keep reporting the reason for the wait."""
 
 import asyncio
 import time
@@ -23,12 +23,12 @@ from holdfast.runner.log_excerpts import JournalLine, failure_line
 from holdfast.runner.plan import redacted
 from holdfast.wire.base import WireError
 
-# How long a changed member may be unhealthy without progress, unless `--timeout` says otherwise: in general, where
-# only running services are restarted or a leader moves, and in a switch to the other site.
+# How long a changed member may be unhealthy without progress, unless `--timeout` is given: in general, for a plain
+# restart or a switchover, and for a switch to the other site.
 TIMEOUT_S, RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 180.0, 60.0, 120.0
-# Most members are back within a second or two, so at first a gate asks more often.
+# Most members are back within a second or two, so a gate polls more often at first.
 PAUSE_S, FIRST_PAUSE_S, FIRST_S = 0.5, 0.1, 2.0
-# Of a member that stays sick: the journal lines that are shown, those searched for an error, and the length of each.
+# For a member that stays unhealthy: how many journal lines are shown, how many searched, and their maximum length.
 LAST_LINES, SEARCHED_LINES, LINE_LENGTH = 12, 1000, 500
 
 
@@ -38,22 +38,22 @@ def unhealthy(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
 
 
 def awaits_apply(reading: Reading) -> bool:
-    """Return whether a member runs, and will not get healthy by waiting."""
+    """Return whether a member is running but needs an apply to become healthy."""
     return reading.state is State.DEGRADED and reading.remedy == APPLY
 
 
 def recovering(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-    """Return the members that are not healthy, and may get so by themselves."""
+    """Return the unhealthy members that may recover by themselves."""
     return tuple(member for member in unhealthy(readings) if not awaits_apply(readings[member]))
 
 
 def lasting(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-    """Return the members that get all of their data."""
+    """Return the members that are receiving a full copy of their data."""
     return tuple(member for member, reading in readings.items() if reading.lasting)
 
 
 def in_roles(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
-    """Return the members that have one of some roles."""
+    """Return the members that have one of the given roles."""
     return tuple(member for member, reading in readings.items() if reading.role in roles)
 
 
@@ -63,7 +63,7 @@ def leads(design: Design, member: Member, readings: Mapping[Member, Reading]) ->
 
 
 def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
-    """Raise UnreachableError when one of the members of a component may lead unseen."""
+    """Raise UnreachableError if no member reports a leading role, and one whose probe timed out may have it."""
     if doubted := in_doubt(readings, roles):
         raise UnreachableError(
             f"cannot tell whether {doubted[0].name} leads: {readings[doubted[0]].reason}. "
@@ -76,14 +76,14 @@ async def wait_for(
 ) -> dict[Member, Reading]:
     """Wait until no member is pending. Raises GateError with the reason and the last journal lines.
 
-    Members that no customer depends on hold nobody up: after a moment they are reported and no longer waited for.
-    The timeout begins again whenever a pending member makes progress with its data.
+    Members that no customer depends on do not block: after a short wait they are reported and skipped.
+    The timeout restarts whenever a pending member makes progress with its data.
     """
     watched = tuple(members)
     if not watched:
         return {}
-    begun = time.monotonic()
-    gate_clock, shown = GateClock(ctx.gate_timeout_s, begun), ""
+    started_s = time.monotonic()
+    gate_clock, last_summary = GateClock(ctx.gate_timeout_s, started_s), ""
     while True:
         readings = await observe_only(ctx, watched)
         pending = {member: readings[member] for member in pending_of(readings)}
@@ -98,10 +98,12 @@ async def wait_for(
             return readings
         if gate_clock.is_over:
             raise GateError(await _explain(ctx, pending, gate_clock.failure))
-        words = _words(pending)
-        ctx.tell(Event(f"waiting for {words}  {gate_clock.describe(work)}", {}, words == shown))
-        shown = words
-        await asyncio.sleep(FIRST_PAUSE_S if time.monotonic() - begun < FIRST_S and not lasting(pending) else PAUSE_S)
+        summary = _words(pending)
+        ctx.tell(Event(f"waiting for {summary}  {gate_clock.describe(work)}", {}, summary == last_summary))
+        last_summary = summary
+        await asyncio.sleep(
+            FIRST_PAUSE_S if time.monotonic() - started_s < FIRST_S and not lasting(pending) else PAUSE_S
+        )
 
 
 async def _work_of(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
@@ -123,7 +125,7 @@ def _units(ctx: RunContext, member: Member) -> tuple[str, ...]:
 
 
 def _refuse_lost(fleet: Fleet, awaited: set[str]) -> None:
-    """Waiting for these would be in vain. A new connection would not do either: the lock went with the old one."""
+    """Raise GateError if all awaited hosts are disconnected. Reconnecting would not help: the lock is lost, too."""
     if awaited and all(host in fleet.wires and fleet.wires[host].is_lost() for host in awaited):
         raise GateError(
             f"lost the connection to {', '.join(sorted(awaited))}. "
@@ -137,20 +139,20 @@ async def needs_steps(ctx: RunContext, member: Member) -> bool:
 
 
 async def let_finish(ctx: RunContext, member: Member) -> None:
-    """Wait until a member has finished what a restart would cut off, for as long as it may take."""
-    begun, shown = time.monotonic(), ""
+    """Wait until a member has finished the jobs that a restart would interrupt, or their timeouts have passed."""
+    started_s, last_summary = time.monotonic(), ""
     busy: Mapping[str, float] = {}
     while True:
-        elapsed_s = time.monotonic() - begun
+        elapsed_s = time.monotonic() - started_s
         reading = (await observe_only(ctx, (member,)))[member]
-        # A job has not ended just because nobody told of it in time.
+        # A probe that timed out does not prove that a job has ended.
         busy = {**busy, **reading.busy} if reading.timed_out else reading.busy
-        if not (left := {what: timeout_s for what, timeout_s in busy.items() if timeout_s > elapsed_s}):
+        if not (running_jobs := {job: timeout_s for job, timeout_s in busy.items() if timeout_s > elapsed_s}):
             return
-        words = f"waiting for {', '.join(left)} to finish on {member.host}"
-        text = f"{words}  {elapsed_s:.0f} s / {max(left.values()):.0f} s"
-        ctx.tell(Event(text, {}, words == shown))
-        shown = words
+        summary = f"waiting for {', '.join(running_jobs)} to finish on {member.host}"
+        text = f"{summary}  {elapsed_s:.0f} s / {max(running_jobs.values()):.0f} s"
+        ctx.tell(Event(text, {}, summary == last_summary))
+        last_summary = summary
         await asyncio.sleep(PAUSE_S)
 
 
@@ -160,41 +162,41 @@ async def standbys(ctx: RunContext, component: str) -> int:
     return len(in_roles(await observe_only(ctx, ctx.design.of(component)), roles)) if roles else 0
 
 
-async def wait_for_standbys(ctx: RunContext, component: str, wanted: int) -> None:
-    """Wait until as many members again have a role that the leader relies on. Raises GateError.
+async def wait_for_standbys(ctx: RunContext, component: str, count: int) -> None:
+    """Wait until ``count`` members have a role that the leader relies on again. Raises GateError.
 
-    A replica is healthy before commits may wait for it: interrupting another one then would stop writes.
+    A replica is healthy before it can acknowledge commits; interrupting another one in between would stop writes.
     """
     leading = ctx.design.components[component].leading
 
     def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-        if len(in_roles(readings, leading.standby_roles)) >= wanted:
+        if len(in_roles(readings, leading.standby_roles)) >= count:
             return ()
-        fit = in_roles(readings, leading.standby_roles + leading.roles)
-        return tuple(member for member in readings if member not in fit)
+        in_role = in_roles(readings, leading.standby_roles + leading.roles)
+        return tuple(member for member in readings if member not in in_role)
 
-    if wanted:
+    if count:
         await wait_for(ctx, ctx.design.of(component), pending)
 
 
 async def observe_only(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, Reading]:
-    """Return the readings of some members; nothing else is asked."""
+    """Probe only the given members and return their readings."""
     hosts = {member.host for member in members}
     wires = {host: wire for host, wire in ctx.fleet.wires.items() if host in hosts}
-    gone = {host: ctx.fleet.unreachable.get(host, "no connection") for host in hosts - set(wires)}
-    return await observe(ctx.design, Fleet(wires, gone), frozenset(members))
+    unreachable = {host: ctx.fleet.unreachable.get(host, "no connection") for host in hosts - set(wires)}
+    return await observe(ctx.design, Fleet(wires, unreachable), frozenset(members))
 
 
 async def roles_of(design: Design, fleet: Fleet, members: frozenset[Member]) -> dict[Member, Reading]:
-    """Return the readings of members whose roles matter. Raises UnreachableError when one may lead unseen."""
+    """Return the readings of members whose roles matter. Raises UnreachableError if one may be the leader unseen."""
     readings = await observe(design, fleet, members)
     for name in sorted({member.component for member, reading in readings.items() if reading.timed_out}):
         group, roles = design.of(name), design.components[name].leading.roles
         if roles and len(group) > 1:
-            again = await observe(design, fleet, frozenset(group))
-            if members.intersection(in_doubt(again, roles)):
-                refuse_doubt(again, roles)
-            readings |= {member: again[member] for member in members & again.keys()}
+            group_readings = await observe(design, fleet, frozenset(group))
+            if members.intersection(in_doubt(group_readings, roles)):
+                refuse_doubt(group_readings, roles)
+            readings |= {member: group_readings[member] for member in members & group_readings.keys()}
     return readings
 
 
@@ -209,27 +211,29 @@ def _why(reading: Reading) -> str:
 async def _explain(ctx: RunContext, pending: Mapping[Member, Reading], verdict: str) -> str:
     texts = [f"{verdict}: {_words(pending)}"]
     for member in pending:
-        said = await _journal(ctx, member.host, _units(ctx, member))
-        last = "\n".join(f"{each.at.astimezone():%H:%M:%S} {each.text}" for each in said[-LAST_LINES:]) or "(none)"
-        texts.append(f"last journal lines of {member.name}:\n{last}")
-        # Last, where the eye is: a stack trace has often pushed it out of the lines above.
-        if error := _error_in(said):
+        log_lines = await _journal(ctx, member.host, _units(ctx, member))
+        excerpt = (
+            "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-LAST_LINES:]) or "(none)"
+        )
+        texts.append(f"last journal lines of {member.name}:\n{excerpt}")
+        # The error goes last, where it is noticed: a stack trace has often pushed it out of the lines above.
+        if error := _error_in(log_lines):
             texts.append(f"last error of {member.name}: {error}")
-    whole = redacted("\n".join(texts[1:]), ctx.hidden)
-    return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in whole.split("\n"))))
+    details = redacted("\n".join(texts[1:]), ctx.hidden)
+    return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in details.split("\n"))))
 
 
 async def last_error(ctx: RunContext, host: str, unit: str) -> str:
-    """Return the journal line that says best why a unit has failed; "" when there is none."""
+    """Return the journal line that best explains why a unit failed; "" if there is none."""
     return redacted(_error_in(await _journal(ctx, host, (unit,))), ctx.hidden)[:LINE_LENGTH]
 
 
-def _error_in(said: Iterable[LogLine]) -> str:
-    return failure_line([JournalLine(each.at.timestamp(), each.unit, each.text) for each in said])
+def _error_in(log_lines: Iterable[LogLine]) -> str:
+    return failure_line([JournalLine(line.at.timestamp(), line.unit, line.text) for line in log_lines])
 
 
 async def _journal(ctx: RunContext, host: str, units: tuple[str, ...]) -> tuple[LogLine, ...]:
-    """Return the last journal lines of some units; none where the host does not tell."""
+    """Return the last journal lines of the given units; empty if they cannot be read."""
     if units and (wire := ctx.fleet.wires.get(host)):
         with suppress(WireError):
             return await search_journal(host, wire, LogQuery(units=units, most=SEARCHED_LINES), 30.0)

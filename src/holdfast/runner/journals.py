@@ -1,4 +1,4 @@
-"""Log lines from a server's own journal."""
+"""Read log lines from a server's own journal."""
 
 import re
 from collections.abc import Iterator
@@ -14,26 +14,26 @@ EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 async def search_journal(host: str, wire: Wire, query: LogQuery, timeout_s: float) -> tuple[LogLine, ...]:
-    """Return the newest lines of one host that meet a query, the oldest first. Raises WireError."""
+    """Return a host's newest lines that match a query, oldest first. Raises WireError."""
     answer = await wire.run(tuple(command(query)), timeout_s=timeout_s)
-    # Where no line has the words, it fails in silence.
+    # If no line matches, journalctl exits with 1 and prints no error.
     if answer.exit_code and (answer.exit_code != 1 or answer.stderr.strip()):
         raise WireError(f"{host}: {answer.stderr.strip() or 'its journal cannot be read'}")
-    # Texts may have other signs that end a line in Python's eyes.
+    # Not splitlines(): messages may contain other characters that Python treats as line breaks.
     entries = map(object_in, answer.stdout.split("\n"))
-    lines = [_line(host, each) for each in entries if "__REALTIME_TIMESTAMP" in each and not _is_question(each)]
+    lines = [_line(host, entry) for entry in entries if "__REALTIME_TIMESTAMP" in entry and not _is_question(entry)]
     return tuple(reversed(lines))
 
 
 def _is_question(entry: dict[str, Any]) -> bool:
-    """sudo logs this very question. A visitor who puts its words into a URL must not vanish with it."""
+    """Return whether an entry is sudo's log of this query. A visitor's URL with the same text must not be hidden."""
     return entry.get("SYSLOG_IDENTIFIER") == "sudo" and FIELDS in str(entry.get("MESSAGE"))
 
 
 def command(query: LogQuery) -> Iterator[str]:
-    """Yield the words of the command that answers a query."""
+    """Yield the journalctl command line for a query."""
     yield from ("journalctl", "--quiet", "--no-pager", "--all", "--output=json", f"--output-fields={FIELDS}")
-    yield from ("--reverse", f"--lines={query.most}", *(f"--unit={each}" for each in query.units))
+    yield from ("--reverse", f"--lines={query.most}", *(f"--unit={unit}" for unit in query.units))
     if query.level < len(LEVELS) - 1:
         yield f"--priority={query.level}"
     for option, moment in (("since", query.since), ("until", query.until)):
@@ -44,21 +44,21 @@ def command(query: LogQuery) -> Iterator[str]:
 
 
 def _somewhere(word: str) -> str:
-    """Return the pattern of a line with a whole word; lower case also matches upper case."""
+    """Return a lookahead for a whole word anywhere in a line; a lower-case word matches case-insensitively."""
     before, after = r"(?<!\w)" * bool(re.match(r"\w", word)), r"(?!\w)" * bool(re.search(r"\w$", word))
-    # By numbers: sudo writes this command into the journal, and the search would find itself.
-    spelled = "".join(f"\\x{ord(each):02x}" if each.isascii() else each for each in word)
-    return f"(?=.*{before}(?{'i' if word.islower() else ''}:{spelled}){after})"
+    # Use hex escapes: sudo logs this command to the journal, and the search would otherwise match itself.
+    escaped = "".join(f"\\x{ord(char):02x}" if char.isascii() else char for char in word)
+    return f"(?=.*{before}(?{'i' if word.islower() else ''}:{escaped}){after})"
 
 
 def _line(host: str, entry: dict[str, Any]) -> LogLine:
     text, level = entry.get("MESSAGE") or "", str(entry.get("PRIORITY"))
-    # What has control characters, such as colours, comes as numbers. A program may send any field twice.
-    if isinstance(text, list) and all(isinstance(each, int) for each in text):
+    # A message with control characters, such as colours, arrives as a list of bytes. Any field may be sent twice.
+    if isinstance(text, list) and all(isinstance(byte, int) for byte in text):
         text = bytes(text).decode(errors="replace")
-    # The journal misses the unit of a process that has ended at once, and anybody can choose an identifier.
+    # The journal lacks the unit of a process that exited at once, and any user can choose an identifier.
     name = entry.get("SYSLOG_IDENTIFIER", "") if entry.get("_UID", "0") == "0" else f"user {entry['_UID']}"
-    # What systemd says about a unit is not that unit's word.
+    # Attribute systemd's messages about a unit to systemd, not to that unit.
     unit = str(entry.get("_SYSTEMD_UNIT") or name).replace("init.scope", "systemd")
     return LogLine(
         EPOCH + timedelta(microseconds=int(entry["__REALTIME_TIMESTAMP"])),

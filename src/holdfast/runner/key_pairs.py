@@ -1,4 +1,4 @@
-"""Keys that are made on the servers: their public halves are fetched, and become values for the other hosts."""
+"""Key pairs that are generated on the servers. Their public keys are fetched and become values for other hosts."""
 
 import re
 from collections.abc import Mapping
@@ -13,10 +13,10 @@ from holdfast.runner.fleet import Fleet, each_host
 from holdfast.wire.base import Wire
 
 TIMEOUT_S = 60.0
-# What a host says goes into the files of all others: nothing but keys of 32 bytes in base64. The last two bits
-# must be zero, or the others could load none of their peers.
+# A host's answer goes into the files of all others, so accept only 32-byte keys in base64. The last two bits
+# must be zero, or the other hosts could not load any of their peers.
 _KEY = re.compile("[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
-# That in use, and the next one.
+# The key in use, and the next one.
 MOST_KEYS = 2
 
 
@@ -25,37 +25,37 @@ def _on(design: Design, host: str) -> list[KeyPair]:
 
 
 async def public_keys(design: Design, fleet: Fleet, remembered: Mapping[str, str]) -> dict[str, str]:
-    """Return the values of the key pairs on those hosts that answer. Raises RunError for one that cannot be used.
+    """Return the public keys of the reachable hosts, by name. Raises RunError for an invalid or duplicate key.
 
-    One whose command fails is left out: an apply must be able to repair that. ``remembered``: the values last
-    seen, by name, so that no host can claim the key of one that is absent.
+    A pair whose command fails is omitted, so that an apply can repair it. ``remembered``: the keys last seen, by
+    name, so that no host can claim the key of an absent host.
     """
 
-    async def one(host: str, wire: Wire) -> dict[str, str]:
-        found = {}
+    async def fetch_keys(host: str, wire: Wire) -> dict[str, str]:
+        host_keys = {}
         for pair in _on(design, host):
             # A new host lacks the program. env has an exit code for that; sudo has none.
-            said = await wire.run(("env", *pair.show), timeout_s=TIMEOUT_S)
-            keys = said.stdout.split()
+            output = await wire.run(("env", *pair.show), timeout_s=TIMEOUT_S)
+            keys = output.stdout.split()
             if len(keys) > MOST_KEYS or not all(map(_KEY.fullmatch, keys)):
                 raise RunError(f"{host}: {' '.join(pair.show)} prints something else than public keys")
-            if said.exit_code in (0, NOT_FOUND):
-                found[pair.name] = " ".join(keys)
-        return found
+            if output.exit_code in (0, NOT_FOUND):
+                host_keys[pair.name] = " ".join(keys)
+        return host_keys
 
-    answers, _ = await each_host(fleet, one)
+    answers, _ = await each_host(fleet, fetch_keys)
     last_seen = {
         host.name: {pair.name: remembered.get(pair.name, "") for pair in _on(design, host.name)}
         for host in design.spec.hosts
     }
     _refuse_copies({host: keys | answers.get(host, {}) for host, keys in last_seen.items()})
-    return {name: keys for own in answers.values() for name, keys in own.items()}
+    return {name: keys for host_keys in answers.values() for name, keys in host_keys.items()}
 
 
 def _refuse_copies(answers: Mapping[str, Mapping[str, str]]) -> None:
     owners: dict[str, str] = {}
-    for host, own in answers.items():
-        for key in " ".join(own.values()).split():
+    for host, host_keys in answers.items():
+        for key in " ".join(host_keys.values()).split():
             if owners.setdefault(key, host) != host:
                 raise RunError(
                     f"{owners[key]} and {host} have the same key, {key}: one is a copy of the other's disk, or "
@@ -64,9 +64,9 @@ def _refuse_copies(answers: Mapping[str, Mapping[str, str]]) -> None:
 
 
 async def with_keys(ctx: RunContext) -> RunContext:
-    """Have all hosts make the keys that they lack, and return the context with the public ones. Raises RunError."""
-    left_out = [host.name for host in ctx.design.spec.hosts if host.name not in ctx.fleet.wires]
+    """Generate missing key pairs on all hosts, and return the context with the public keys. Raises RunError."""
+    absent_hosts = [host.name for host in ctx.design.spec.hosts if host.name not in ctx.fleet.wires]
     for host in ctx.fleet.wires:
         for pair in _on(ctx.design, host):
-            await ctx.fleet.run(host, (*pair.make, *left_out), TIMEOUT_S)
+            await ctx.fleet.run(host, (*pair.make, *absent_hosts), TIMEOUT_S)
     return replace(ctx, values={**ctx.values, **await public_keys(ctx.design, ctx.fleet, ctx.values)})

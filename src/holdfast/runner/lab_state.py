@@ -1,7 +1,7 @@
 """A state folder (``.holdfast``) belongs either to a lab or to real servers, and never passes from one to the other.
 
-It is a lab's while it holds the lab's SSH key. Its history says where the state came from: every run records whether
-its hosts were lab machines, and runs are part of the sealed state that ``join`` fetches.
+The folder belongs to a lab while it holds the lab's SSH key. The history shows where the state came from: every run
+records whether its hosts were lab machines, and runs are part of the sealed state that ``join`` fetches.
 """
 
 from pathlib import Path
@@ -47,8 +47,8 @@ def is_left_by_lab(folder: Path) -> bool:
 def refuse_real_state(folder: Path) -> None:
     """Raise UsageError if a lab would use the state of real servers."""
     if knows_real_servers(folder):
-        first = "run holdfast lab down, which keeps that state; " if has_lab(folder) else ""
-        raise UsageError(f"{folder} holds the state of real servers: {first}{USE_A_COPY}")
+        first_step = "run holdfast lab down, which keeps that state; " if has_lab(folder) else ""
+        raise UsageError(f"{folder} holds the state of real servers: {first_step}{USE_A_COPY}")
 
 
 def refuse_lab_state(folder: Path) -> None:

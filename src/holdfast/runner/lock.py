@@ -1,4 +1,4 @@
-"""The lock that keeps two operators apart: held on every server for as long as we are alive and heard."""
+"""The lock that keeps two operators apart. It is held on every server for as long as heartbeats arrive."""
 
 import asyncio
 import fcntl
@@ -18,7 +18,7 @@ from holdfast.runner.vault import FOLDER, private_folder
 from holdfast.runner.version import refuse_newer
 from holdfast.wire.base import Wire
 
-# Far below the silence after which a server gives the lock free (onhost.hold.SILENCE_S, 30 s).
+# Far below the 30 s without a heartbeat after which a server releases the lock (`runner/onhost/hold.py`).
 HEARTBEAT_S = 5.0
 
 
@@ -32,12 +32,12 @@ class LockedError(KnownError):
 async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
     """Hold the lock on every server while the block runs. Raises LockedError.
 
-    Yields, by host, what an interrupted run of the same command left running there.
+    Yields, by host, the task that an interrupted run of the same command left running.
     """
     async with AsyncExitStack() as stack:
         wires = sorted(fleet.wires.items())
-        left = {host: await stack.enter_async_context(_held(host, wire, command)) for host, wire in wires}
-        yield {host: each for host, each in left.items() if each}
+        running_tasks = {host: await stack.enter_async_context(_held(host, wire, command)) for host, wire in wires}
+        yield {host: task for host, task in running_tasks.items() if task}
 
 
 @asynccontextmanager
@@ -56,7 +56,7 @@ async def _held(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
 
 @contextmanager
 def measuring(cluster_file: Path, command: str) -> Iterator[None]:
-    """Keep drills and load tests of a folder apart while the block runs: their clients share tables and faults.
+    """Allow only one drill or load test per state folder during the block: their clients share tables and faults.
 
     Raises LockedError.
     """
@@ -76,7 +76,7 @@ def measuring(cluster_file: Path, command: str) -> Iterator[None]:
 
 
 async def heartbeats(first: bytes = b"\n") -> AsyncIterator[bytes]:
-    """Yield the input of a command that holds a lock while it hears us: ``first``, then empty lines for ever."""
+    """Yield the stdin of a command that holds a lock: ``first``, then an empty line as each heartbeat, forever."""
     yield first
     while True:
         await asyncio.sleep(HEARTBEAT_S)
@@ -93,10 +93,15 @@ def _words(owner: str) -> str:
         data = json.loads(owner)
         if "patching" in data:
             return "locked: this host is being patched; run holdfast patch to follow its progress"
-        who, since = f"{data['user']} on {data['machine']}", f"'holdfast {data['command']}' since {data['since']}"
+        operator, activity = (
+            f"{data['user']} on {data['machine']}",
+            f"'holdfast {data['command']}' since {data['since']}",
+        )
         if "what" in data:
-            how = "run the same command to follow it, or systemctl stop holdfast-task on that host to stop it"
-            return f"locked: {who} began {since}, and its last step is still running ({data['what']}): {how}"
-        return f"locked: {who} runs {since}"
+            advice = "run the same command to follow it, or systemctl stop holdfast-task on that host to stop it"
+            return (
+                f"locked: {operator} began {activity}, and its last step is still running ({data['what']}): {advice}"
+            )
+        return f"locked: {operator} runs {activity}"
     except (ValueError, KeyError):
         return "locked by another operator"

@@ -1,4 +1,4 @@
-"""Finding the journal line that says why a service does not run, and trimming it for a person to read."""
+"""Find the journal line that explains why a service is not running, and trim it for display."""
 
 import re
 from collections.abc import Sequence
@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from holdfast.model.probes import object_in
 
-# What systemd says whenever a unit starts or ends, whatever the reason. What else it says (a program that is not
-# there, a user that nobody knows) is a reason.
+# The messages that systemd logs whenever a unit starts or stops. Its other messages (a missing program, an unknown
+# user) can explain a failure.
 _MANAGER = "systemd"
 _ROUTINE = re.compile(
     r"^(Start|Stop|Reload|Finish|Restart)(ed|ing|ped|ping) |^Failed to start |Main process exited|"
@@ -15,7 +15,7 @@ _ROUTINE = re.compile(
     r"Deactivated successfully|Start request repeated|"
     r"Killing process|State '.*' timed out|Unit process .* remains|Found left-over process"
 )
-# True of every engine that is stopped, or whose neighbours are: no reason why it is ill itself.
+# Any engine logs these when it or its peers are stopped, so they do not explain its own failure.
 _FOLLOWS = re.compile(
     r"starting up|shutting down|terminating connection|administrator command|not yet accepting|"
     r"check (the )?(server )?logs?|examine the log|see .* for details|received .*signal|exiting now|"
@@ -39,51 +39,51 @@ _HEAD = re.compile(
 )
 _STAMP = re.compile(r"^[\d\-/]{8,10}[T ][\d:.,]+(Z|[+-]\d\d:?\d\d)?( [A-Z]{3,4})?( \[\d+\])?\s*")
 _PAIR = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
-# What was said so long before the last word belongs to another time.
+# Lines this much older than the newest line are unrelated to the current failure.
 RECENT_S = 300.0
 LENGTH = 240
 
 
 @dataclass(frozen=True, slots=True)
 class JournalLine:
-    """A log line of a unit: when (seconds since 1970), by which program, and what."""
+    """A unit's log line: its time in seconds since 1970, the program that logged it (``by``), and its text."""
 
     at_s: float
     by: str
     text: str
 
 
-def failure_reason(said: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
-    """Return what an engine gave last as the reason for its trouble, without stamps; "" when it gave none.
+def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
+    """Return the latest of an engine's most severe error messages, without its prefix; "" if there is none.
 
-    ``since_s``: what it said before is settled. ``fatal``: only what the engine itself calls that.
+    ``since_s``: ignore earlier lines. ``fatal``: consider only lines that the engine itself marks as fatal.
     """
-    return plain_text(failure_line(said, since_s, fatal))[:LENGTH]
+    return plain_text(failure_line(lines, since_s, fatal))[:LENGTH]
 
 
-def failure_line(said: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
-    """Return the whole line of `failure_reason`."""
-    begin_s = max(since_s, max((each.at_s for each in said), default=0.0) - RECENT_S)
-    own = [each for each in said if each.at_s >= begin_s and _weight(each) > fatal]
-    return max(own, key=lambda each: (_weight(each), each.at_s)).text if own else ""
+def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
+    """Return the untrimmed line that `failure_reason` selects."""
+    begin_s = max(since_s, max((line.at_s for line in lines), default=0.0) - RECENT_S)
+    candidates = [line for line in lines if line.at_s >= begin_s and _weight(line) > fatal]
+    return max(candidates, key=lambda line: (_weight(line), line.at_s)).text if candidates else ""
 
 
-def _weight(word: JournalLine) -> int:
-    if (word.by == _MANAGER and _ROUTINE.search(word.text)) or _FOLLOWS.search(word.text) or _FRAME.search(word.text):
+def _weight(line: JournalLine) -> int:
+    if (line.by == _MANAGER and _ROUTINE.search(line.text)) or _FOLLOWS.search(line.text) or _FRAME.search(line.text):
         return 0
-    return 2 if _WORST.search(word.text) else 1 if _BAD.search(word.text) else 0
+    return 2 if _WORST.search(line.text) else 1 if _BAD.search(line.text) else 0
 
 
-def was_stopped(said: Sequence[JournalLine]) -> bool:
-    """Return whether a unit was told to stop since it started last; otherwise it ended by itself."""
-    events = [each.text.split(" ", 1)[0] for each in said if each.by == _MANAGER]
+def was_stopped(lines: Sequence[JournalLine]) -> bool:
+    """Return whether systemd has stopped a unit since its last start, as opposed to the unit exiting by itself."""
+    events = [line.text.split(" ", 1)[0] for line in lines if line.by == _MANAGER]
     return next(
-        (each == "Stopping" for each in reversed(events) if each in ("Started", "Starting", "Stopping")), False
+        (event == "Stopping" for event in reversed(events) if event in ("Started", "Starting", "Stopping")), False
     )
 
 
 def plain_text(line: str) -> str:
-    """Return what a log line says, whether it is text, JSON or made of ``key=value``."""
+    """Return the message of a log line, which may be plain text, JSON or ``key=value`` pairs."""
     fields = _fields(line)
     if text := fields.get("msg") or fields.get("message"):
         cause = fields.get("error") or fields.get("err") or ""

@@ -1,6 +1,6 @@
-"""Log lines from the servers that keep them. Each has all; what one of them missed lately the other one tells.
+"""Search the log servers. Each one stores all lines, and fills in those that another has recently missed.
 
-Where no server keeps them, every host tells what its own journal has.
+Without log servers, the journal of every host is searched instead.
 """
 
 import asyncio
@@ -23,15 +23,15 @@ REORDER_WINDOW = timedelta(seconds=15)
 
 
 async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[Event], None]) -> tuple[LogLine, ...]:
-    """Return the newest lines that meet a query, the oldest first. Raises RunError when no server answers.
+    """Return the newest lines that match a query, oldest first. Raises RunError if no server answers.
 
-    ``tell`` hears of each host whose lines are missing.
+    ``tell`` receives an event for each host whose lines are missing.
     """
     searches = design.by_host(lambda engine: engine.monitoring.log_search)
-    asked = set(searches or query.hosts or (host.name for host in design.spec.hosts))
+    queried_hosts = set(searches or query.hosts or (host.name for host in design.spec.hosts))
 
-    async def one(host: str, wire: Wire) -> tuple[LogLine, ...]:
-        if host not in asked:
+    async def search_host(host: str, wire: Wire) -> tuple[LogLine, ...]:
+        if host not in queried_hosts:
             return ()
         if not searches:
             return await search_journal(host, wire, query, TIMEOUT_S)
@@ -40,20 +40,22 @@ async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[
             raise WireError(f"{host}: {answer.stdout.strip() or answer.stderr.strip()}")
         return searches[host].read(answer.stdout)
 
-    answers, failures = await each_host(fleet, one)
-    silent = {host: why for host, why in {**fleet.unreachable, **failures}.items() if host in asked}
-    if not answers.keys() & asked:
-        raise RunError("; ".join(silent.values()))
-    for host in () if searches else silent:
-        tell(Event(f"the lines of {host} are missing: {silent[host]}"))
-    # A line that was sent twice, because an answer was lost, is one.
+    answers, failures = await each_host(fleet, search_host)
+    failed_hosts = {
+        host: reason for host, reason in {**fleet.unreachable, **failures}.items() if host in queried_hosts
+    }
+    if not answers.keys() & queried_hosts:
+        raise RunError("; ".join(failed_hosts.values()))
+    for host in () if searches else failed_hosts:
+        tell(Event(f"the lines of {host} are missing: {failed_hosts[host]}"))
+    # The set also drops lines that were sent twice because an answer was lost.
     return tuple(sorted(set().union(*answers.values())))[-query.most :]
 
 
 async def follow(
     design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[Event], None]
 ) -> AsyncGenerator[LogLine]:
-    """Yield the lines that meet a query, and then each new one. Raises RunError when no server answers."""
+    """Yield the lines that match a query, then new ones as they arrive. Raises RunError if no server answers."""
     shown: set[LogLine] = set()
     while True:
         for line in await search(design, fleet, query, tell):
@@ -62,6 +64,6 @@ async def follow(
                 yield line
         since = datetime.now(UTC) - REORDER_WINDOW
         shown = {line for line in shown if line.at >= since}
-        # Who is missing has been said.
+        # Report missing hosts only once.
         query, tell = replace(query, since=since, most=10_000), lambda _event: None
         await asyncio.sleep(PAUSE_S)

@@ -1,4 +1,4 @@
-"""Questions and orders to the mail relays of all hosts."""
+"""Query and control the mail relays of all hosts."""
 
 import asyncio
 from collections.abc import Iterable, Mapping
@@ -17,16 +17,16 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.plan import Plan
 from holdfast.wire.base import WireError
 
-# A mail service that does not answer takes longest.
+# The slowest case is a mail service that does not answer.
 TIMEOUT_S = 180.0
 NO_MAIL = "no application of this cluster has mail: name your mail service under mail in the cluster file, and apply"
-# A mail, and the host that has it.
+# A host, and a mail in its queue.
 Placed = tuple[str, QueuedMail]
 
 
 @dataclass(frozen=True, slots=True)
 class Relays:
-    """The relays of a cluster: their hosts, and the wires there."""
+    """The mail relays of a cluster: their hosts, and the connections to them."""
 
     hosts: tuple[str, ...]
     fleet: Fleet
@@ -37,48 +37,52 @@ class Relays:
         return [host for host in self.hosts if host not in self.fleet.wires]
 
     async def test(self, address: str) -> dict[str, str]:
-        """Send a mail from each host; return by host why the service did not take it, "" if it did."""
+        """Send a test mail from each host; return by host why the service rejected it, or "" if it was accepted."""
         answers = await self._run(("test", address), dict.fromkeys(self.hosts, ()))
-        return {host: _failure(each) for host, each in answers.items()}
+        return {host: _failure(output) for host, output in answers.items()}
 
     async def queued(self) -> list[Placed]:
-        """Return all mail that has not left, the oldest first. Raises RunError."""
+        """Return all queued mail, oldest first. Raises RunError."""
         answers = await self._run(("list",), dict.fromkeys(self.hosts, ()))
-        # A host that has no relay yet, or no longer, has no queue to ask.
-        said = _checked({host: each for host, each in answers.items() if each.exit_code != NOT_FOUND})
+        # A host without a relay (not yet installed, or removed) has no queue.
+        listings = _checked({host: output for host, output in answers.items() if output.exit_code != NOT_FOUND})
         try:
-            found = [(host, records.parse(QueuedMail, line)) for host in said for line in said[host].splitlines()]
+            mails = [
+                (host, records.parse(QueuedMail, line)) for host in listings for line in listings[host].splitlines()
+            ]
         except records.Malformed as error:
             raise RunError(f"the answer of a relay cannot be read: {error}") from None
-        return sorted(found, key=lambda each: each[1].accepted_s)
+        return sorted(mails, key=lambda entry: entry[1].accepted_s)
 
     async def act(self, verb: str, mails: Iterable[Placed]) -> str:
         """Show, retry or drop mails; return what the hosts printed. Raises RunError."""
         ids = grouped((host, mail.id) for host, mail in mails)
         return "".join(_checked(await self._run((verb,), ids)).values())
 
-    async def _run(self, words: tuple[str, ...], ids: Mapping[str, Iterable[str]]) -> dict[str, Output]:
+    async def _run(self, args: tuple[str, ...], ids: Mapping[str, Iterable[str]]) -> dict[str, Output]:
         wires = {host: wire for host, wire in self.fleet.wires.items() if host in ids}
-        asked = (wire.run((PROGRAM, *words), " ".join(ids[host]).encode(), TIMEOUT_S) for host, wire in wires.items())
-        return dict(zip(wires, await asyncio.gather(*asked), strict=True))
+        calls = (wire.run((PROGRAM, *args), " ".join(ids[host]).encode(), TIMEOUT_S) for host, wire in wires.items())
+        return dict(zip(wires, await asyncio.gather(*calls), strict=True))
 
 
 def relay_hosts(design: Design) -> tuple[str, ...]:
     """Return the hosts that have a relay. Raises RunError when there is none."""
-    if not (found := _offering(design)):
+    if not (hosts := _offering(design)):
         raise RunError(NO_MAIL)
-    return found
+    return hosts
 
 
 async def stranded(before: Design, after: Design, fleet: Fleet) -> list[str]:
-    """Name the hosts that lose their relay while it has mail to send, each with the way out. Raises RunError."""
+    """Return a message with a remedy for each host that would lose its relay with mail unsent. Raises RunError."""
     staying = _offering(after)
     return await _unsent(Relays(tuple(host for host in _offering(before) if host not in staying), fleet))
 
 
 async def left_behind(plan: Plan, fleet: Fleet) -> list[str]:
-    """Name the same for a plan that removes relays and moves nothing. A relay that is broken holds no plan up."""
-    hosts = tuple(each.member.host for each in plan.changes if (each.action, each.key) == ("-", f"file:{PROGRAM}"))
+    """Like `stranded`, for a plan that removes relays without moving members. A broken relay only adds a message."""
+    hosts = tuple(
+        change.member.host for change in plan.changes if (change.action, change.key) == ("-", f"file:{PROGRAM}")
+    )
     try:
         return await _unsent(Relays(hosts, fleet))
     except (RunError, WireError) as error:
@@ -95,7 +99,11 @@ async def _unsent(relays: Relays) -> list[str]:
 
 
 def _offering(design: Design) -> tuple[str, ...]:
-    offered = ((member.host, offer.terms) for member, each in design.declarations.items() for offer in each.offers)
+    offered = (
+        (member.host, offer.terms)
+        for member, declaration in design.declarations.items()
+        for offer in declaration.offers
+    )
     return tuple(host for host, terms in offered if isinstance(terms, MailTerms))
 
 
@@ -106,6 +114,6 @@ def _failure(output: Output) -> str:
 
 
 def _checked(answers: Mapping[str, Output]) -> dict[str, str]:
-    if failed := [f"{host}: {_failure(each)}" for host, each in answers.items() if each.exit_code]:
+    if failed := [f"{host}: {_failure(output)}" for host, output in answers.items() if output.exit_code]:
         raise RunError("\n".join(failed))
-    return {host: each.stdout for host, each in answers.items()}
+    return {host: output.stdout for host, output in answers.items()}

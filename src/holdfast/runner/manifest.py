@@ -1,4 +1,4 @@
-"""Parts in the form in which they travel to a server, with the values put in at the last moment."""
+"""Serialize parts for requests to a server, filling in their values at the last moment."""
 
 from collections.abc import Mapping
 from dataclasses import fields
@@ -21,12 +21,12 @@ from holdfast.runner.agent import Data
 
 
 def is_on_servers(part: Part) -> bool:
-    """Return whether a part is looked at and acted on at servers; the others only give values."""
+    """Return whether a part is compared and applied on servers; the other parts only provide values."""
     return not isinstance(part, Secret | KeyPair)
 
 
 def to_look(part: Part, values: Mapping[str, str]) -> Data:
-    """Return a part as a server needs it for looking: of a file only the digest of the wanted content."""
+    """Serialize a part for a ``look`` request. A file normally carries only the digest of its content."""
     data = _base(part)
     if isinstance(part, File):
         data["sha256"] = sha256(content(part, values).encode()).hexdigest()
@@ -41,7 +41,7 @@ def to_look(part: Part, values: Mapping[str, str]) -> Data:
 
 
 def to_act(part: Part, values: Mapping[str, str]) -> Data:
-    """Return a part as a server needs it for acting, complete."""
+    """Serialize a part for an ``act`` request, with its full content."""
     data = _base(part)
     if isinstance(part, File):
         data |= {"content": content(part, values), "certificates": left_to_server(part, values)}
@@ -51,17 +51,17 @@ def to_act(part: Part, values: Mapping[str, str]) -> Data:
 
 
 def _base(part: Part) -> Data:
-    # No copy as `asdict` makes it: a plan asks for a thousand parts, and theirs are frozen values.
-    own = {field.name: getattr(part, field.name) for field in fields(part)}
-    data = {"kind": type(part).__name__.lower(), "key": key_of(part)} | own
-    return data | {name: each.word for name, each in own.items() if isinstance(each, Effect)}
+    # Avoid the deep copy of `asdict`: a plan serializes a thousand parts, and their fields are immutable.
+    attributes = {field.name: getattr(part, field.name) for field in fields(part)}
+    data = {"kind": type(part).__name__.lower(), "key": key_of(part)} | attributes
+    return data | {name: attribute.word for name, attribute in attributes.items() if isinstance(attribute, Effect)}
 
 
 def content(file: File, values: Mapping[str, str]) -> str:
-    """Return the content of a file with its values; what the server itself keeps stays a mark."""
+    """Return a file's content with its values filled in; values that only the server has remain placeholders."""
     return put_values(file.content, dict(values))
 
 
 def left_to_server(file: File, values: Mapping[str, str]) -> list[str]:
-    """Return the names of the values in a file that only its server knows: certificates, which it renews itself."""
+    """Return the names of a file's values that only its server has: certificates, which the server renews."""
     return sorted(name for name in values_in(file.content) if values[name] == value(name))

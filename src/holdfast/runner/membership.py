@@ -1,4 +1,4 @@
-"""Members join and leave a running cluster. Every act may be repeated: an apply can be cut off anywhere."""
+"""Add members to a running cluster and remove them. Every action is repeatable, as an apply can stop anywhere."""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping
@@ -27,23 +27,23 @@ COMMAND_TIMEOUT_S = 120.0
 async def join(ctx: RunContext, phase: Phase) -> None:
     """Start the new members that get a copy of data, one at a time, before any other is restarted. Raises RunError.
 
-    All others are left to the converging that follows.
+    The remaining members are left to the converge that follows.
     """
     design = ctx.design
     order = [name for stage in design.stages for name in stage]
     for stage in design.stages:
-        # Together: one may get healthy only through the tunnel that another one sets up.
+        # Apply them together: one may need the tunnel that another one sets up to become healthy.
         if system := [name for name in stage if design.components[name].system]:
             await converge.apply_component(ctx, *system)
     running = (member for name in order for member in design.of(name) if member not in phase.joining)
     await _introduce(ctx, running, phase.regrouped)
-    # Their old members are cut off by now, and a database may take hours to join.
-    for name in dict.fromkeys(each.component for each in phase.transfers):
+    # Do these first: their old members are cut off by now, and a database may take hours to join.
+    for name in dict.fromkeys(transfer.component for transfer in phase.transfers):
         await converge.apply_component(ctx, name)
     needed = {
-        each.server.component
-        for each in design.bindings
-        if each.need.first and each.client in phase.joining and each.client.component in phase.regrouped
+        binding.server.component
+        for binding in design.bindings
+        if binding.need.first and binding.client in phase.joining and binding.client.component in phase.regrouped
     }
     for name in order:
         if name in phase.regrouped and phase.staying(name):
@@ -54,24 +54,24 @@ async def join(ctx: RunContext, phase: Phase) -> None:
 
 
 async def _introduce(ctx: RunContext, members: Iterable[Member], regrouped: tuple[str, ...]) -> None:
-    """Tell running members of the new ones as far as a reload does it: peers let them in, routers can find them."""
+    """Announce new members to running ones, with reloads only, so that peers admit them and routers find them."""
     ctx.say("introducing the new members to the running ones")
-    changes = await converge.stage_changes(ctx, tuple(each for each in members if each.host in ctx.fleet.wires))
-    # Host by host: the others serve as before while one reloads.
+    changes = await converge.stage_changes(ctx, tuple(member for member in members if member.host in ctx.fleet.wires))
+    # Host by host, so that the others keep serving while one reloads.
     for host in ctx.fleet.wires:
-        own = [
-            (each, quiet_parts(ctx.design, each, found, each.component in regrouped))
-            for each, found in changes.items()
-            if each.host == host
+        member_parts = [
+            (member, quiet_parts(ctx.design, member, member_changes, member.component in regrouped))
+            for member, member_changes in changes.items()
+            if member.host == host
         ]
-        await act_on_hosts(ctx, {host: own})
+        await act_on_hosts(ctx, {host: member_parts})
 
 
 def quiet_parts(design: Design, member: Member, changes: Iterable[Change], grows: bool) -> list[Part]:
     """Return the changed parts of a member that need a reload at most, and the running units that may get one.
 
-    If its group ``grows``, also the units that it has to start: one that was alone had nothing to vote with, and the
-    first to join would wait for a quorum in vain.
+    If the member's group ``grows``, also return the units that it has to start: a lone member runs no voting
+    service, and the first member to join would wait in vain for a quorum.
     """
     effects = {change.key: change.effect for change in changes}
 
@@ -94,7 +94,7 @@ async def _admit(ctx: RunContext, member: Member) -> None:
 
 
 async def leave(ctx: RunContext, phase: Phase) -> None:
-    """Take members out of one site: leads move away, then clients stop before their servers. Raises RunError."""
+    """Remove members from one site: move leaders away, then stop clients before their servers. Raises RunError."""
     design = ctx.design
     for name in phase.regrouped:
         for member in sorted(phase.leaving.intersection(design.of(name))):
@@ -102,30 +102,33 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
     for name in removal.stop_order(design):
         members = tuple(phase.leaving.intersection(design.of(name)))
         if name not in phase.after.components:
-            # None of them must be left to wonder where the others are.
-            await asyncio.gather(*(removal.stop(ctx, each) for each in members if each.host in ctx.fleet.wires))
+            # The whole component goes: stop all members together, so that none notices the loss of its peers.
+            await asyncio.gather(*(removal.stop(ctx, member) for member in members if member.host in ctx.fleet.wires))
             continue
         readings = await observe_only(ctx, members)
         leaders = in_roles(readings, design.components[name].leading.roles)
-        # The dead first: every vote that they still have is one against a quorum.
-        turns = sorted(members, key=lambda each: (each.host in ctx.fleet.wires, each in leaders, each))
-        for done, member in enumerate(turns):
-            await _retire(ctx, phase, member, readings[member], len(design.of(name)) - done)
-    # Last: until its members have stopped, a host that leaves may do harm.
+        # Unreachable members go first, because each vote that they keep counts against the quorum.
+        ordered = sorted(members, key=lambda member: (member.host in ctx.fleet.wires, member in leaders, member))
+        for retired_count, member in enumerate(ordered):
+            await _retire(ctx, phase, member, readings[member], len(design.of(name)) - retired_count)
+    # This comes last, because a leaving host can do harm until its members have stopped.
     for host, argv in forgetting(phase):
         if host in ctx.fleet.wires:
             await ctx.fleet.run(host, argv, COMMAND_TIMEOUT_S)
 
 
 def forgetting(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield where and how leaving members forget the released hosts. Those that stay get new settings instead."""
+    """Yield (host, argv) to make leaving members forget the released hosts. Staying members get new settings."""
     for member in sorted(phase.leaving):
         if forget := phase.before.components[member.component].membership.forget:
-            yield from ((member.host, forget(phase.before.contexts[member], gone)) for gone in phase.released)
+            yield from (
+                (member.host, forget(phase.before.contexts[member], released_host))
+                for released_host in phase.released
+            )
 
 
 async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
-    """Wait until those that stay are healthy, and give them the lead if this member has it."""
+    """Wait until the staying members are healthy, then switch over to one of them if ``member`` is the leader."""
     await wait_for(ctx, phase.staying(member.component))
     if member.host in ctx.fleet.wires:
         await converge.switch_over(ctx, member)
@@ -133,17 +136,17 @@ async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
 
 async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
     engine, staying = ctx.design.components[member.component], phase.staying(member.component)
-    # The leader of a standby site may be at the other one.
+    # A standby site's leader may be at the other site.
     needs_leader = engine.leading.switchover and not await stands_by(ctx.design, ctx.fleet)
 
     def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-        led = not needs_leader or in_roles(readings, engine.leading.roles)
-        return unhealthy(readings) if led else tuple(readings)
+        has_leader = not needs_leader or in_roles(readings, engine.leading.roles)
+        return unhealthy(readings) if has_leader else tuple(readings)
 
     await wait_for(ctx, staying, pending)
     ctx.say(f"{member.name} leaves")
     expel = engine.membership.expel if staying and data_of(ctx.design, member) else None
-    # Expelled while it runs, it would answer its clients with errors. But one of two is no majority to expel it.
+    # A member expelled while running returns errors to its clients. But if one of two stops, no quorum can expel it.
     stops_first = group_size >= QUORUM_FROM
     if expel and not stops_first:
         await _run(ctx, staying[0], expel, member)
@@ -151,14 +154,16 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
         if reading.state is not State.DOWN:
             await let_finish(ctx, member)
             await take_out(ctx, member)
-        rest = () if member in phase.joining else phase.after.parts.get(member, ())
+        remaining_parts = () if member in phase.joining else phase.after.parts.get(member, ())
         discard = engine.membership.disposable(ctx.design.contexts[member])
         async with servers_drained(ctx, member) if engine.membership.leaves_first else nullcontext():
-            await removal.stop(ctx, member, [part.name for part in rest if isinstance(part, Unit)], discard)
+            await removal.stop(
+                ctx, member, [part.name for part in remaining_parts if isinstance(part, Unit)], discard
+            )
     if expel and stops_first:
         await _run(ctx, staying[0], expel, member)
 
 
-async def _run(ctx: RunContext, by: Member, command: HostCommand, member: Member) -> None:
-    argv = command(ctx.design.contexts[by], ctx.design.spec.host(member.host))
-    await ctx.fleet.run(by.host, argv, COMMAND_TIMEOUT_S)
+async def _run(ctx: RunContext, executor: Member, command: HostCommand, member: Member) -> None:
+    argv = command(ctx.design.contexts[executor], ctx.design.spec.host(member.host))
+    await ctx.fleet.run(executor.host, argv, COMMAND_TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""Operations: what an operator has done to a running cluster, as a value that is shown before it is carried out."""
+"""Operations: changes to a running cluster, as values that are shown to the operator before they are carried out."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -21,7 +21,7 @@ NO_BACKUPS = "this cluster has no backups: add backup: {} under layers, and appl
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """All members of a component are restarted; the other words are for people, as those of a `Task`."""
+    """A step that restarts all members of a component. ``why`` and ``interrupts`` are display text, as in `Task`."""
 
     component: str
     why: str = "one member at a time, each when the previous one is healthy; a leader switches over first"
@@ -29,16 +29,16 @@ class Restart:
 
     @property
     def what(self) -> str:
-        """What is done."""
+        """The step's description for the operator."""
         return f"restart {self.component}"
 
 
 @dataclass(frozen=True, slots=True)
 class MatchRelease:
-    """After a restore, an application's release is matched to its data; nothing is done if they match already.
+    """A step that matches an application's release to its restored data; a no-op if they match already.
 
-    ``release``: the one that is live. ``back_to`` chooses the one that they fit, and returns the design with it; None
-    when that is not wanted or no longer there: then the live one prepares the data again.
+    ``release`` is the live release. ``back_to`` selects the release that fits the data and returns the design with
+    it. If that is unwanted or the release is gone, it returns None and the live release migrates the data again.
     """
 
     component: str
@@ -51,7 +51,7 @@ class MatchRelease:
 
 @dataclass(frozen=True, slots=True)
 class Patch:
-    """A host carries out an order to change its packages; the other words are for people, as those of a `Task`."""
+    """A step in which a host carries out a patch order. The last three fields are display text, as in `Task`."""
 
     host: str
     order: Order
@@ -62,10 +62,10 @@ class Patch:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """Steps in their order: tasks that components return, restarts, and plans, which bring the servers to the design.
+    """An ordered list of steps: tasks from components, restarts, and plans that bring the servers to the design.
 
-    ``command``: the words after ``holdfast`` that ask for it. By them a second run finds what the first one left.
-    ``planned_s``: when its plan was made, on the monotonic clock; one of a moment ago is not made a second time.
+    ``command`` holds the arguments after ``holdfast``; a second run uses them to find the first run's work.
+    ``planned_s`` is the monotonic time at which the plan was made; a very recent plan is not made again.
     """
 
     command: str
@@ -74,9 +74,9 @@ class Operation:
 
 
 def switchover_of(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:
-    """Return how the leading member of a component gives its role to a host, "" for any; no steps: that host has it.
+    """Return the operation that moves a component's leader role to ``to_host``, or to any host if that is "".
 
-    Raises RunError when nobody leads.
+    The operation has no steps if that host leads already. Raises RunError if there is no leader.
     """
     engine = design.components[component]
     refuse_doubt(readings, engine.leading.roles)
@@ -89,30 +89,30 @@ def switchover_of(design: Design, component: str, to_host: str, readings: Mappin
 
 
 def switchover_command(layer: str, to_host: str) -> str:
-    """Return the words by which a second run finds a switchover."""
+    """Return the command line by which a second run recognises a switchover."""
     return f"switchover --layer {layer}" + (to_host and f" --to {to_host}")
 
 
 def back_up(
     design: Design,
-    asked: datetime,
+    requested_at: datetime,
     without: frozenset[str],
     only_files: bool = False,
     leaders: frozenset[Member] = frozenset(),
     corrupt: frozenset[Member] = frozenset(),
 ) -> Operation:
-    """Return how a backup is made now in every repository, but for hosts left out on purpose.
+    """Return the operation that makes a backup now in every repository, skipping the hosts in ``without``.
 
-    ``leaders`` are a poor source, and ``corrupt`` members the last. Raises RunError when there is no repository.
+    ``leaders`` are a poor source, and ``corrupt`` members the last resort. Raises RunError without a repository.
     """
-    if not (steps := backup_tasks(design, asked, without, only_files, leaders, corrupt)):
+    if not (steps := backup_tasks(design, requested_at, without, only_files, leaders, corrupt)):
         raise RunError(NO_BACKUPS)
     return Operation("backup run", steps)
 
 
 def backup_tasks(
     design: Design,
-    asked: datetime,
+    requested_at: datetime,
     without: frozenset[str],
     only_files: bool = False,
     leaders: frozenset[Member] = frozenset(),
@@ -122,25 +122,29 @@ def backup_tasks(
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
         members = sorted(design.of(name), key=lambda member: (member not in corrupt, member not in leaders))
-        contexts = tuple(design.contexts[each] for each in members if each.host not in without)
+        contexts = tuple(design.contexts[member] for member in members if member.host not in without)
         if engine.backups.back_up and (engine.backups.restore_files or not only_files):
-            steps += engine.backups.back_up(contexts, asked)
+            steps += engine.backups.back_up(contexts, requested_at)
     return steps
 
 
-def prove(design: Design, asked: datetime, readings: Mapping[Member, Reading]) -> Operation:
-    """Return how a backup of each kind is restored and read now, on a host that leads none of the databases it has.
+def prove(design: Design, requested_at: datetime, readings: Mapping[Member, Reading]) -> Operation:
+    """Return the operation that runs a restore test of each kind of backup, preferring hosts that lead no database.
 
-    Raises RunError when there are no backups.
+    Raises RunError if there are no backups.
     """
     steps = []
     for name, engine in design.components.items():
-        make = engine.backups.prove
-        found = ((each.host, make(design.contexts[each], asked)) for each in design.of(name)) if make else ()
-        if tasks := {host: task for host, task in found if task}:
-            # Of several databases, the one that is tested counts first.
-            others = [host for host, task in tasks.items() if not leads(design, task.member, readings)]
-            steps.append(tasks[least_busy(design, others or tasks, readings)])
+        make_task = engine.backups.prove
+        candidates = (
+            ((member.host, make_task(design.contexts[member], requested_at)) for member in design.of(name))
+            if make_task
+            else ()
+        )
+        if tasks := {host: task for host, task in candidates if task}:
+            # With several databases, it matters most that the host does not lead the one being tested.
+            replica_hosts = [host for host, task in tasks.items() if not leads(design, task.member, readings)]
+            steps.append(tasks[least_busy(design, replica_hosts or tasks, readings)])
     if not steps:
         raise RunError(NO_BACKUPS)
     return Operation("backup prove", tuple(steps))
@@ -150,22 +154,24 @@ def open_copy(
     design: Design,
     database: str,
     target: RecoveryTarget,
-    asked: datetime,
+    requested_at: datetime,
     readings: Mapping[Member, Reading],
     without: frozenset[str],
 ) -> Copy:
-    """Return how a separate copy of a database is restored for inspection, on a host that leads nothing if possible.
+    """Choose how to restore a separate copy of a database for inspection, on a host without leaders if possible.
 
-    Raises RunError when there are no backups.
+    Raises RunError if there are no backups.
     """
-    able = (
+    candidates = (
         (context, design.components[member.component].backups.open_copy)
         for member, context in design.contexts.items()
     )
     copies = {
         context.host.name: copy
-        for context, make in able
-        if make and context.host.name not in without and (copy := make(context, database, target.arguments, asked))
+        for context, make_copy in candidates
+        if make_copy
+        and context.host.name not in without
+        and (copy := make_copy(context, database, target.arguments, requested_at))
     }
     if not copies:
         raise RunError(NO_BACKUPS)
@@ -177,65 +183,78 @@ def restore_part(
     database: str,
     target: RecoveryTarget,
     part: tuple[str, ...],
-    asked: datetime,
+    requested_at: datetime,
     readings: Mapping[Member, Reading],
 ) -> Task:
-    """Return how a table or database is restored into the running one, on the host that leads it.
+    """Return the task that restores a table or database into the running database, on its leader's host.
 
-    Raises RunError when nobody leads, or there are no backups.
+    Raises RunError if there is no leader, or there are no backups.
     """
     leading = in_roles(
-        {each: readings[each] for each in design.of(database)}, design.components[database].leading.roles
+        {member: readings[member] for member in design.of(database)}, design.components[database].leading.roles
     )
     if not leading:
         raise RunError(f"{database} has no leader at present to restore into")
     for member in design.on(leading[0].host):
-        make = design.components[member.component].backups.restore_part
-        if make and (task := make(design.contexts[member], database, target.arguments, part, asked)):
+        make_task = design.components[member.component].backups.restore_part
+        if make_task and (task := make_task(design.contexts[member], database, target.arguments, part, requested_at)):
             return task
     raise RunError(NO_BACKUPS)
 
 
 def dumps(design: Design, database: str, target: RecoveryTarget, name: str) -> dict[str, tuple[str, ...]]:
-    """Return by host the command that prints a database, called ``name``, from the backups."""
-    able = ((each, design.components[member.component].backups.dump) for member, each in design.contexts.items())
+    """Return, by host, the command that dumps the database called ``name`` from the backups."""
+    candidates = (
+        (context, design.components[member.component].backups.dump) for member, context in design.contexts.items()
+    )
     return {
-        each.host.name: argv for each, make in able if make and (argv := make(each, database, target.arguments, name))
+        context.host.name: argv
+        for context, make_argv in candidates
+        if make_argv and (argv := make_argv(context, database, target.arguments, name))
     }
 
 
 def restore_files(
-    design: Design, layer: str, wanted: str, missing: bool, asked: datetime, without: frozenset[str]
+    design: Design,
+    layer: str,
+    restore_point: str,
+    only_missing: bool,
+    requested_at: datetime,
+    without: frozenset[str],
 ) -> tuple[Task, ...]:
-    """Return how the files of an application come back, on one host after another; nothing when it has none.
+    """Return the tasks that restore an application's files host by host; none if the application has no files.
 
-    ``wanted``: a moment in ISO 8601, or `LATEST` or `UNDO`. ``missing``: only files that are gone.
+    ``restore_point`` is an ISO 8601 time, `LATEST` or `UNDO`. ``only_missing`` restores only files that are gone.
     """
-    able = (
+    candidates = (
         (context, design.components[member.component].backups.restore_files)
         for member, context in design.contexts.items()
     )
     tasks = (
-        make(context, layer, wanted, missing, asked)
-        for context, make in able
-        if make and context.host.name not in without
+        make_task(context, layer, restore_point, only_missing, requested_at)
+        for context, make_task in candidates
+        if make_task and context.host.name not in without
     )
     return tuple(task for task in tasks if task)
 
 
 def least_busy(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
-    """Return the host with the fewest leaders of databases, then with healthy databases, then without other leaders.
+    """Return the host with the fewest database leaders; ties go to healthy databases, then to no other leaders.
 
-    A database's leader refuses a restore test; that of a cache, or the holder of an address, only has more to do.
+    A database leader refuses a restore test, whereas a cache leader or the holder of an address is only busier.
     """
 
     def rank(host: str) -> tuple[int, bool, bool, str]:
-        own = [
-            (design.components[member.component], each) for member, each in readings.items() if member.host == host
+        host_readings = [
+            (design.components[member.component], reading)
+            for member, reading in readings.items()
+            if member.host == host
         ]
-        leading = [engine for engine, each in own if each.role in engine.leading.roles]
-        sick = any(engine.kind == "database" and each.state is not State.OK for engine, each in own)
-        return sum(engine.kind == "database" for engine in leading), sick, bool(leading), host
+        leading = [engine for engine, reading in host_readings if reading.role in engine.leading.roles]
+        unhealthy = any(
+            engine.kind == "database" and reading.state is not State.OK for engine, reading in host_readings
+        )
+        return sum(engine.kind == "database" for engine in leading), unhealthy, bool(leading), host
 
     return min(hosts, key=rank)
 
@@ -247,37 +266,38 @@ def restoration(
     targets: tuple[RecoveryTarget, ...],
     readings: Mapping[Member, Reading],
     without: frozenset[str],
-    fits: tuple[MatchRelease, ...] = (),
+    release_steps: tuple[MatchRelease, ...] = (),
 ) -> tuple[RecoveryTarget, Operation]:
-    """Return how the members of a component are restored together, and are backed up then.
+    """Return the chosen target, and the operation that restores all members of a component and then backs them up.
 
-    ``fits``: what becomes of the applications whose data they are.
-
-    The first of ``targets`` that is not reached yet is meant: a restore that was interrupted comes before a new one.
+    ``release_steps`` adjust the applications that use the data. The first of ``targets`` that is not reached yet is
+    chosen, so an interrupted restore takes precedence over a new one.
     """
     recovery = design.components[component].recovery
-    contexts = tuple(design.contexts[each] for each in design.of(component) if each.host not in without)
+    contexts = tuple(design.contexts[member] for member in design.of(component) if member.host not in without)
     if recovery is None or not contexts:
         raise RunError(f"no member of {component} can be restored")
-    # The leader's data are kept until the end, so it must be known who that is.
-    own = {member: reading for member, reading in readings.items() if member.component == component}
-    refuse_doubt(own, design.components[component].leading.roles)
+    # The leader's data is kept until the end, so the leader must be known for certain.
+    component_readings = {member: reading for member, reading in readings.items() if member.component == component}
+    refuse_doubt(component_readings, design.components[component].leading.roles)
     for target in targets:
         tasks = recovery.restore(contexts, readings, target)
         backups = backup_tasks(design, target.begun or datetime.now(UTC), without)
         if not backups:
             raise RunError(NO_BACKUPS)
-        if any(tuple(each.pending(readings)) for each in tasks):
-            # A scheduled backup may end while the restore begins. It has the data that are about to be replaced.
-            return target, Operation(command, (*tasks, *fits, *(replace(each, forced=True) for each in backups)))
-        if any(tuple(each.pending(readings)) for each in backups):
-            return target, Operation(command, (*tasks, *fits, *backups))
+        if any(tuple(task.pending(readings)) for task in tasks):
+            # Forced: a scheduled backup may finish as the restore begins, and would hold the data being replaced.
+            return target, Operation(
+                command, (*tasks, *release_steps, *(replace(task, forced=True) for task in backups))
+            )
+        if any(tuple(task.pending(readings)) for task in backups):
+            return target, Operation(command, (*tasks, *release_steps, *backups))
     raise RunError(f"{component} is already at that recovery target")
 
 
 def refuse_moved_lead(
-    design: Design, component: str, planned: Mapping[Member, Reading], now: Mapping[Member, Reading]
+    design: Design, component: str, planned: Mapping[Member, Reading], current: Mapping[Member, Reading]
 ) -> None:
-    """Raise RunError if another member leads than when a restore was planned: the wrong data would be kept."""
-    if any(leads(design, each, planned) != leads(design, each, now) for each in design.of(component)):
+    """Raise RunError if the leader has changed since a restore was planned: the wrong data would be kept."""
+    if any(leads(design, member, planned) != leads(design, member, current) for member in design.of(component)):
         raise RunError(f"the leader of {component} has changed meanwhile; nothing was changed: run the command again")

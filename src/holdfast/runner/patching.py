@@ -1,4 +1,4 @@
-"""Patching, from the operator's side: a host gets its order, does the work, and is followed to the end."""
+"""Patching from the operator's side: send each host its order, and follow its progress to the end."""
 
 import asyncio
 import json
@@ -30,116 +30,124 @@ NOT_FOUND = 127
 
 
 async def ask(wire: Wire, verb: str, request: object) -> str:
-    """Return what a host's patch program answers. Raises AskError, WireError."""
-    done = await wire.run(("env", PROGRAM, verb), json.dumps(request).encode(), ANSWER_TIMEOUT_S)
-    if done.exit_code == NOT_FOUND:
+    """Call a host's patch program and return its stdout. Raises AskError, WireError."""
+    result = await wire.run(("env", PROGRAM, verb), json.dumps(request).encode(), ANSWER_TIMEOUT_S)
+    if result.exit_code == NOT_FOUND:
         raise AskError("it is not set up for patching yet: run holdfast apply first")
-    if done.exit_code:
-        raise AskError(done.stderr.strip())
-    return done.stdout
+    if result.exit_code:
+        raise AskError(result.stderr.strip())
+    return result.stdout
 
 
 def steps(
     design: Design, pending: Mapping[str, Pending], readings: Mapping[Member, Reading], order: Order
 ) -> tuple[Patch, ...]:
-    """Return a step for each host that needs one: an unfinished host first, hosts that lead last."""
-    hosts = to_roll_back(pending) if order.back else [host for host, each in pending.items() if each.due]
-    # A run that is taken up again stays one run, so that a rollback covers all of it.
-    run = next((each.last.run for each in pending.values() if each.last.unfinished), order.run)
-    costs = {host: _interruptions(design, host, readings) for host in hosts}
+    """Return a step for each host that needs one: unfinished hosts first, hosts with leaders last."""
+    hosts = to_roll_back(pending) if order.back else [host for host, status in pending.items() if status.due]
+    # A resumed run keeps its ID, so that a rollback covers all of it.
+    run_id = next((status.last.run for status in pending.values() if status.last.unfinished), order.run)
+    interruptions = {host: _interruptions(design, host, readings) for host in hosts}
 
     def step(host: str) -> Patch:
-        own = pending[host]
-        pinned = tuple(each.pinned for each in own.updates if each.new)
-        what = f"{host}: roll back to the previous versions" if order.back else f"{host}: patch and restart"
-        why = (
-            _changes(Update(each.name, each.new, each.old) for each in own.last.updates) if order.back else _why(own)
+        status = pending[host]
+        pinned = tuple(update.pinned for update in status.updates if update.new)
+        description = f"{host}: roll back to the previous versions" if order.back else f"{host}: patch and restart"
+        reason = (
+            _changes(Update(update.name, update.new, update.old) for update in status.last.updates)
+            if order.back
+            else _why(status)
         )
-        return Patch(host, replace(order, run=run, pinned=pinned), what, why, "; ".join(costs[host]))
+        return Patch(
+            host, replace(order, run=run_id, pinned=pinned), description, reason, "; ".join(interruptions[host])
+        )
 
-    def place(host: str) -> tuple[bool, int, str]:
-        return not pending[host].last.unfinished, len(costs[host]), host
+    def sort_key(host: str) -> tuple[bool, int, str]:
+        return not pending[host].last.unfinished, len(interruptions[host]), host
 
-    return tuple(map(step, sorted(hosts, key=place)))
+    return tuple(map(step, sorted(hosts, key=sort_key)))
 
 
 def to_roll_back(pending: Mapping[str, Pending]) -> list[str]:
-    """Return the hosts that still have what the latest run installed."""
-    turns = {host: each.last for host, each in pending.items()}
-    latest = max(turns.values(), key=lambda turn: turn.begun_s)
-    versions = {each.pinned for each in latest.updates}
-    # A run that was cut off between two hosts went on under another name.
-    runs = {latest.run} | {turn.run for turn in turns.values() if versions & {each.pinned for each in turn.updates}}
+    """Return the hosts that still have the versions installed by the latest run."""
+    last_patches = {host: status.last for host, status in pending.items()}
+    latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
+    versions = {update.pinned for update in latest.updates}
+    # A run that was interrupted between two hosts continued under another ID.
+    run_ids = {latest.run} | {
+        last_patch.run
+        for last_patch in last_patches.values()
+        if versions & {update.pinned for update in last_patch.updates}
+    }
     return [
         host
-        for host, turn in turns.items()
-        if turn.unfinished or (turn.run in runs and turn.updates and not turn.back)
+        for host, last_patch in last_patches.items()
+        if last_patch.unfinished or (last_patch.run in run_ids and last_patch.updates and not last_patch.back)
     ]
 
 
 def _changes(updates: Iterable[Update]) -> str:
-    return ", ".join(f"{each.name} {each.old or '(new)'} → {each.new or '(removed)'}" for each in updates)
+    return ", ".join(f"{update.name} {update.old or '(new)'} → {update.new or '(removed)'}" for update in updates)
 
 
-def _why(own: Pending) -> str:
+def _why(status: Pending) -> str:
     reasons = (
-        "its last patch run failed and is retried" if own.last.unfinished else "",
-        _changes(own.updates),
-        f"old files are in use by {', '.join(own.outdated)}" if own.outdated else "",
-        f"it reboots: {own.reboot}" if own.reboot else "it reboots if an update needs that",
+        "its last patch run failed and is retried" if status.last.unfinished else "",
+        _changes(status.updates),
+        f"old files are in use by {', '.join(status.outdated)}" if status.outdated else "",
+        f"it reboots: {status.reboot}" if status.reboot else "it reboots if an update needs that",
     )
     return "; ".join(filter(None, reasons))
 
 
 def _interruptions(design: Design, host: str, readings: Mapping[Member, Reading]) -> list[str]:
-    found = []
+    interruptions = []
     for member in design.on(host):
         engine, role = design.components[member.component], readings[member].role
         if len(design.contexts[member].peers) == 1:
             if engine.vital and not engine.system:
-                found.append(f"{member.component} runs only here, and is unavailable until it has restarted")
+                interruptions.append(f"{member.component} runs only here, and is unavailable until it has restarted")
         elif engine.leading.switchover and role in engine.leading.roles:
-            found.append(
+            interruptions.append(
                 f"{member.name} switches over ({engine.leading.switchover(design.contexts[member], '').interrupts})"
             )
         elif role == "holder":
-            found.append("the floating address moves (open downloads and streams end)")
-    return found
+            interruptions.append("the floating address moves (open downloads and streams end)")
+    return interruptions
 
 
 async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
-    """Give a host its order, and follow it. Raises RunError, WireError."""
+    """Send a host its order and follow its progress. Raises RunError, WireError."""
 
-    def tell(event: Event) -> None:
+    def report(event: Event) -> None:
         ctx.tell(replace(event, text=without_secrets(ctx, event.text)))
 
     try:
         await ask(ctx.fleet.wires[step.host], "begin", asdict(step.order))
     except AskError as error:
         raise RunError(f"{step.host}: {error}") from error
-    if failure := await follow(ctx.fleet, step.host, connect, tell):
+    if failure := await follow(ctx.fleet, step.host, connect, report):
         raise RunError(without_secrets(ctx, failure))
 
 
 async def at_work(fleet: Fleet) -> list[str]:
-    """Return the hosts that still have an order, of an interrupted run or of the schedule."""
+    """Return the hosts that still have an order, from an interrupted run or from the schedule."""
     orders, _ = await each_host(fleet, lambda _host, wire: ask(wire, "order", {}))
     return [host for host, order in orders.items() if object_in(order)]
 
 
-async def follow(fleet: Fleet, host: str, connect: Connect, tell: Callable[[Event], None]) -> str:
-    """Tell what a host does until its order has ended; return why it failed, or "".
+async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Event], None]) -> str:
+    """Report a host's progress until its order has ended; return the failure message, or "" on success.
 
-    After a reboot the fleet gets a new wire. Raises RunError when the host does not come back.
+    After a reboot, the host's wire in ``fleet`` is replaced. Raises RunError if the host does not come back.
     """
-    heard, heard_s = 0, time.monotonic()
+    message_count, last_event_s = 0, time.monotonic()
     while True:
         with suppress(WireError):
-            async for line in fleet.wires[host].lines((PROGRAM, "follow", str(heard)), once(b"")):
-                event, heard_s = agent.event_of(line), time.monotonic()
+            async for line in fleet.wires[host].lines((PROGRAM, "follow", str(message_count)), once(b"")):
+                event, last_event_s = agent.event_of(line), time.monotonic()
                 if "text" in event:
-                    heard += 1
-                    tell(Event(f"{host}: {event['text']}"))
+                    message_count += 1
+                    report(Event(f"{host}: {event['text']}"))
                 elif "failure" in event:
                     return (
                         f"{host}: {event['failure']}\nThe run has stopped. {event['remedy']}"
@@ -147,16 +155,18 @@ async def follow(fleet: Fleet, host: str, connect: Connect, tell: Callable[[Even
                         else ""
                     )
         await fleet.wires[host].close()
-        fleet.wires[host] = await _reconnect(host, connect, tell, heard_s)
+        fleet.wires[host] = await _reconnect(host, connect, report, last_event_s)
 
 
-async def _reconnect(host: str, connect: Connect, tell: Callable[[Event], None], since_s: float) -> Wire:
-    again = False
+async def _reconnect(host: str, connect: Connect, report: Callable[[Event], None], since_s: float) -> Wire:
+    is_repeat = False
     while (elapsed_s := time.monotonic() - since_s) < REBOOT_TIMEOUT_S:
-        tell(
-            Event(f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s", waiting=again)
+        report(
+            Event(
+                f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s", waiting=is_repeat
+            )
         )
-        again = True
+        is_repeat = True
         await asyncio.sleep(PAUSE_S)
         with suppress(WireError):
             return await connect(host)

@@ -1,4 +1,4 @@
-"""Planning: what would have to change on the servers, each change with its effect. Pure."""
+"""Planning: work out the changes that the servers need, and the effect of each. All functions are pure."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -14,13 +14,13 @@ from holdfast.model.parts import Archive, Effect, File, Link, Part, Step, Unit, 
 from holdfast.model.probes import Reading
 from holdfast.runner.manifest import is_on_servers
 
-# Begins the key of a change that ends what is not ours.
+# The key prefix of a change that stops a service which Holdfast does not manage.
 FOREIGN = "foreign:"
 
 
 @dataclass(frozen=True, slots=True)
 class HostState:
-    """What a server answered to a look: state of every part, left-over files, its ledger, and others' services."""
+    """A server's observed state: the state of every part, left-over files, its ledger, and unmanaged services."""
 
     states: Mapping[str, Mapping[str, Any]]
     extra: Mapping[str, str]
@@ -30,7 +30,10 @@ class HostState:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One change: ``action`` is ``+`` (make), ``~`` (change) or ``-`` (remove); ``drift``: somebody else's doing."""
+    """One change. ``action`` is ``+`` (create), ``~`` (modify) or ``-`` (remove); ``what`` describes it.
+
+    ``drift`` means that the part was changed outside Holdfast.
+    """
 
     member: Member
     key: str
@@ -42,12 +45,12 @@ class Change:
 
     @property
     def migrates(self) -> bool:
-        """Whether it is a command that runs once for all hosts, such as `before_release`."""
+        """Whether the change is a command that runs once for all hosts, such as `before_release`."""
         return self.key.startswith("once:")
 
     @property
     def is_intrusive(self) -> bool:
-        """Whether customers could notice it. A command that was given for something else must not make it."""
+        """Whether customers could notice the change. A command with another purpose must not make such changes."""
         return self.effect >= Effect.RESTART or self.migrates
 
     def as_json(self) -> dict[str, Any]:
@@ -58,10 +61,10 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All changes, in the order they would be made; notes; and hosts that did not answer, with the reason.
+    """All changes in the order of execution, with notes, and the reason for each host that did not answer.
 
-    ``moves``: how members join and leave on the way, in words. ``new_hosts``: those that Holdfast has never changed.
-    ``unfinished``: a server has the cluster's state from the middle of a command, which even an empty plan must end.
+    ``moves`` describes how members join and leave. ``new_hosts`` have never been changed by Holdfast.
+    ``unfinished``: a server has an interim cluster state from an unfinished command; even an empty plan must end it.
     """
 
     cluster: str
@@ -80,18 +83,18 @@ class Plan:
 
     @property
     def takeovers(self) -> tuple[Change, ...]:
-        """The changes that end what somebody else runs."""
+        """The changes that stop services which Holdfast does not manage."""
         return tuple(change for change in self.changes if change.effect is Effect.TAKEOVER)
 
     @property
     def fingerprint(self) -> str:
-        """A digest of the changes: two plans with the same one do the same.
+        """A digest of the changes: two plans with the same fingerprint do the same thing.
 
-        Why a step is due is left out: servers that are just coming up say something else each second. So is what is
-        run once for all hosts: an interrupted run of the same command may still be at it.
+        It omits the reason why a step is due, which changes every second while servers start up. It also omits
+        commands that run once for all hosts: an interrupted run of the same command may still be executing them.
         """
-        left = (each for each in self.changes if not each.migrates)
-        changes = [each.as_json() | ({"what": ""} if each.key.startswith("step:") else {}) for each in left]
+        compared = (change for change in self.changes if not change.migrates)
+        changes = [change.as_json() | ({"what": ""} if change.key.startswith("step:") else {}) for change in compared]
         return sha256(json.dumps([*changes, *self.moves], sort_keys=True).encode()).hexdigest()
 
     def as_json(self) -> dict[str, Any]:
@@ -109,33 +112,40 @@ class Plan:
 
 
 def make_plan(
-    design: Design, host_states: Mapping[str, HostState], unreachable: Mapping[str, str], hidden: Mapping[str, str]
+    design: Design,
+    host_states: Mapping[str, HostState],
+    unreachable: Mapping[str, str],
+    secret_names: Mapping[str, str],
 ) -> Plan:
-    """Compare a design with what was seen. ``hidden`` maps secret values to their names."""
+    """Compare a design with the observed host states. ``secret_names`` maps secret values to their names."""
     changes: list[Change] = []
     notes: list[str] = []
     for host in (host.name for host in design.spec.hosts if host.name in host_states):
-        gone, refused = _removals(host, host_states[host])
-        notes += refused
-        changes += (*gone, *map(_takeover, host_states[host].foreign))
+        removals, removal_notes = _removals(host, host_states[host])
+        notes += removal_notes
+        changes += (*removals, *map(_takeover, host_states[host].foreign))
         for member in design.on(host):
             parts = design.parts[member]
-            own = member_changes(member, parts, host_states[host], hidden)
-            place = {key_of(part): number for number, part in enumerate(parts)}
-            own += _followers(member, parts, host_states[host], own)
-            changes += sorted(own, key=lambda change: place[change.key])
+            own_changes = member_changes(member, parts, host_states[host], secret_names)
+            part_order = {key_of(part): number for number, part in enumerate(parts)}
+            own_changes += _followers(member, parts, host_states[host], own_changes)
+            changes += sorted(own_changes, key=lambda change: part_order[change.key])
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage(design, change)))
-    new = tuple(
-        sorted(host for host, each in host_states.items() if not (each.ledger["vault"] or each.ledger["design"]))
+    new_hosts = tuple(
+        sorted(
+            host
+            for host, host_state in host_states.items()
+            if not (host_state.ledger["vault"] or host_state.ledger["design"])
+        )
     )
-    unfinished = any(each.ledger.get("state", {}).get("interim") for each in host_states.values())
+    unfinished = any(host_state.ledger.get("state", {}).get("interim") for host_state in host_states.values())
     return Plan(
         design.spec.name,
         design.digest,
         tuple(ordered),
         tuple(notes),
         unreachable,
-        new_hosts=new,
+        new_hosts=new_hosts,
         unfinished=unfinished,
     )
 
@@ -148,49 +158,49 @@ def _stage(design: Design, change: Change) -> int:
 
 
 def member_changes(
-    member: Member, parts: Iterable[Part], host_state: HostState, hidden: Mapping[str, str]
+    member: Member, parts: Iterable[Part], host_state: HostState, secret_names: Mapping[str, str]
 ) -> tuple[Change, ...]:
-    """Return the changes of one member, owed reloads and restarts of an interrupted apply among them."""
-    own = tuple(part for part in parts if is_on_servers(part))
-    found = tuple(
-        _change(member, part, host_state, hidden)
-        for part in own
+    """Return the changes of one member, including reloads and restarts left pending by an interrupted apply."""
+    server_parts = tuple(part for part in parts if is_on_servers(part))
+    differing = tuple(
+        _change(member, part, host_state, secret_names)
+        for part in server_parts
         if host_state.states[key_of(part)]["state"] != "same"
     )
-    changed = {change.key for change in found}
-    behind = tuple(
+    changed = {change.key for change in differing}
+    outdated = tuple(
         Change(member, key_of(part), "~", Effect.RESTART, f"restart {part.name}: an update has replaced {file}")
-        for part in own
+        for part in server_parts
         if isinstance(part, Unit) and (file := host_state.states[key_of(part)].get("outdated"))
     )
-    changed |= {change.key for change in behind}
+    changed |= {change.key for change in outdated}
     owed = tuple(
         Change(
             member,
             key_of(part),
             "~",
-            Effect[word.upper()],
-            f"{word} {part.name}: left over from an interrupted apply",
+            Effect[pending_action.upper()],
+            f"{pending_action} {part.name}: left over from an interrupted apply",
         )
-        for part in own
+        for part in server_parts
         if isinstance(part, Unit)
         and key_of(part) not in changed
-        and (word := host_state.ledger["owed"].get(part.name, "none")) != "none"
+        and (pending_action := host_state.ledger["owed"].get(part.name, "none")) != "none"
     )
-    return found + behind + owed
+    return differing + outdated + owed
 
 
-def _change(member: Member, part: Part, host_state: HostState, hidden: Mapping[str, str]) -> Change:
+def _change(member: Member, part: Part, host_state: HostState, secret_names: Mapping[str, str]) -> Change:
     state = host_state.states[key_of(part)]
     absent = state["state"] == "absent"
-    words = sentence(part) + (f" ({state['why']})" if state.get("why") else "")
-    diff = _diff(part, state, hidden) if isinstance(part, File) else ""
+    description = sentence(part) + (f" ({state['why']})" if state.get("why") else "")
+    diff = _diff(part, state, secret_names) if isinstance(part, File) else ""
     return Change(
         member,
         key_of(part),
         "+" if absent else "~",
         _effect(member, part, host_state),
-        words,
+        description,
         diff,
         _drifted(part, host_state),
     )
@@ -209,10 +219,10 @@ def _effect(member: Member, part: Part, host_state: HostState) -> Effect:
 
 
 def _followers(
-    member: Member, parts: Iterable[Part], host_state: HostState, own: tuple[Change, ...]
+    member: Member, parts: Iterable[Part], host_state: HostState, direct_changes: tuple[Change, ...]
 ) -> tuple[Change, ...]:
-    """Return the steps that will have to run because a file they read changes; now their state looks right."""
-    changed = {change.key for change in own}
+    """Return changes for steps that are up to date now, but must run because a file they read will change."""
+    changed = {change.key for change in direct_changes}
     steps = [part for part in parts if isinstance(part, Step) and key_of(part) not in changed]
     return tuple(
         Change(
@@ -220,10 +230,10 @@ def _followers(
             key_of(step),
             "~",
             _effect(member, step, host_state),
-            f"{sentence(step)} (its input {read[0]} changes)",
+            f"{sentence(step)} (its input {changed_inputs[0]} changes)",
         )
         for step in steps
-        if (read := [word for word in step.argv[1:] if f"file:{word}" in changed])
+        if (changed_inputs := [argument for argument in step.argv[1:] if f"file:{argument}" in changed])
     )
 
 
@@ -233,22 +243,22 @@ def _runs(member: Member, host_state: HostState) -> bool:
 
 
 def _drifted(part: Part, host_state: HostState) -> bool:
-    """Return whether the machine differs from what Holdfast itself left there."""
+    """Return whether a differing part was changed since Holdfast last wrote it."""
     if not host_state.ledger["design"]:
         return False
     if isinstance(part, File):
-        written = host_state.ledger["files"].get(part.path, {}).get("sha256")
-        return bool(written) and host_state.states[key_of(part)].get("sha256", "") != written
+        written_sha256 = host_state.ledger["files"].get(part.path, {}).get("sha256")
+        return bool(written_sha256) and host_state.states[key_of(part)].get("sha256", "") != written_sha256
     return isinstance(part, Unit) and part.name in host_state.ledger["units"]
 
 
-def _diff(part: File, state: Mapping[str, Any], hidden: Mapping[str, str]) -> str:
+def _diff(part: File, state: Mapping[str, Any], secret_names: Mapping[str, str]) -> str:
     if part.sensitive or "text" not in state:
         return ""
-    before = redacted(state["text"], hidden).splitlines(keepends=True)
+    before = redacted(state["text"], secret_names).splitlines(keepends=True)
     after = readable(part.content).splitlines(keepends=True)
     lines = list(unified_diff(before, after, f"{part.path} (now)", f"{part.path} (wanted)", n=2))
-    # An old line of a file that holds secrets may hold an older secret that nobody can recognise any more.
+    # In a file with secrets, a removed line may hold an old secret that can no longer be recognised.
     return "".join(_without_secret(line) if values_in(part.content) else line for line in lines)
 
 
@@ -256,9 +266,9 @@ def _without_secret(line: str) -> str:
     return "-(a line that may hold a secret)\n" if line.startswith("-") and not line.startswith("---") else line
 
 
-def redacted(text: str, hidden: Mapping[str, str]) -> str:
+def redacted(text: str, secret_names: Mapping[str, str]) -> str:
     """Return a text with every secret value replaced by its mark."""
-    for secret, name in sorted(hidden.items(), key=lambda each: -len(each[0])):
+    for secret, name in sorted(secret_names.items(), key=lambda item: -len(item[0])):
         text = text.replace(secret, value(name))
     return text
 
@@ -266,28 +276,30 @@ def redacted(text: str, hidden: Mapping[str, str]) -> str:
 def _removals(host: str, host_state: HostState) -> tuple[list[Change], list[str]]:
     changes: list[Change] = []
     notes: list[str] = []
-    for path, present in host_state.extra.items():
+    for path, current_sha256 in host_state.extra.items():
         entry = host_state.ledger["files"][path]
         member = _member(entry["member"])
-        if present in ("", entry["sha256"]):
+        if current_sha256 in ("", entry["sha256"]):
             changes.append(Change(member, f"file:{path}", "-", Effect.NONE, f"file {path}, no longer in the design"))
         else:
             notes.append(f"{host}: {path} is no longer in the design but was changed by hand; it is left alone")
     for name, entry in host_state.ledger["units"].items():
         if f"unit:{name}" not in host_state.states:
-            words = f"unit {name} stopped and disabled, no longer in the design (its data stays)"
-            changes.append(Change(_member(entry["member"]), f"unit:{name}", "-", Effect.RESTART, words))
+            description = f"unit {name} stopped and disabled, no longer in the design (its data stays)"
+            changes.append(Change(_member(entry["member"]), f"unit:{name}", "-", Effect.RESTART, description))
     return changes, notes
 
 
-def _takeover(found: Mapping[str, Any]) -> Change:
-    """Say what runs where the design wants something else, and what becomes of it."""
-    member = _member(found["member"])
-    name = f"{found['unit']} ({found['words']})" if found["words"] else found["unit"]
-    ports = f" on port {' and '.join(found['ports'])}" if found["ports"] else ""
-    data = f"its data stays in {found['folder']}" if found["folder"] else "its files stay"
-    words = f"{name} runs{ports} and is not Holdfast's: it is stopped; {data}, but {member.name} uses none of it"
-    return Change(member, f"{FOREIGN}{found['unit']}", "-", Effect.TAKEOVER, words)
+def _takeover(service: Mapping[str, Any]) -> Change:
+    """Return the change that stops an unmanaged service which conflicts with the design."""
+    member = _member(service["member"])
+    name = f"{service['unit']} ({service['words']})" if service["words"] else service["unit"]
+    ports = f" on port {' and '.join(service['ports'])}" if service["ports"] else ""
+    data_note = f"its data stays in {service['folder']}" if service["folder"] else "its files stay"
+    description = (
+        f"{name} runs{ports} and is not Holdfast's: it is stopped; {data_note}, but {member.name} uses none of it"
+    )
+    return Change(member, f"{FOREIGN}{service['unit']}", "-", Effect.TAKEOVER, description)
 
 
 def _member(name: str) -> Member:
@@ -296,25 +308,25 @@ def _member(name: str) -> Member:
 
 
 def saved_plan(data: Mapping[str, Any]) -> Plan:
-    """Return a plan from the form in which it was saved. Raises KeyError or ValueError when it is none."""
+    """Rebuild a plan from its saved form. Raises KeyError or ValueError if ``data`` is not a plan."""
     changes = tuple(
         Change(
-            _member(each["member"]),
-            each["key"],
-            each["action"],
-            Effect[each["effect"].upper()],
-            each["what"],
-            each["diff"],
-            each["drift"],
+            _member(entry["member"]),
+            entry["key"],
+            entry["action"],
+            Effect[entry["effect"].upper()],
+            entry["what"],
+            entry["diff"],
+            entry["drift"],
         )
-        for each in data["changes"]
+        for entry in data["changes"]
     )
     moves = tuple(data.get("moves", ()))
     return Plan(data["cluster"], data["digest"], changes, tuple(data["notes"]), data["unreachable"], moves)
 
 
 def with_roles(plan: Plan, design: Design, readings: Mapping[Member, Reading]) -> Plan:
-    """Return the plan with restarts of leading members named as what they are: failovers (by switchover)."""
+    """Return the plan with restarts of leaders marked as failovers (by switchover)."""
     return replace(plan, changes=tuple(_with_role(change, plan, design, readings) for change in plan.changes))
 
 
@@ -324,16 +336,16 @@ def _with_role(change: Change, plan: Plan, design: Design, readings: Mapping[Mem
     if component and role in component.leading.roles and change.effect is Effect.RESTART:
         if change.member in design.contexts and len(design.contexts[change.member].peers) < 2:
             return replace(change, what=f"{change.what}; no other member can take over meanwhile")
-        diffs = "".join(each.diff for each in plan.changes if each.member == change.member)
-        if change.key.startswith("step:") and (why := component.leading.in_place(diffs)):
+        diffs = "".join(other.diff for other in plan.changes if other.member == change.member)
+        if change.key.startswith("step:") and (reason := component.leading.in_place(diffs)):
             cost = "restarts without a switchover, so writes stop until it is back"
-            return replace(change, what=f"{change.what}; {change.member.name} is {role} and {cost}: {why}")
+            return replace(change, what=f"{change.what}; {change.member.name} is {role} and {cost}: {reason}")
         return replace(change, effect=Effect.FAILOVER, what=f"{change.what}; {change.member.name} is {role}")
     return change
 
 
 def what_changed(planned: Plan, fresh: Plan) -> str:
-    """Say in words how two plans differ."""
+    """Describe how a fresh plan differs from the earlier one."""
     old, new = set(planned.changes), set(fresh.changes)
     lines = [f"no longer needed: {_words(change)}" for change in planned.changes if change not in new]
     lines += [f"new: {_words(change)}" for change in fresh.changes if change not in old]

@@ -39,7 +39,7 @@ def members_with_data(design: Design, component: str) -> list[Member]:
 def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Reading]) -> Operation:
     """Return the steps that replace a member's data with a copy from the others. A leader switches over first.
 
-    ``readings``: those of all members of its component. Raises RunError if no other member has a sound copy, and
+    ``readings`` covers all members of its component. Raises RunError if no other member has a healthy copy, and
     UnreachableError if the leader is unknown.
     """
     engine, context = design.components[member.component], design.contexts[member]
@@ -61,7 +61,7 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
     elif reason := engine.leading.irreplaceable(others):
         raise _refusal(member, reason)
 
-    copy = Task(
+    copy_task = Task(
         member,
         engine.membership.rebuild(context),
         what=f"rebuild {member.name} from the other members",
@@ -72,9 +72,9 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
         forced=True,
     )
     if readings[member].lasting and Code.DATA_CORRUPT not in readings[member].warnings:
-        why = "it is receiving data already; run the command again afterwards if it needs a new copy"
-        copy = replace(copy, argv=("true",), what=f"wait for {member.name}", why=why)
-    return Operation(f"replace {member.host} --layer {context.layer.name}", (*steps, copy))
+        explanation = "it is receiving data already; run the command again afterwards if it needs a new copy"
+        copy_task = replace(copy_task, argv=("true",), what=f"wait for {member.name}", why=explanation)
+    return Operation(f"replace {member.host} --layer {context.layer.name}", (*steps, copy_task))
 
 
 def _is_sound(reading: Reading) -> bool:

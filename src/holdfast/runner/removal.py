@@ -1,4 +1,4 @@
-"""Taking Holdfast off servers. Packages, users and data stay."""
+"""Remove Holdfast from servers. Packages, users and data are kept."""
 
 import asyncio
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ from holdfast.wire.base import WireError
 
 
 def stop_order(design: Design) -> list[str]:
-    """Return the components in the order they stop: clients before their servers; none of the system."""
+    """Return the components in stop order, clients before their servers, leaving out system components."""
     names = (name for stage in reversed(design.stages) for name in stage if not design.components[name].system)
     return sorted(names, key=lambda name: not design.components[name].membership.leaves_first)
 
@@ -27,8 +27,8 @@ async def remove_cluster(ctx: RunContext) -> None:
         members = tuple(member for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
         leaders = in_roles(await observe_only(ctx, members), engine.leading.roles) if engine.leading.roles else ()
         for member in sorted(members, key=leaders.__contains__):
-            newest = ", which has the newest data" if member in leaders and engine.leading.switchover else ""
-            ctx.say(f"stopping {member.name}{newest}")
+            suffix = ", which has the newest data" if member in leaders and engine.leading.switchover else ""
+            ctx.say(f"stopping {member.name}{suffix}")
             await stop(ctx, member)
     for host in ctx.fleet.wires:
         await clear(ctx, host)
@@ -37,18 +37,18 @@ async def remove_cluster(ctx: RunContext) -> None:
 async def remove_site(ctx: RunContext) -> None:
     """Stop the members of a standby site, and clear those of its hosts that are alive. Raises RunError."""
     for name in stop_order(ctx.design):
-        await asyncio.gather(*(stop(ctx, each) for each in ctx.design.of(name) if each.host in ctx.fleet.wires))
+        await asyncio.gather(*(stop(ctx, member) for member in ctx.design.of(name) if member.host in ctx.fleet.wires))
     for host in ctx.fleet.wires:
         await release(ctx, host)
 
 
 async def stop(ctx: RunContext, member: Member, keep: Iterable[str] = (), discard: Iterable[str] = ()) -> None:
-    """Stop and disable the units of a member but those to ``keep``; then ``discard`` folders. Raises RunError."""
+    """Stop and disable a member's units except ``keep``, then delete the folders in ``discard``. Raises RunError."""
     await _ask(ctx, member.host, {"member": member.name, "keep": list(keep), "discard": list(discard)})
 
 
 async def release(ctx: RunContext, host: str) -> None:
-    """Clear a host whose members have left, while the cluster goes on. Raises RunError."""
+    """Clear a host whose members have left, while the cluster keeps running. Raises RunError."""
     for member in ctx.design.on(host):
         engine = ctx.design.components[member.component]
         if engine.system and (discard := engine.membership.disposable(ctx.design.contexts[member])):
@@ -57,12 +57,12 @@ async def release(ctx: RunContext, host: str) -> None:
 
 
 async def clear(ctx: RunContext, host: str) -> None:
-    """Remove all of Holdfast from a host, and put back the files that it had replaced. Raises RunError."""
+    """Remove Holdfast completely from a host, and restore the files that it had replaced. Raises RunError."""
     ctx.say(f"clearing {host}")
-    system = [member for member in ctx.design.on(host) if ctx.design.components[member.component].system]
-    units = [part for member in system for part in ctx.design.parts[member] if isinstance(part, Unit)]
+    system_members = [member for member in ctx.design.on(host) if ctx.design.components[member.component].system]
+    units = [part for member in system_members for part in ctx.design.parts[member] if isinstance(part, Unit)]
     masked = [unit.name for unit in units if not unit.running]
-    answer = await _ask(ctx, host, {"system": [member.name for member in system], "unmask": masked})
+    answer = await _ask(ctx, host, {"system": [member.name for member in system_members], "unmask": masked})
     for path in answer["left"]:
         ctx.say(f"{host}: {path} was changed by hand; it is left alone")
 

@@ -1,4 +1,4 @@
-"""Why something is not well now: what the servers tell about it, put into a sentence a person can act on."""
+"""Find out from the servers why a member is unhealthy, and state the cause in a sentence an operator can act on."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -33,7 +33,7 @@ _FULL = "holdfast apply shows what fills the disk, and frees a reserve to give y
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """Why a member is not well, and what helps; "" when that is another one's business to say."""
+    """A reason why a member is unhealthy (``what``), and its remedy; "" leaves the remedy to another source."""
 
     what: str
     remedy: str = ""
@@ -41,7 +41,7 @@ class Cause:
 
 @dataclass(frozen=True, slots=True, order=True)
 class BlockedConnection:
-    """A connection that the design wants and that does not come about; ``refused``: somebody answers that."""
+    """A connection that the design requires but that fails. ``refused``: it was rejected instead of timing out."""
 
     source: str
     target: str
@@ -56,159 +56,172 @@ async def with_root_causes(
     readings: Mapping[Member, Reading],
     thorough: bool = False,
 ) -> dict[Member, Reading]:
-    """Return readings that name their causes. While all is well nobody is asked, unless ``thorough``."""
-    sick = {each for each, reading in readings.items() if reading.state in SICK and each.host in fleet.wires}
-    if not sick and not thorough:
+    """Return the readings with their causes added. If all are healthy, no server is queried unless ``thorough``."""
+    unhealthy = {
+        member for member, reading in readings.items() if reading.state in SICK and member.host in fleet.wires
+    }
+    if not unhealthy and not thorough:
         return dict(readings)
-    known = values()
+    secret_values = values()
 
-    async def one(host: str, wire: Wire) -> tuple[Data, Data]:
-        own = [member for member in design.on(host) if member in sick]
-        parts = [to_look(part, known) for member in own for part in _telling(design, member)]
-        found = await agent.ask(wire, "look", {"parts": parts, "partial": True}) if parts else {}
-        return found, await agent.ask(wire, "evidence", request(design, own, host, frozenset(fleet.wires)))
+    async def inspect_host(host: str, wire: Wire) -> tuple[Data, Data]:
+        host_members = [member for member in design.on(host) if member in unhealthy]
+        parts = [to_look(part, secret_values) for member in host_members for part in _telling(design, member)]
+        observed = await agent.ask(wire, "look", {"parts": parts, "partial": True}) if parts else {}
+        return observed, await agent.ask(
+            wire, "evidence", request(design, host_members, host, frozenset(fleet.wires))
+        )
 
-    answers, _ = await each_host(fleet, one)
+    answers, _ = await each_host(fleet, inspect_host)
     names = {host.address: host.name for host in design.spec.hosts}
     closed = frozenset(
-        BlockedConnection(host, names[address], port, how == "refused")
-        for host, (_, found) in answers.items()
-        for address, port, how in found["closed"]
+        BlockedConnection(host, names[address], port, failure == "refused")
+        for host, (_, evidence) in answers.items()
+        for address, port, failure in evidence["closed"]
     )
-    found = dict(readings)
-    for member in sick:
+    explained = dict(readings)
+    for member in unhealthy:
         if member.host in answers:
-            reading, (looked, evidence) = readings[member], answers[member.host]
+            reading, (observed, evidence) = readings[member], answers[member.host]
             causes = (
-                *causes_of(design, member, looked, evidence),
+                *causes_of(design, member, observed, evidence),
                 *blocked_connections(design, member, closed, readings),
             )
-            found[member] = put_first(reading, causes, own_words(design, member, evidence, reading.state))
-    return _warned_of(design, found, closed, readings)
+            explained[member] = put_first(reading, causes, own_words(design, member, evidence, reading.state))
+    return _warned_of(design, explained, closed, readings)
 
 
 def request(design: Design, members: Iterable[Member], host: str, reachable: frozenset[str]) -> Data:
-    """Return what a host is asked about its members, and about its ways to services on other hosts."""
-    own = tuple(members)
-    folders = {part.path: part.owner for each in own for part in design.parts[each] if isinstance(part, Directory)}
-    addresses = {each.name: each.address for each in design.spec.hosts}
+    """Return the request for evidence about a host's members and its connections to services on other hosts."""
+    host_members = tuple(members)
+    folders = {
+        part.path: part.owner
+        for member in host_members
+        for part in design.parts[member]
+        if isinstance(part, Directory)
+    }
+    addresses = {host_spec.name: host_spec.address for host_spec in design.spec.hosts}
     ports = {
         (addresses[flow.target], flow.port)
         for flow in design.flows
-        # A port that only one user may ask would refuse this question, and one for peers only may come to harm by it.
+        # Skip ports restricted to one user, which would refuse the test, and peer-only ports, which it may disturb.
         if flow.source == host != flow.target and flow.protocol == "tcp" and not (flow.sender or flow.transient)
         if flow.target in reachable
     }
-    units = sorted({name for each in own for name in units_of(design, each)})
+    units = sorted({name for member in host_members for name in units_of(design, member)})
     return {"units": units, "folders": folders, "ports": sorted(ports)}
 
 
 def units_of(design: Design, member: Member) -> tuple[str, ...]:
-    """Return the units that a member runs, and those whose journal explains it."""
-    own = [part.name for part in design.parts[member] if isinstance(part, Unit) and part.running]
-    return tuple(dict.fromkeys([*own, *(name for probe in probes_of(design, member) for name in probe.units)]))
+    """Return the units that a member runs, and those whose journal explains its health."""
+    running_units = [part.name for part in design.parts[member] if isinstance(part, Unit) and part.running]
+    return tuple(
+        dict.fromkeys([*running_units, *(name for probe in probes_of(design, member) for name in probe.units)])
+    )
 
 
-def causes_of(design: Design, member: Member, looked: Data, evidence: Data) -> tuple[Cause, ...]:
-    """Return why a member is not well, as its own host tells; what explains the most comes first."""
+def causes_of(design: Design, member: Member, observed: Data, evidence: Data) -> tuple[Cause, ...]:
+    """Return the causes of a member's problem that its own host shows, the most fundamental first."""
     folders = [part.path for part in design.parts[member] if isinstance(part, Directory)]
     folders += [path for name in units_of(design, member) for path in evidence["homes"].get(name, ())]
-    ailing = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
-    words = own_words(design, member, evidence).lower()
-    # Folders with the same room left are on one disk.
-    full = {each["full"]: path for path, each in reversed(ailing.items()) if "full" in each}
-    found = [
+    problem_folders = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
+    log_reason = own_words(design, member, evidence).lower()
+    # Folders with the same free space are on the same disk.
+    full = {problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems}
+    causes = [
         *(Cause(f"the disk of {path} is full", _FULL) for path in full.values()),
         *(
             Cause(f"the disk of {path} is read-only", "check that disk")
-            for path in ailing
-            if "read_only" in ailing[path]
+            for path in problem_folders
+            if "read_only" in problem_folders[path]
         ),
-        *_changed(design, member, looked),
+        *_changed(design, member, observed),
     ]
-    # A service may keep files of root's on purpose: they matter when it was denied something.
-    if any(each in words for each in ("denied", "owner", "permi")):
-        for each in ailing.values():
-            if "wrong_owner" not in each:
+    # A service may have files owned by root on purpose; ownership matters only after a permission error.
+    if any(keyword in log_reason for keyword in ("denied", "owner", "permi")):
+        for problems in problem_folders.values():
+            if "wrong_owner" not in problems:
                 continue
-            item, whose, owner = each["wrong_owner"]
+            item, actual_owner, owner = problems["wrong_owner"]
             remedy = f"on {member.host}: chown -R {owner}: {item}; then {_APPLY}"
-            found.append(Cause(f"{item} belongs to {whose}, not to {owner}", remedy))
-    found += [
+            causes.append(Cause(f"{item} belongs to {actual_owner}, not to {owner}", remedy))
+    causes += [
         cause
         for name in units_of(design, member)
         if (cause := unit_cause(member.host, name, evidence["units"].get(name, {}), _words(evidence, name)))
     ]
-    return tuple(dict.fromkeys(found))
+    return tuple(dict.fromkeys(causes))
 
 
-def unit_cause(host: str, name: str, facts: Mapping[str, Any], said: tuple[JournalLine, ...]) -> Cause | None:
-    """Say why a unit does not run; None when it does."""
+def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[JournalLine, ...]) -> Cause | None:
+    """Return the reason why a unit is not running, or None if it runs or need not run."""
     state, pid = facts.get("ActiveState"), facts.get("MainPID")
     if facts.get("halted"):
         return Cause(f"{name} is suspended: its process {pid} received SIGSTOP", f"on {host}: kill -CONT {pid}")
-    often = int(facts.get("NRestarts") or 0)
-    if state == "activating" and often:
-        return Cause(f"{name} keeps crashing: {often} restarts so far")
-    # What a timer or a path unit starts has an end.
+    restart_count = int(facts.get("NRestarts") or 0)
+    if state == "activating" and restart_count:
+        return Cause(f"{name} keeps crashing: {restart_count} restarts so far")
+    # A unit started by a timer or a path unit is expected to exit.
     on_demand = facts.get("Type") == "oneshot" or facts.get("UnitFileState") == "static"
     if state not in ("inactive", "failed") or (state == "inactive" and on_demand):
         return None
-    # For good, or until the next boot ("masked-runtime").
+    # Masked permanently, or until the next boot ("masked-runtime").
     if facts.get("LoadState") == "masked" or facts.get("UnitFileState", "").startswith("masked"):
         return Cause(f"{name} is masked, so nothing starts it", f"{_APPLY} unmasks and starts it")
     if facts.get("LoadState") == "not-found":
         return Cause(f"there is no {name} any more", _APPLY)
     if state == "inactive":
-        at = facts.get("InactiveEnterTimestamp", "").removeprefix("@")
-        since = f" at {datetime.fromtimestamp(float(at)).astimezone():%H:%M:%S}" if at else ""
-        how = (
+        timestamp = facts.get("InactiveEnterTimestamp", "").removeprefix("@")
+        since = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
+        outcome = (
             f"was stopped by hand{since}"
-            if was_stopped(said)
+            if was_stopped(journal)
             else f"exited by itself{since}"
-            if at
+            if timestamp
             else "is not started"
         )
-        return Cause(f"{name} {how}", f"{_APPLY} starts it")
-    how = _RESULTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
-    return Cause(f"{name} {how}")
+        return Cause(f"{name} {outcome}", f"{_APPLY} starts it")
+    outcome = _RESULTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
+    return Cause(f"{name} {outcome}")
 
 
 def _words(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
-    return tuple(JournalLine(**each) for each in evidence["words"].get(unit, ()))
+    return tuple(JournalLine(**entry) for entry in evidence["words"].get(unit, ()))
 
 
 def own_words(design: Design, member: Member, evidence: Data, state: State = State.DOWN) -> str:
-    """Return the reason that a member itself gave last."""
+    """Return the latest failure reason from a member's own journal."""
     names = units_of(design, member)
-    said = [word for name in names for word in _words(evidence, name)]
-    runs = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
-    # What runs has got over what it said long ago. What serves, though not as it should, complains of others, too.
-    return failure_reason(said, evidence["now_s"] - RECENT_S if runs else 0.0, fatal=runs and state is State.DEGRADED)
+    journal = [line for name in names for line in _words(evidence, name)]
+    is_running = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
+    # A running service has recovered from its old errors. A degraded one also logs errors that concern its peers.
+    return failure_reason(
+        journal, evidence["now_s"] - RECENT_S if is_running else 0.0, fatal=is_running and state is State.DEGRADED
+    )
 
 
 def _telling(design: Design, member: Member) -> list[Directory | File | Package | User]:
-    """Return the parts of a member whose change by somebody else explains an illness."""
+    """Return the parts of a member whose modification outside Holdfast could explain a failure."""
     return [part for part in design.parts[member] if isinstance(part, (Directory, File, Package, User))]
 
 
-def _changed(design: Design, member: Member, looked: Data) -> Iterable[Cause]:
-    """Yield what somebody changed of a member since the last apply."""
-    if not looked:
+def _changed(design: Design, member: Member, observed: Data) -> Iterable[Cause]:
+    """Yield the changes made to a member outside Holdfast since the last apply."""
+    if not observed:
         return
-    ledger, states = looked["ledger"], looked["states"]
+    ledger, states = observed["ledger"], observed["states"]
     applied = ledger["design"] == design.digest
     for part in _telling(design, member):
         state = states[key_of(part)]
         if state["state"] == "same":
             continue
         if isinstance(part, File):
-            written = ledger["files"].get(part.path, {}).get("sha256")
-            if written and state["state"] == "absent":
+            written_sha256 = ledger["files"].get(part.path, {}).get("sha256")
+            if written_sha256 and state["state"] == "absent":
                 yield Cause(f"{part.path} is missing", f"{_APPLY} writes it again")
-            elif written and state.get("sha256") != written:
+            elif written_sha256 and state.get("sha256") != written_sha256:
                 yield Cause(f"{part.path} was changed by hand", f"holdfast diff shows how, {_APPLY} undoes it")
-            elif written and state.get("why") != "content":
+            elif written_sha256 and state.get("why") != "content":
                 yield Cause(f"{part.path} is {state.get('why')}", _APPLY)
         elif applied:
             name = part.path if isinstance(part, Directory) else f"{type(part).__name__.lower()} {part.name}"
@@ -218,74 +231,78 @@ def _changed(design: Design, member: Member, looked: Data) -> Iterable[Cause]:
 def blocked_connections(
     design: Design, member: Member, closed: Iterable[BlockedConnection], readings: Mapping[Member, Reading]
 ) -> tuple[Cause, ...]:
-    """Return which of the connections that a member lives by are closed."""
+    """Return causes for the blocked connections that a member depends on."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
-    own = [
-        each
-        for each in sorted(closed)
-        for owner in owners(design, each)
+    relevant = [
+        connection
+        for connection in sorted(closed)
+        for owner in owners(design, connection)
         if owner == member
-        or (each.source == member.host and (owner in servers or owner.component == member.component))
-        # Nobody listens where the service is down: that is no closed port.
-        if not each.refused or readings[owner].state is State.OK
+        or (connection.source == member.host and (owner in servers or owner.component == member.component))
+        # A service that is down refuses connections too; that is not a blocked port.
+        if not connection.refused or readings[owner].state is State.OK
     ]
-    return tuple(Cause(words, _way(own)) for words in in_words(own))
+    return tuple(Cause(sentence, _way(relevant)) for sentence in in_words(relevant))
 
 
 def owners(design: Design, closed: BlockedConnection) -> tuple[Member, ...]:
-    """Return the members that listen on a closed port."""
-    return tuple(each for each in design.on(closed.target) if closed.port in design.declarations[each].listens)
+    """Return the members that listen on the target port of a blocked connection."""
+    return tuple(member for member in design.on(closed.target) if closed.port in design.declarations[member].listens)
 
 
 def _way(closed: Iterable[BlockedConnection]) -> str:
-    hosts = _listed(sorted({each.target for each in closed}))
+    hosts = _listed(sorted({connection.target for connection in closed}))
     return f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
 
 
 def in_words(closed: Iterable[BlockedConnection]) -> tuple[str, ...]:
-    """Say who cannot reach whom, in as few sentences as it takes."""
-    own = tuple(closed)
-    sources, targets = ({getattr(each, end) for each in own} for end in ("source", "target"))
+    """Describe which hosts cannot reach which others, in as few sentences as possible."""
+    connections = tuple(closed)
+    sources, targets = ({getattr(connection, end) for connection in connections} for end in ("source", "target"))
     if len(sources) == 1 and len(targets) > 1:
-        ports = _listed(sorted({each.port for each in own}))
+        ports = _listed(sorted({connection.port for connection in connections}))
         return (f"{_listed(sources)} cannot reach {_listed(sorted(targets))} at {ports}",)
-    found = []
+    sentences = []
     for target in sorted(targets):
-        here = [each for each in own if each.target == target]
-        ports, others = (_listed(sorted({getattr(each, end) for each in here})) for end in ("port", "source"))
-        found.append(f"{target} cannot be reached at {ports} by {others}")
-    return tuple(found)
+        to_target = [connection for connection in connections if connection.target == target]
+        ports, source_names = (
+            _listed(sorted({getattr(connection, end) for connection in to_target})) for end in ("port", "source")
+        )
+        sentences.append(f"{target} cannot be reached at {ports} by {source_names}")
+    return tuple(sentences)
 
 
-def _listed(things: Iterable[object]) -> str:
-    words = [str(each) for each in things]
-    if len(words) > 5:
-        words = [*words[:4], f"{len(words) - 4} more"]
-    return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
+def _listed(items: Iterable[object]) -> str:
+    names = [str(item) for item in items]
+    if len(names) > 5:
+        names = [*names[:4], f"{len(names) - 4} more"]
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
-def put_first(reading: Reading, causes: tuple[Cause, ...], words: str) -> Reading:
-    """Return a reading that begins with its causes; what was noticed of them stands in brackets."""
-    summary = "; ".join(each.what for each in causes[:_MOST])
-    if words and words not in reading.reason and not reading.lasting:
-        summary = f"{summary or reading.reason}; its log says: {words}"
+def put_first(reading: Reading, causes: tuple[Cause, ...], log_reason: str) -> Reading:
+    """Return the reading with its causes first, and the observed symptom after them in brackets."""
+    summary = "; ".join(cause.what for cause in causes[:_MOST])
+    if log_reason and log_reason not in reading.reason and not reading.lasting:
+        summary = f"{summary or reading.reason}; its log says: {log_reason}"
     if not summary:
         return reading
-    noticed = f" ({reading.reason})" if causes and reading.reason else ""
-    remedy = next((each.remedy for each in causes if each.remedy), reading.remedy)
-    return replace(reading, reason=f"{summary}{noticed}", remedy=remedy)
+    symptom = f" ({reading.reason})" if causes and reading.reason else ""
+    remedy = next((cause.remedy for cause in causes if cause.remedy), reading.remedy)
+    return replace(reading, reason=f"{summary}{symptom}", remedy=remedy)
 
 
 def _warned_of(
     design: Design,
-    found: dict[Member, Reading],
+    explained: dict[Member, Reading],
     closed: Iterable[BlockedConnection],
     before: Mapping[Member, Reading],
 ) -> dict[Member, Reading]:
-    """Add closed ports that make nobody ill yet, to those who listen there."""
-    for member, reading in found.items():
+    """Add a warning to each healthy member whose port is blocked for another host."""
+    for member, reading in explained.items():
         if reading.state is State.OK:
-            own = [each for each in closed if not each.refused and member in owners(design, each)]
-            if own and before[member].state is State.OK:
-                found[member] = warned(reading, Code.PORT_UNREACHABLE, "; ".join(in_words(own)))
-    return found
+            blocked = [
+                connection for connection in closed if not connection.refused and member in owners(design, connection)
+            ]
+            if blocked and before[member].state is State.OK:
+                explained[member] = warned(reading, Code.PORT_UNREACHABLE, "; ".join(in_words(blocked)))
+    return explained

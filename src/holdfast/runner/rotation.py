@@ -1,4 +1,4 @@
-"""Rotating a cluster's secrets. Each phase is a design, applied like any other; the vault knows which one is due."""
+"""Rotate a cluster's secrets. Each phase is a design, applied like any other; the vault records the current one."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -23,20 +23,20 @@ AIMS = {
 }
 
 
-async def rotate(cluster: Cluster, rest: Plan, cluster_for: Callable[[Design], Cluster]) -> None:
-    """Go through all phases that are left. ``rest``: what the servers lack of the present one.
+async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[Design], Cluster]) -> None:
+    """Run all remaining phases, beginning with ``remaining_plan``, the unapplied changes of the current phase.
 
-    ``cluster_for`` gives the same cluster, with the same vault, at another design.
+    ``cluster_for`` returns the same cluster, with the same vault, for another design.
 
-    The servers keep the vault of a phase before any of them changes, so any operator can continue after a cut.
-    Raises what `Cluster.carry_out` does.
+    The servers store a phase's vault before any of them changes, so any operator can continue after an interruption.
+    Raises the same errors as `Cluster.carry_out`.
     """
     vault = cluster.vault
-    if not rest.empty:
+    if not remaining_plan.empty:
         cluster.tell(Event(AIMS[vault.phase]))
-        await cluster.apply(rest, COMMAND)
+        await cluster.apply(remaining_plan, COMMAND)
     while vault.phase is not Phase.REVOKE:
-        # Members are restarted, and a quorum cannot spare a second one.
+        # The next phase restarts members, and a quorum cannot spare a second one.
         await _wait_until_healthy(cluster)
         vault.advance(cluster.design, authority.now())
         cluster = cluster_for(in_phase(cluster.design, vault.phase))
@@ -51,7 +51,7 @@ async def _wait_until_healthy(cluster: Cluster) -> None:
     design, packed = cluster.design, Releases.beside(cluster.file).packed
     async with cluster.undisturbed(COMMAND) as fleet:
         ctx = RunContext(design, fleet, {}, cluster.vault.id, packed, cluster.tell, cluster.gate_timeout_s)
-        await wait_for(ctx, (each for each in design.members if not design.components[each.component].system))
+        await wait_for(ctx, (member for member in design.members if not design.components[member.component].system))
 
 
 def in_phase(design: Design, phase: Phase) -> Design:
@@ -60,37 +60,41 @@ def in_phase(design: Design, phase: Phase) -> Design:
 
 
 def restarts(design: Design) -> dict[Phase, tuple[str, ...]]:
-    """Return the components whose members restart, for each phase that is left."""
+    """Return the components whose members restart, for each remaining phase."""
     designs = {phase: in_phase(design, phase) for phase in Phase}
-    trusted = {f"{each.authority}.crt" for each in design.certificates()}
-    shown = {f"{each.name}.key" for each in design.certificates()}
-    shown |= {each.name for each in design.secrets() if each.rotates}
-    found = {
-        phase.following: _restarted(before, designs[phase.following], shown if phase is Phase.ACCEPT else trusted)
+    ca_names = {f"{certificate.authority}.crt" for certificate in design.certificates()}
+    credential_names = {f"{certificate.name}.key" for certificate in design.certificates()}
+    credential_names |= {secret.name for secret in design.secrets() if secret.rotates}
+    restarts_by_phase = {
+        phase.following: _restarted(
+            before, designs[phase.following], credential_names if phase is Phase.ACCEPT else ca_names
+        )
         for phase, before in designs.items()
     }
     phases = list(Phase)
-    return {phase: found[phase] for phase in phases[phases.index(design.spec.rotation) :] if phase in AIMS}
+    return {
+        phase: restarts_by_phase[phase] for phase in phases[phases.index(design.spec.rotation) :] if phase in AIMS
+    }
 
 
 def _restarted(before: Design, after: Design, changed_values: set[str]) -> tuple[str, ...]:
-    found = {
+    components = {
         member.component
         for member, parts in after.parts.items()
         for part in parts
         if isinstance(part, File) and part.effect is Effect.RESTART
         if part not in before.parts[member] or values_in(part.content) & changed_values
     }
-    return tuple(sorted(found))
+    return tuple(sorted(components))
 
 
 def left_alone(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield each secret that a rotation does not replace, with the reason and what to do instead."""
-    for each in cluster.design.secrets():
-        if each.kept:
-            yield each.name, each.kept
-        elif each.file:
-            yield each.file, "it is your own file. If it holds a secret, put a new one in, then holdfast apply"
+    for secret in cluster.design.secrets():
+        if secret.kept:
+            yield secret.name, secret.kept
+        elif secret.file:
+            yield secret.file, "it is your own file. If it holds a secret, put a new one in, then holdfast apply"
     for layer, names in cluster.design.spec.given.items():
         for name in names:
             yield name, f"you gave it. Get a new one, then holdfast secret set {name} --app {layer}"

@@ -1,4 +1,4 @@
-"""Runs: an append-only folder for everything that was done, ``.holdfast/runs/<time>-<verb>-<digest>/``."""
+"""Runs: every command is recorded in an append-only folder, ``.holdfast/runs/<time>-<verb>-<digest>/``."""
 
 import getpass
 import json
@@ -17,9 +17,9 @@ from holdfast.host import files
 from holdfast.model.event import Event
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
 
-# What the history lists of a run, and what else every run has; drills add reports.
+# The files that the history reads, and the other files that every run has; drills add reports.
 SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
-# Where a verb keeps what it has measured.
+# The file in which each verb stores its measurements.
 RESULTS = {
     "audit": "audit.json",
     "drill": "proof.json",
@@ -31,9 +31,9 @@ RESULTS = {
 
 @dataclass(frozen=True, slots=True)
 class RunSummary:
-    """One run as it is kept: when, what, of which design, how it ended ("" while it runs or when it was cut off).
+    """The stored summary of one run. ``result`` is "" while the run is in progress, or if it was killed.
 
-    ``id``: its short name, the same on every computer. ``by``: the operator. ``command``: the verb with its words.
+    ``id`` is a short name, the same on every computer. ``by`` is the operator, ``command`` the verb with arguments.
     ``lab``: whether the hosts were lab machines; None for a run of a version that did not record it.
     """
 
@@ -50,21 +50,21 @@ class RunSummary:
 
 
 def operator() -> str:
-    """Return who is at work. A CI job says so in HOLDFAST_OPERATOR: its user and machine mean nothing to anybody."""
+    """Return the operator's name. CI jobs set HOLDFAST_OPERATOR, as their user and host names are meaningless."""
     return os.environ.get("HOLDFAST_OPERATOR") or f"{getpass.getuser()} on {socket.gethostname()}"
 
 
 class Run:
-    """The journal of one run: events as JSON lines, then how it ended."""
+    """The journal of one run: events as JSON lines, then its result."""
 
     def __init__(self, cluster_file: Path, command: str, digest: str) -> None:
         begun, verb = datetime.now(UTC), command.partition(" ")[0]
-        base = f"{begun:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
-        self.folder = runs_folder(cluster_file) / base
+        folder_name = f"{begun:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
+        self.folder = runs_folder(cluster_file) / folder_name
         private_folder(self.folder)
         lab = (cluster_file.resolve().parent / FOLDER / LAB_KEY_FILE).exists()
-        what = {"verb": verb, "command": command, "digest": digest, "lab": lab}
-        self.write("run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": operator()} | what)
+        details = {"verb": verb, "command": command, "digest": digest, "lab": lab}
+        self.write("run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": operator()} | details)
 
     def note(self, event: Event) -> None:
         """Append an event to the journal."""
@@ -81,7 +81,7 @@ class Run:
         files.replace(self.folder.resolve() / name, text)
 
     def end(self, result: str) -> None:
-        """Write how the run ended, in words; the journal is on the disk before."""
+        """Flush the journal to disk, then write the run's result."""
         with (self.folder / "journal.jsonl").open("a") as file:
             os.fsync(file.fileno())
         self.write("result.json", {"ended": datetime.now(UTC).isoformat(timespec="milliseconds"), "result": result})
@@ -89,7 +89,7 @@ class Run:
 
 @contextmanager
 def recorded(cluster_file: Path, command: str, digest: str) -> Iterator[Run]:
-    """Open the folder of a run; when the block ends, write how: done, interrupted, or failed and why."""
+    """Create a run's folder, and record the block's outcome: done, interrupted, or failed with the reason."""
     run = Run(cluster_file, command, digest)
     try:
         yield run
@@ -113,19 +113,19 @@ def past_runs(cluster_file: Path) -> tuple[RunSummary, ...]:
 
 
 def _past_runs(folder: Path) -> Iterator[RunSummary]:
-    for each in sorted(folder.glob("*-*-*")) if folder.is_dir() else ():
-        data, end = read_json(each / "run.json"), read_json(each / "result.json")
+    for run_dir in sorted(folder.glob("*-*-*")) if folder.is_dir() else ():
+        data, end = read_json(run_dir / "run.json"), read_json(run_dir / "result.json")
         if data:
-            short = sha256(each.name.encode()).hexdigest()[:6]
-            told = {name: data.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
-            told |= {name: end.get(name, "") for name in ("result", "ended")}
-            yield RunSummary(str(each), id=short, lab=data.get("lab"), **told)
+            short_id = sha256(run_dir.name.encode()).hexdigest()[:6]
+            fields = {name: data.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
+            fields |= {name: end.get(name, "") for name in ("result", "ended")}
+            yield RunSummary(str(run_dir), id=short_id, lab=data.get("lab"), **fields)
 
 
 def read_json(path: Path) -> dict[str, Any]:
-    """Return what a file of a run holds; nothing when it is missing, or was cut off while it was written."""
+    """Return the content of a run's JSON file, or {} if the file is missing or was only partly written."""
     try:
-        found: dict[str, Any] = json.loads(path.read_text())
+        data: dict[str, Any] = json.loads(path.read_text())
     except (OSError, ValueError):
         return {}
-    return found
+    return data

@@ -1,7 +1,7 @@
-"""The files of a sealed state: what they are called, and how they are sealed and opened.
+"""The files of a sealed state: their names, and how they are sealed and opened.
 
-Whoever keeps them can rename, swap and replay them. So each is sealed together with its name, and the one called
-``current`` lists the SHA-256 of all others. Earlier versions did neither: their files are *unbound*.
+A server or storage that holds the files can rename, swap and replay them. So each is sealed together with its name,
+and the file ``current`` lists the SHA-256 of all others. Earlier versions did neither: their files are *unbound*.
 """
 
 import io
@@ -22,14 +22,17 @@ from holdfast.runner.vault import RECOVERY
 
 # The one file that names all others.
 CURRENT = "current"
-# In it: the vault, the stamp, and the SHA-256 of each release's archive by the release's digest.
+# The files inside it: the vault, the stamp, and the SHA-256 of each release's archive by the release's digest.
 VAULT, STAMP, MANIFEST = "vault.json", "state.json", "manifest.json"
 _NONCE_BYTES, _TAG_BYTES = 12, 16
 
 
 @dataclass(frozen=True, slots=True)
 class Stamp:
-    """Which state it is: ``number`` rises with each change, ``id`` tells two of one number apart; whose, and why."""
+    """The version of a state: ``number`` rises with each change, and ``id`` tells equal numbers apart.
+
+    ``at``, ``by`` and ``command`` record when, by whom and with which command the state was made.
+    """
 
     number: int = 0
     id: str = ""
@@ -38,13 +41,13 @@ class Stamp:
     command: str = ""
 
     def follows(self, other: "Stamp") -> bool:
-        """Whether this one was made by somebody who did not have the other one, or after it."""
+        """Whether this stamp is newer than ``other``, or was made concurrently by an operator who lacked it."""
         return self.number > other.number or (self.number == other.number and self.id != other.id)
 
 
 @dataclass(frozen=True, slots=True)
 class Current:
-    """A ``current`` that an operator has sealed. ``archive``: the small files. ``manifest``: None when unbound."""
+    """A verified ``current`` file. ``archive`` holds the small files; ``manifest`` is None if it is unbound."""
 
     archive: bytes
     stamp: Stamp
@@ -58,10 +61,10 @@ def seal(key: str, name: str, data: bytes) -> bytes:
 
 
 def open_current(key: str, sealed: bytes) -> Current | None:
-    """Return what a ``current`` holds; None for another key, and for anything else that is given that name."""
+    """Open a ``current`` file; return None for a wrong key, or for any other file that was given that name."""
     if archive := unseal(key, CURRENT, sealed):
         return Current(archive, Stamp(**_json_in(archive, STAMP)), _json_in(archive, MANIFEST))
-    # It may be a release, in which a server that builds can put a vault and a stamp of its own.
+    # An unbound file may be a release, into which a build server could have put a forged vault and stamp.
     if (archive := unseal(key, "", sealed)) and _has_vault(key, archive):
         return Current(archive, Stamp(**_json_in(archive, STAMP)), None)
     return None
@@ -70,13 +73,13 @@ def open_current(key: str, sealed: bytes) -> Current | None:
 def sealed_name(key: str, checksum: str) -> str:
     """Return the name of the sealed release whose archive has this SHA-256.
 
-    Copies go by names: other bytes, or a new key, must make another one.
+    Copies compare only names, so different content or a new key must give a different name.
     """
     return sha256(f"holdfast names {_plain(key)} {checksum}".encode()).hexdigest()
 
 
 def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
-    """Return the archive with this SHA-256; None when anything else is sealed there."""
+    """Return the archive with this SHA-256, or None if ``sealed`` holds anything else."""
     archive = unseal(key, sealed_name(key, checksum), sealed)
     return archive if archive and sha256(archive).hexdigest() == checksum else None
 
@@ -84,12 +87,12 @@ def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
 def unbound_names(key: str, names: Iterable[str]) -> dict[str, str]:
     """Return those names that earlier versions gave to sealed releases, by digest."""
     suffix = ".tar.gz." + sha256(f"holdfast names {_plain(key)}".encode()).hexdigest()[:8]
-    found = {name.removesuffix(suffix): name for name in names if name.endswith(suffix)}
-    return {digest: name for digest, name in found.items() if PIECE.fullmatch(digest)}
+    names_by_digest = {name.removesuffix(suffix): name for name in names if name.endswith(suffix)}
+    return {digest: name for digest, name in names_by_digest.items() if PIECE.fullmatch(digest)}
 
 
 def open_unbound_release(key: str, sealed: bytes) -> bytes | None:
-    """Return the archive of some release, which one cannot tell; None for anything else, above all a ``current``."""
+    """Open an unbound release, whose identity cannot be verified; None for anything else, notably a ``current``."""
     archive = unseal(key, "", sealed)
     return archive if archive and not _has_vault(key, archive) else None
 
@@ -105,12 +108,12 @@ def _has_vault(key: str, archive: bytes) -> bool:
 
 def _json_in(archive: bytes, name: str) -> Any:
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        file = next((tar.extractfile(each) for each in tar if each.name == name and each.isfile()), None)
+        file = next((tar.extractfile(member) for member in tar if member.name == name and member.isfile()), None)
         return json.load(file) if file else {}
 
 
 def unseal(key: str, name: str, sealed: bytes) -> bytes | None:
-    """Return what was sealed under a name ("": unbound); None for another key or name, and for changed data."""
+    """Decrypt data sealed under ``name`` ("" if unbound); return None for a wrong key or name, or altered data."""
     if len(sealed) < _NONCE_BYTES + _TAG_BYTES:
         return None
     try:
@@ -120,10 +123,10 @@ def unseal(key: str, name: str, sealed: bytes) -> bytes | None:
 
 
 def _cipher(key: str) -> AESGCM:
-    # It is random and long enough as it is (see `Vault.recovery_key`): nothing to slow down a guess is needed.
+    # The recovery key is random and long (see `Vault.recovery_key`), so no slow key derivation is needed.
     return AESGCM(sha256(f"holdfast state {_plain(key)}".encode()).digest())
 
 
 def _plain(key: str) -> str:
-    """Return a recovery key without what people add or mistake when they type it (Crockford's base32)."""
+    """Normalise a typed recovery key: drop separators and fix look-alike characters (Crockford's base32)."""
     return key.upper().translate(str.maketrans("OIL", "011", "- \t\r\n"))

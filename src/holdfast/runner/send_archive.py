@@ -1,4 +1,4 @@
-"""Sending an archive to a host: of its pieces only those that are not there from an earlier one."""
+"""Send an archive to a host, skipping the pieces that the host already has from an earlier archive."""
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -14,22 +14,24 @@ Tell = Callable[[Event], None]
 async def send_pieces(
     host: str, wire: Wire, path: str, pieces: Iterable[str], packed: Callable[[str], Path], tell: Tell
 ) -> None:
-    """Send the pieces that a host lacks beside the directory ``path``; ``packed`` returns the file with one.
+    """Send the pieces that a host lacks beside the directory ``path``; ``packed`` returns a piece's local file.
 
     Raises AskError, WireError.
     """
-    asked = sorted(pieces)
-    missing = (await agent.ask(wire, "unpack", {"path": path, "pieces": asked}))["missing"] if asked else ()
-    wanted, sent_bytes = [piece for piece in asked if piece in missing], 0
-    for number, piece in enumerate(wanted, 1):
+    piece_names = sorted(pieces)
+    missing = (
+        (await agent.ask(wire, "unpack", {"path": path, "pieces": piece_names}))["missing"] if piece_names else ()
+    )
+    to_send, sent_bytes = [piece for piece in piece_names if piece in missing], 0
+    for number, piece in enumerate(to_send, 1):
         file = packed(piece)
         await send(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
-        words = f"{host}: part {number} of {len(wanted)} of the release is there, {sent_bytes / 1e6:.0f} MB so far"
-        tell(Event(words, waiting=True))
+        message = f"{host}: part {number} of {len(to_send)} of the release is there, {sent_bytes / 1e6:.0f} MB so far"
+        tell(Event(message, waiting=True))
 
 
 async def send(wire: Wire, file: Path, **request: str) -> None:
     """Have a host unpack a file; see `onhost.unpack.answer`. Raises AskError, WireError."""
-    numbers = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
-    await agent.ask(wire, "unpack", request | numbers, agent.from_file(file))
+    options = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
+    await agent.ask(wire, "unpack", request | options, agent.from_file(file))

@@ -1,4 +1,4 @@
-"""The switch to the other site. The operator only begins a new term; the servers do the rest by themselves."""
+"""Switch to the other site. The operator only begins a new term; the servers do the rest by themselves."""
 
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
@@ -22,16 +22,16 @@ _CACHES = "caches start empty, with the sessions and queued jobs in them"
 
 def keepers(design: Design) -> tuple[Member, ...]:
     """Return the members that keep the term; `switch` needs their readings."""
-    return tuple(each for each in design.members if design.components[each.component].leading.begin_term)
+    return tuple(member for member in design.members if design.components[member.component].leading.begin_term)
 
 
 def in_charge(readings: Readings) -> str:
-    """Return the site that is in charge, "" when no reading tells."""
+    """Return the site that is in charge, or "" if no reading shows it."""
     return newest_term(readings).site
 
 
 async def stands_by(site: Design, fleet: Fleet) -> bool:
-    """Tell whether the hosts of one site say that the other one is in charge; False without sites."""
+    """Return whether a site's hosts report that the other site is in charge; False for a cluster without sites."""
     if not site.spec.site:
         return False
     return in_charge(await observe(site, fleet, frozenset(keepers(site)))) not in ("", site.spec.site.name)
@@ -40,84 +40,99 @@ async def stands_by(site: Design, fleet: Fleet) -> bool:
 def switch(
     design: Design, to: str, lost: bool, readings: Readings, reached: Callable[[str], object] = str
 ) -> Operation:
-    """Return how a site comes to be in charge; ``lost``: without the other one. Raises RunError when it cannot.
+    """Return the operation that puts site ``to`` in charge. Raises RunError if that is not possible.
 
-    ``reached`` hears each milestone, again at every look.
+    ``lost`` gives up the other site. ``reached`` is called with every milestone reached so far, at every poll.
     """
-    heard = {each: readings[each] for each in keepers(design) if site_state.TERM in readings[each].facts}
-    near = {each: reading for each, reading in heard.items() if design.spec.host(each.host).site == to}
-    far = {each: reading for each, reading in heard.items() if each not in near}
-    other = next(each.name for each in design.spec.sites if each.name != to)
-    if 2 * len(near) <= len(design.spec.at(to).hosts):
+    keeper_readings = {
+        member: readings[member] for member in keepers(design) if site_state.TERM in readings[member].facts
+    }
+    new_site = {
+        member: reading for member, reading in keeper_readings.items() if design.spec.host(member.host).site == to
+    }
+    old_site = {member: reading for member, reading in keeper_readings.items() if member not in new_site}
+    other = next(site.name for site in design.spec.sites if site.name != to)
+    if 2 * len(new_site) <= len(design.spec.at(to).hosts):
         raise RunError(f"most hosts of {to} must answer for it to take over; holdfast status says what is wrong")
-    now = newest_term(heard)
-    # The same command again goes on with its term. Only giving the other site up in the middle needs a new one.
-    again = now.site == to and (not lost or all(_serves(each, now) for each in near.values()))
-    term = now if again else Term(now.number + 1, to, lost)
-    if not again and not lost and (reasons := list(_obstacles(design, heard))):
-        way = f"Nothing was changed. If {other} is gone: holdfast site switch {to} --lost {other}"
-        raise RunError("\n  ".join((f"{to} cannot take over without loss now:", *reasons)) + f"\n{way}")
-    command = design.components[min(near).component].leading.begin_term
+    current_term = newest_term(keeper_readings)
+    # A repeated command continues its term. Only giving up the other site midway needs a new one.
+    resumes = current_term.site == to and (
+        not lost or all(_serves(reading, current_term) for reading in new_site.values())
+    )
+    term = current_term if resumes else Term(current_term.number + 1, to, lost)
+    if not resumes and not lost and (reasons := list(_obstacles(design, keeper_readings))):
+        hint = f"Nothing was changed. If {other} is gone: holdfast site switch {to} --lost {other}"
+        raise RunError("\n  ".join((f"{to} cannot take over without loss now:", *reasons)) + f"\n{hint}")
+    command = design.components[min(new_site).component].leading.begin_term
     assert command
 
-    def pending(found: Readings) -> list[Member]:
-        for milestone in _milestones(found[min(near)], term):
+    def pending(current: Readings) -> list[Member]:
+        for milestone in _milestones(current[min(new_site)], term):
             reached(milestone)
-        return [each for each in near if not _serves(found[each], term)]
+        return [member for member in new_site if not _serves(current[member], term)]
 
     promote = Task(
-        min(near),
+        min(new_site),
         command(term),
         what=f"term {term.number}: {to} takes over from {other}",
-        why=_loss(near, far, to, other) if lost else f"{other} stops writing, {to} catches up, then takes writes",
+        why=_loss(new_site, old_site, to, other)
+        if lost
+        else f"{other} stops writing, {to} catches up, then takes writes",
         interrupts=_CACHES if lost else f"writes pause for a few seconds; {_CACHES}",
         pending=pending,
     )
-    fence = (_fence(far, command(term), term, other),) if lost and far else ()
+    fence = (_fence(old_site, command(term), term, other),) if lost and old_site else ()
     return Operation(f"site switch {to}" + f" --lost {other}" * lost, (*fence, promote))
 
 
 def backup_starts(site: Design) -> dict[Member, tuple[str, ...]]:
     """Return the commands that start the backups of a site that has taken over."""
-    able = ((each, site.components[each.component].backups.start_due) for each in site.members)
-    return {each: argv for each, make in able if make and (argv := make(site.contexts[each]))}
+    candidates = ((member, site.components[member.component].backups.start_due) for member in site.members)
+    return {
+        member: argv for member, make_argv in candidates if make_argv and (argv := make_argv(site.contexts[member]))
+    }
 
 
 async def start_backups(site: Design, connect: Connect, without: frozenset[str]) -> list[str]:
-    """Run those commands; return the hosts where that failed. The switch stands all the same."""
+    """Start a site's backups; return the hosts where that failed. A failure does not undo the switch."""
     starts = backup_starts(site)
 
     async def start(host: str, wire: Wire) -> bool:
-        said = [await wire.run(argv, timeout_s=START_TIMEOUT_S) for each, argv in starts.items() if each.host == host]
-        return not any(each.exit_code for each in said)
+        results = [
+            await wire.run(argv, timeout_s=START_TIMEOUT_S) for member, argv in starts.items() if member.host == host
+        ]
+        return not any(result.exit_code for result in results)
 
     async with connected(site, connect, without) as fleet:
         started, _ = await each_host(fleet, start)
-    return sorted({each.host for each in starts if not started.get(each.host)})
+    return sorted({member.host for member in starts if not started.get(member.host)})
 
 
 def against_removal(design: Design, site: str, readings: Readings) -> Iterator[str]:
-    """Say why a site cannot be removed now: the other one must be in charge, and have finished taking over."""
-    other, term = next(each.name for each in design.spec.sites if each.name != site), newest_term(readings)
-    way = f"With the previous file, run holdfast site switch {other}; add --lost {site} if {site} is gone"
-    asked = (each for each in keepers(design.at(other)) if each in readings)
+    """Yield the reasons why a site cannot be removed now: the other must be in charge and have fully taken over."""
+    other, term = (
+        next(site_spec.name for site_spec in design.spec.sites if site_spec.name != site),
+        newest_term(readings),
+    )
+    hint = f"With the previous file, run holdfast site switch {other}; add --lost {site} if {site} is gone"
+    other_keepers = (member for member in keepers(design.at(other)) if member in readings)
     if term.site == site:
-        yield f"site {site} is in charge, and has the newest data. {way}"
-    elif idle := [each.host for each in asked if not _serves(readings[each], term)]:
-        yield f"{other} must take writes before {site} leaves, and {', '.join(idle)} cannot confirm that. {way}"
+        yield f"site {site} is in charge, and has the newest data. {hint}"
+    elif not_ready := [member.host for member in other_keepers if not _serves(readings[member], term)]:
+        yield f"{other} must take writes before {site} leaves, and {', '.join(not_ready)} cannot confirm that. {hint}"
 
 
-def _fence(far: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task:
-    def writes(reading: Reading) -> bool:
+def _fence(old_site: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task:
+    def may_write(reading: Reading) -> bool:
         return reading.facts.get(site_state.TERM) != str(term.number) or bool(reading.facts[site_state.WRITING])
 
     return Task(
-        min(far),
+        min(old_site),
         argv,
         what=f"term {term.number}: {other} stops serving",
-        why=f"{min(far).host} still answers, and may not learn of the switch from {term.site}",
+        why=f"{min(old_site).host} still answers, and may not learn of the switch from {term.site}",
         interrupts=f"nobody can write until {term.site} has taken over",
-        pending=lambda found: [each for each in far if writes(found[each])],
+        pending=lambda current: [member for member in old_site if may_write(current[member])],
     )
 
 
@@ -132,42 +147,44 @@ def _serves(reading: Reading, term: Term) -> bool:
     return reading.state is State.OK and facts[site_state.TERM] == str(term.number) and not facts[site_state.AWAITED]
 
 
-def _obstacles(design: Design, heard: Readings) -> Iterator[str]:
-    yield from (f"{each.name} does not answer" for each in keepers(design) if each not in heard)
-    yield from sorted({each.facts[site_state.NOT_READY] for each in heard.values()} - {""})
+def _obstacles(design: Design, keeper_readings: Readings) -> Iterator[str]:
+    yield from (f"{member.name} does not answer" for member in keepers(design) if member not in keeper_readings)
+    yield from sorted({reading.facts[site_state.NOT_READY] for reading in keeper_readings.values()} - {""})
 
 
 def complete_until(readings: Readings) -> dict[str, datetime]:
-    """Return by layer the moment until which the standby site has all that was written."""
-    facts = (each for reading in readings.values() for each in reading.facts.items())
-    found = sorted((float(text), name) for name, text in facts if name.startswith(site_state.UNTIL))
-    return {name.removeprefix(site_state.UNTIL): datetime.fromtimestamp(until, UTC) for until, name in found}
+    """Return, by layer, the time up to which the standby site has all writes."""
+    facts = (fact for reading in readings.values() for fact in reading.facts.items())
+    timestamps = sorted((float(text), name) for name, text in facts if name.startswith(site_state.UNTIL))
+    return {name.removeprefix(site_state.UNTIL): datetime.fromtimestamp(until, UTC) for until, name in timestamps}
 
 
 def _transactions(readings: Readings) -> dict[str, int]:
-    """Return by layer how many transactions a site has."""
-    facts = (each for reading in readings.values() for each in reading.facts.items())
-    found = sorted((int(text), name) for name, text in facts if name.startswith(site_state.TRANSACTIONS))
-    return {name.removeprefix(site_state.TRANSACTIONS): count for count, name in found}
+    """Return a site's transaction count by layer."""
+    facts = (fact for reading in readings.values() for fact in reading.facts.items())
+    counts = sorted((int(text), name) for name, text in facts if name.startswith(site_state.TRANSACTIONS))
+    return {name.removeprefix(site_state.TRANSACTIONS): count for count, name in counts}
 
 
-def _loss(near: Readings, far: Readings, to: str, other: str) -> str:
-    known = complete_until(near) if in_charge(near) != to else {}
-    here, there = _transactions(near), _transactions(far)
-    has = [
+def _loss(new_site: Readings, old_site: Readings, to: str, other: str) -> str:
+    complete_times = complete_until(new_site) if in_charge(new_site) != to else {}
+    new_counts, old_counts = _transactions(new_site), _transactions(old_site)
+    coverage = [
         f"{to} has {layer} until {until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC, "
         f"{(datetime.now(UTC) - until).total_seconds():.0f} s ago. "
-        for layer, until in known.items()
+        for layer, until in complete_times.items()
     ]
-    lacks = [
-        f"So far {other} has up to {max(there[layer] - here[layer], 0):,} more transactions in {layer}. "
-        for layer in known
-        if layer in here and layer in there
+    gaps = [
+        f"So far {other} has up to {max(old_counts[layer] - new_counts[layer], 0):,} more transactions in {layer}. "
+        for layer in complete_times
+        if layer in new_counts and layer in old_counts
     ]
-    awaited = {layer for each in near.values() for layer in each.facts[site_state.AWAITED].split(", ") if layer}
-    never = sorted(awaited - known.keys()) if in_charge(near) != to else []
-    lacks += [f"{to} does not report a complete copy of {layer}: much of it may be missing. " for layer in never]
-    return "".join(has + lacks) + (
+    awaited = {
+        layer for reading in new_site.values() for layer in reading.facts[site_state.AWAITED].split(", ") if layer
+    }
+    incomplete = sorted(awaited - complete_times.keys()) if in_charge(new_site) != to else []
+    gaps += [f"{to} does not report a complete copy of {layer}: much of it may be missing. " for layer in incomplete]
+    return "".join(coverage + gaps) + (
         f"Data that only {other} has is lost. If {other} still runs but neither {to} nor this computer reaches it, "
         "both sites will write: make sure that it is off"
     )

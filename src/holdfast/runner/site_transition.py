@@ -1,4 +1,4 @@
-"""A whole site comes or goes. Like every transition it may be cut off anywhere: the layout says how far it is."""
+"""Add or remove a whole site. Like every transition, this may be interrupted: the layout records its progress."""
 
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, replace
@@ -33,44 +33,46 @@ Values = Callable[[Design], Mapping[str, str]]
 
 
 def transition_to(design: Design, folder: Path, without: frozenset[str], reach: Reach) -> Transition:
-    """Return the way from the layout that an operator's folder knows to a design. Raises RunError."""
-    now = read_layout(folder)
-    if not now:
-        if former := read_layout(folder, FORMER_LAYOUT):
-            refuse(reused_numbers(former, design, str(folder / FORMER_LAYOUT)))
+    """Return the transition from the layout in the operator's state folder to a design. Raises RunError."""
+    layout = read_layout(folder)
+    if not layout:
+        if former_layout := read_layout(folder, FORMER_LAYOUT):
+            refuse(reused_numbers(former_layout, design, str(folder / FORMER_LAYOUT)))
         return Transition(folder, (), without, reach)
-    refuse(site_obstacles(now, design, without))
-    if now.sites and not design.spec.sites:
-        phase = removal_of(now, design)
+    refuse(site_obstacles(layout, design, without))
+    if layout.sites and not design.spec.sites:
+        phase = removal_of(layout, design)
         return SiteRemoval(folder, phases_of(survivor(phase), design, without), without, reach, phase)
-    if design.spec.sites and not now.sites:
-        return SiteAddition(folder, (), without, reach, now, design)
-    phases = phases_of(now, design, without)
+    if design.spec.sites and not layout.sites:
+        return SiteAddition(folder, (), without, reach, layout, design)
+    phases = phases_of(layout, design, without)
     return (
-        AtTwoSites(folder, phases, without, reach, now) if now.sites else Transition(folder, phases, without, reach)
+        AtTwoSites(folder, phases, without, reach, layout)
+        if layout.sites
+        else Transition(folder, phases, without, reach)
     )
 
 
 @dataclass(frozen=True, slots=True)
 class AtTwoSites(Transition):
-    """Both sites stay."""
+    """A transition in which both sites stay. ``now`` is the current layout."""
 
     now: Layout
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Say what will happen, even if only the layout changes: an empty plan is not applied."""
+        """Describe the transition, even if only the layout changes, because an empty plan is not applied."""
         stale = not self.now.standby or not self.without.issuperset(self.now.outdated)
         return await Transition.checked(self, fleet, host_states) or ("record what runs at each site",) * stale
 
     def record(self, layout: Layout) -> None:
-        """Also write down who has missed a change of hosts."""
+        """Record the layout, including the hosts that have missed a change of hosts."""
         missed = self.without.intersection(layout.names if self.phases else self.now.outdated)
         write_layout(self.folder, replace(layout, outdated=tuple(sorted(missed))))
 
 
 @dataclass(frozen=True, slots=True)
 class SiteAddition(Transition):
-    """A standby site starts as a new cluster does: all its members at once."""
+    """A transition that adds a standby site, starting all its members at once as in a new cluster."""
 
     now: Layout
     target: Design
@@ -82,9 +84,9 @@ class SiteAddition(Transition):
 
     async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: Keep) -> None:
         """Make the changes of a plan. Raises RunError."""
-        first, second = (ctx.design.at(each.name) for each in ctx.design.spec.sites)
+        first, second = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
         if not self.now.unsettled:
-            # A restore may have brought back what an earlier standby left.
+            # A restore may have brought back the leftovers of an earlier standby.
             await _forget_sites(ctx, first, set(ctx.design.spec.layers).difference(self.now.layers))
             standby = ctx.design.spec.sites[1].name
             write_layout(self.folder, replace(self.now, unsettled=frozenset(second.members), standby=standby))
@@ -94,65 +96,71 @@ class SiteAddition(Transition):
 
 @dataclass(frozen=True, slots=True)
 class SiteRemoval(Transition):
-    """The site that is not in charge is cleared, and then the other one forgets that there were two.
+    """A transition that clears the standby site, then removes all traces of the two sites from the remaining one.
 
-    ``phases``: what is left of an unfinished change of hosts at the site that stays.
+    ``phases`` holds the rest of an unfinished change of hosts at the remaining site.
     """
 
     clearing: Phase
 
     def record(self, layout: Layout) -> None:
-        """Also write down that the removal has not ended."""
+        """Record the layout, marking the removal as unfinished."""
         write_layout(self.folder, during(self.clearing, layout))
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Say what will happen. Raises RunError when it is not safe now, UnreachableError for a silent old host."""
+        """Describe the removal. Raises RunError if it is unsafe now, UnreachableError if an old host is silent."""
         phase = self.clearing
         if not phase.start.removed_site and not fleet.unreachable:
-            async with self._whole._former(fleet) as former:
-                both = _with(fleet, former)
-                living = frozenset(each for each in keepers(phase.before) if each.host not in self.without)
-                readings = await observe(phase.before, both, living - phase.start.unsettled)
+            async with self._whole._former(fleet) as former_wires:
+                whole_fleet = _with(fleet, former_wires)
+                live_keepers = frozenset(
+                    member for member in keepers(phase.before) if member.host not in self.without
+                )
+                readings = await observe(phase.before, whole_fleet, live_keepers - phase.start.unsettled)
                 refuse(against_removal(phase.before, phase.released[0].site, readings))
-                refuse(await stranded(phase.before, phase.after, both))
+                refuse(await stranded(phase.before, phase.after, whole_fleet))
         return (*removal_sentences(phase, self.without), *await Transition.checked(self, fleet, host_states))
 
     async def release(self, ctx: RunContext, host: str) -> None:
-        """Also delete its term, of which a design without sites knows nothing: it would overrule later sites."""
+        """Clear a host, including its term: a design without sites has none, and it would overrule later sites."""
         await removal.release(replace(ctx, design=self.clearing.before), host)
 
     @property
     def _whole(self) -> Transition:
-        """The transition that has all hosts which are still to leave, at either site."""
+        """The transition that covers all hosts which have yet to leave, at either site."""
         phase = replace(self.clearing, released=()) if self.clearing.start.removed_site else self.clearing
         return Transition(self.folder, (phase, *self.phases), self.without, self.reach)
 
     async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: Keep) -> None:
         """Make the changes of a plan. Raises RunError."""
         phase, whole = self.clearing, self._whole
-        kept, gone = (each.name for each in phase.before.spec.sites)
-        async with whole._former(ctx.fleet) as former, whole._locked(ctx, former, command):
+        remaining_site, removed_site = (site_spec.name for site_spec in phase.before.spec.sites)
+        async with whole._former(ctx.fleet) as former_wires, whole._locked(ctx, former_wires, command):
             if not phase.start.removed_site:
-                site = phase.before.at(gone)
-                await removal.remove_site(replace(ctx, design=site, fleet=fleet_of(site, ctx.fleet, former)))
+                site = phase.before.at(removed_site)
+                await removal.remove_site(replace(ctx, design=site, fleet=fleet_of(site, ctx.fleet, former_wires)))
                 self.record(survivor(phase))
                 await keep(ctx)
-            fleet = _with(ctx.fleet, former)
-            for member in (each for each in keepers(phase.before.at(kept)) if each.host in fleet.wires):
-                # A host that has booted since an apply was cut off would wait for the other site for ever.
+            fleet = _with(ctx.fleet, former_wires)
+            for member in (
+                member for member in keepers(phase.before.at(remaining_site)) if member.host in fleet.wires
+            ):
+                # A host that has rebooted since an interrupted apply would wait for the other site for ever.
                 await fleet.run(
                     member.host, phase.before.components[member.component].leading.open_gate, COMMAND_TIMEOUT_S
                 )
         await Transition.carry_out(self, ctx, plan, command, values, keep)
-        await _forget_sites(ctx, removal_of(during(phase, layout_of(ctx.design)), ctx.design).before.at(kept))
-        # Its newest backup may be older than the last switch, and nothing remembers that switch any more.
+        await _forget_sites(
+            ctx, removal_of(during(phase, layout_of(ctx.design)), ctx.design).before.at(remaining_site)
+        )
+        # The site's newest backup may predate the last switch, and no record of that switch remains.
         for task in backup_tasks(ctx.design, datetime.now(UTC), self.without):
             await remote_tasks.carry_out(ctx, task)
         write_layout(self.folder, layout_of(ctx.design))
 
 
-def _with(fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet:
-    return Fleet({**fleet.wires, **{host.name: wire for host, wire in former.items()}}, {})
+def _with(fleet: Fleet, former_wires: Mapping[Host, Wire]) -> Fleet:
+    return Fleet({**fleet.wires, **{host.name: wire for host, wire in former_wires.items()}}, {})
 
 
 async def _forget_sites(ctx: RunContext, site: Design, new_layers: Container[str] = ()) -> None:

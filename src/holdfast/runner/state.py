@@ -1,7 +1,7 @@
-"""The cluster's state (vault, releases, history) on its servers, so that another computer can go on.
+"""Store the cluster's state (vault, releases, history) on its servers, so that another computer can take over.
 
-It is sealed there: only the recovery key opens it. Each change of the cluster brings it up to date on every server.
-What comes back is a stranger's until `sealing` has opened it: names, numbers and contents alike.
+The copies are sealed with the recovery key, and every change to the cluster updates them on all servers.
+Names, numbers and contents that come back from a server are untrusted until `sealing` has opened them.
 """
 
 import base64
@@ -34,26 +34,26 @@ from holdfast.runner.vault import private_folder
 from holdfast.wire.base import Wire, WireError, once
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
-# The last layout of servers that are all gone. It tells which site numbers have off-site folders.
+# The last layout of a cluster that lost all its servers. It records which site numbers have off-site folders.
 FORMER_LAYOUT = "former-layout.json"
-# So many of the last runs come along with their plans and journals.
+# The number of recent runs whose plans and journals are included.
 RUNS = 200
 _TOP = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
-# All servers are new ones after a fire: the host keys of those before would keep everybody out.
+# After a total loss all servers are new, and the old host keys would lock every operator out.
 _OF_LOST_SERVERS = (HOST_KEYS, LAYOUT)
 
 
 class NoStateError(RunError):
-    """No server keeps a state of the cluster."""
+    """No server has a copy of the cluster's state."""
 
 
 class WrongKeyError(RunError):
-    """A recovery key does not open the state."""
+    """The recovery key does not decrypt the state."""
 
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """Which state a folder has got, and what was wrong with the copies of it."""
+    """The stamp of the state that was installed in a folder, and warnings about its copies."""
 
     stamp: Stamp
     warnings: tuple[str, ...]
@@ -61,9 +61,9 @@ class Joined:
 
 @dataclass(frozen=True, slots=True)
 class _Copy:
-    """The sealed files of a server, a storage or a folder.
+    """The sealed files on one server, in one storage or in one folder.
 
-    ``current``: None when the key does not open it. ``claimed``: what a server's ledger says, which proves nothing.
+    ``current`` is None if the key does not decrypt it. ``claimed`` is the unverified stamp from a server's ledger.
     """
 
     place: str
@@ -74,40 +74,42 @@ class _Copy:
 
 
 def read_stamp(folder: Path) -> Stamp:
-    """Return the stamp of what an operator's ``.holdfast`` folder has."""
+    """Return the stamp of the state in an operator's ``.holdfast`` folder."""
     try:
         return Stamp(**json.loads((folder / STAMP).read_text()))
     except FileNotFoundError:
         return Stamp()
 
 
-def _claimed(said: Mapping[str, Any]) -> Stamp:
-    """Return the stamp in a server's ledger: fit to be compared and printed, whatever stands there."""
-    number = said.get("number")
-    words = ("".join(filter(str.isprintable, str(said.get(name, "")))) for name in ("id", "at", "by", "command"))
-    return Stamp(number if isinstance(number, int) else 0, *words)
+def _claimed(raw_stamp: Mapping[str, Any]) -> Stamp:
+    """Convert the untrusted stamp from a server's ledger into one that is safe to compare and print."""
+    number = raw_stamp.get("number")
+    fields = (
+        "".join(filter(str.isprintable, str(raw_stamp.get(name, "")))) for name in ("id", "at", "by", "command")
+    )
+    return Stamp(number if isinstance(number, int) else 0, *fields)
 
 
 def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
-    """Raise RunError when the stamps of servers tell of a change that an operator's folder does not know."""
-    there = max(map(_claimed, stamps), key=lambda stamp: stamp.number, default=Stamp())
-    if there.follows(read_stamp(folder)):
+    """Raise RunError if the servers' stamps show a change that is missing from the operator's folder."""
+    newest = max(map(_claimed, stamps), key=lambda stamp: stamp.number, default=Stamp())
+    if newest.follows(read_stamp(folder)):
         raise RunError(
-            f"{there.by} changed the cluster at {there.at} (holdfast {there.command}), and this folder does not "
+            f"{newest.by} changed the cluster at {newest.at} (holdfast {newest.command}), and this folder does not "
             "know of it: holdfast join brings it up to date"
         )
 
 
 async def listings(fleet: Fleet) -> dict[str, agent.Data]:
-    """Return the ``stamp`` of the state and the ``names`` of its files, for each host that answers and keeps one."""
+    """Return the state's ``stamp`` and file ``names`` for each reachable host that has a copy."""
     answers, _ = await each_host(fleet, lambda _host, wire: agent.ask(wire, "state", {"wanted": ""}))
     return {host: answer for host, answer in answers.items() if answer["stamp"]}
 
 
 async def keep(design: Design, fleet: Fleet, folder: Path, key: str, command: str, interim: bool) -> dict[str, str]:
-    """Bring the state that the servers keep up to date; return the hosts where that failed, with the reason.
+    """Update the state on all servers; return the reason for each host where that failed.
 
-    ``interim``: the command has not succeeded yet. Raises RunError for a release that is damaged in the folder.
+    ``interim`` means that the command has not succeeded yet. Raises RunError if a release in ``folder`` is damaged.
     """
     now = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
     stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, operator(), command)
@@ -115,38 +117,40 @@ async def keep(design: Design, fleet: Fleet, folder: Path, key: str, command: st
     releases = Releases(folder)
     manifest = {digest: releases.checksum(digest) for digest in sorted(releases.there())}
     digests = {sealing.sealed_name(key, checksum): digest for digest, checksum in manifest.items()}
-    small = {CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _packed(folder, manifest, interim))).decode()}
-    request = {"names": [CURRENT, *digests], "stamp": asdict(stamp) | {"interim": interim}, "files": small}
+    inline_files = {
+        CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _packed(folder, manifest, interim))).decode()
+    }
+    request = {"names": [CURRENT, *digests], "stamp": asdict(stamp) | {"interim": interim}, "files": inline_files}
 
     @cache
-    def sealed(name: str) -> bytes:
+    def seal_release(name: str) -> bytes:
         return sealing.seal(key, name, releases.packed(digests[name]).read_bytes())
 
-    async def one(host: str, wire: Wire) -> None:
+    async def push_to_host(host: str, wire: Wire) -> None:
         missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
-        for name in (each for each in digests if each in missing):
-            large = {"large": name, "size_bytes": len(sealed(name))}
-            await agent.ask(wire, "state", large, once(sealed(name)))
+        for name in (candidate for candidate in digests if candidate in missing):
+            upload = {"large": name, "size_bytes": len(seal_release(name))}
+            await agent.ask(wire, "state", upload, once(seal_release(name)))
         if missing:
             await agent.ask(wire, "state", request)
 
-    return (await each_host(fleet, one))[1]
+    return (await each_host(fleet, push_to_host))[1]
 
 
 def _is_private(design: Design, host: str) -> bool:
-    """Return whether only root reads the state on a host. A member that backs it up opens it to its own user."""
+    """Return whether only root may read the state on a host. A member that backs it up grants its user access."""
     parts = (part for member in design.on(host) for part in design.parts[member])
     return not any(isinstance(part, Directory) and part.path == STATE for part in parts)
 
 
 def _packed(folder: Path, manifest: Mapping[str, str], interim: bool) -> bytes:
-    with TemporaryDirectory() as name:
-        Path(name, MANIFEST).write_text(json.dumps(manifest))
-        return packed(((MANIFEST, Path(name, MANIFEST), 0o600), *_small_files(folder, interim)))
+    with TemporaryDirectory() as temp_dir:
+        Path(temp_dir, MANIFEST).write_text(json.dumps(manifest))
+        return packed(((MANIFEST, Path(temp_dir, MANIFEST), 0o600), *_small_files(folder, interim)))
 
 
 def _small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, int]]:
-    """Yield all that an operator needs but the contents of releases, as `packed` wants it."""
+    """Yield all state files except the contents of releases, in the form that `packed` expects."""
     runs = sorted((folder / "runs").glob("*"))
     journals = [run / name for run in runs for name in SUMMARY_FILES]
     journals += [run / name for run in runs[-RUNS:] for name in DETAIL_FILES]
@@ -157,34 +161,36 @@ def _small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, int]]
 
 
 async def pull(fleet: Fleet, key: str, folder: Path) -> Joined:
-    """Put the newest state that any server keeps into an operator's folder.
+    """Install the newest state from the servers in an operator's folder.
 
-    Raises NoStateError when all say that they have none, RunError when the key does not open it, or the folder has a
-    newer one.
+    Raises NoStateError if all servers report that they have none. Raises RunError if the key does not decrypt the
+    state, or the folder has a newer one.
     """
     return await _open(await _on_servers(fleet, key), key, folder)
 
 
 async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
-    """Add the runs of other operators to a folder, which stays stale in all else. Raises RunError."""
+    """Add other operators' runs to a folder, without updating the rest of its state. Raises RunError."""
     if not fleet.wires:
         raise RunError("no host answered")
-    own, found = read_stamp(folder), await listings(fleet)
-    if found and not any(_claimed(each["stamp"]).follows(own) for each in found.values()):
+    local_stamp, host_listings = read_stamp(folder), await listings(fleet)
+    if host_listings and not any(
+        _claimed(listing["stamp"]).follows(local_stamp) for listing in host_listings.values()
+    ):
         return
     try:
         current = _newest(await _on_servers(fleet, key))
     except WrongKeyError:
         raise RunError("the cluster has a new recovery key: holdfast join asks for it") from None
-    if current.stamp.follows(own):
-        with _unpacked(current.archive, folder) as fresh:
-            _move(fresh.glob("runs/*/*"), fresh, folder)
+    if current.stamp.follows(local_stamp):
+        with _unpacked(current.archive, folder) as temp_dir:
+            _move(temp_dir.glob("runs/*/*"), temp_dir, folder)
 
 
 async def _on_servers(fleet: Fleet, key: str) -> list[_Copy]:
-    """Return the copies that hosts keep. Without any, raises NoStateError if all have answered, else RunError."""
+    """Return the hosts' copies. If there are none, raise NoStateError if all hosts answered, else RunError."""
 
-    async def one(host: str, wire: Wire) -> _Copy | None:
+    async def fetch_copy(host: str, wire: Wire) -> _Copy | None:
         answer = await agent.ask(wire, "state", {"wanted": CURRENT})
         if not answer["data"]:
             return None
@@ -192,12 +198,14 @@ async def _on_servers(fleet: Fleet, key: str) -> list[_Copy]:
         names = frozenset(map(str, answer["names"]))
         return _Copy(host, names, partial(_read, wire), current, _claimed(answer["stamp"]))
 
-    answers, failures = await each_host(fleet, one)
+    answers, failures = await each_host(fleet, fetch_copy)
     if copies := [copy for copy in answers.values() if copy]:
         return copies
-    # `pull_from_storage` gives a server the storage's credentials: one server's word is not enough for that.
-    if silent := {**fleet.unreachable, **failures}:
-        raise RunError("\n".join(("no reachable server has the cluster's state, but these may:", *silent.values())))
+    # `pull_from_storage` hands the storage's credentials to a server, so one server's answer must not trigger it.
+    if host_errors := {**fleet.unreachable, **failures}:
+        raise RunError(
+            "\n".join(("no reachable server has the cluster's state, but these may:", *host_errors.values()))
+        )
     raise NoStateError("no server has the cluster's state: it was never applied, or only by an older version")
 
 
@@ -206,7 +214,7 @@ async def _read(wire: Wire, name: str) -> bytes:
 
 
 def _decoded(data: object) -> bytes:
-    """Return what a server sent in base64; nothing for anything else."""
+    """Decode base64 data from a server; return empty bytes if it is invalid."""
     try:
         return base64.b64decode(str(data))
     except ValueError:
@@ -216,33 +224,33 @@ def _decoded(data: object) -> bytes:
 async def pull_from_storage(
     wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path
 ) -> Joined:
-    """Have a server get the newest state that is kept outside of the cluster, and put it into an operator's folder.
+    """Fetch the newest off-site state through a server, and install it in an operator's folder.
 
-    ``values``: those that the copies name. Raises RunError with the reason of each when none can be had, when the key
-    does not open it, or the folder has a newer one.
+    ``values`` fills the placeholders in ``copies``. Raises RunError if no copy is available (with the reason for
+    each one), if the key does not decrypt the state, or if the folder has a newer one.
     """
-    found, reasons = [], []
+    fetched, reasons = [], []
     for copy in copies:
         files = {path: put_values(text, values) for path, text in copy.files.items()}
         request = {"package": copy.package, "files": files, "argv": list(copy.argv), "target": copy.target}
         try:
-            there = await agent.ask(wire, "storage", request)
+            stored_files = await agent.ask(wire, "storage", request)
         except agent.AskError as error:
             reasons.append(f"{copy.place}: {error}")
             continue
-        if CURRENT in there:
-            found.append(_copy_of(copy.place, {name: _decoded(data) for name, data in there.items()}, key))
+        if CURRENT in stored_files:
+            fetched.append(_copy_of(copy.place, {name: _decoded(data) for name, data in stored_files.items()}, key))
         else:
             reasons.append(f"{copy.place} has no state of this cluster")
-    if not found:
+    if not fetched:
         raise RunError("\n".join(("no server has the cluster's state, and no backup storage returns it:", *reasons)))
-    return await _open(found, key, folder, _OF_LOST_SERVERS)
+    return await _open(fetched, key, folder, _OF_LOST_SERVERS)
 
 
 async def pull_from_folder(copy: Path, key: str, folder: Path) -> Joined:
-    """Put the state that a folder has into an operator's: one that backups kept when no server is left.
+    """Install the state from the folder ``copy``, such as one restored from backups after all servers were lost.
 
-    Raises RunError when it has none, when the key does not open it, or the operator's folder has a newer one.
+    Raises RunError if ``copy`` has no state, the key does not decrypt it, or the operator's folder has a newer one.
     """
     if not (copy / CURRENT).is_file():
         raise RunError(f"{copy} has no file {CURRENT}: it is not a copy of a cluster's state")
@@ -261,7 +269,7 @@ def _newest(copies: Sequence[_Copy]) -> Current:
     """Return the state with the highest sealed stamp. Raises WrongKeyError."""
     opened = [copy.current for copy in copies if copy.current]
     newest = max(opened, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
-    # A server that missed a rotation still has what the former key opens. A minority cannot keep operators out.
+    # A server that missed a rotation still has a state for the former key. A minority cannot lock operators out.
     if newest and sum(not copy.current and copy.claimed.follows(newest.stamp) for copy in copies) < len(opened):
         return newest
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
@@ -275,8 +283,8 @@ def _doubts(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
             yield f"{copy.place} claims a newer state than it has: check that server for a compromise"
 
 
-async def _open(copies: Sequence[_Copy], key: str, folder: Path, without: tuple[str, ...] = ()) -> Joined:
-    """Put the newest state into a folder, but for some files. Raises RunError when the folder's is newer."""
+async def _open(copies: Sequence[_Copy], key: str, folder: Path, excluded: tuple[str, ...] = ()) -> Joined:
+    """Install the newest state in a folder, except the ``excluded`` files. Raises RunError if the folder is newer."""
     current = _newest(copies)
     if read_stamp(folder).number > current.stamp.number:
         raise RunError(f"{folder} is newer than the state of {current.stamp.at} that is kept: nothing was changed")
@@ -287,21 +295,21 @@ async def _open(copies: Sequence[_Copy], key: str, folder: Path, without: tuple[
             with releases.receiving(digest) as file:
                 file.write(archive)
         else:
-            # After a fire the vault must not be lost for want of a release, which can be made again.
+            # After a total loss, a missing release must not block recovery of the vault: releases can be rebuilt.
             warnings.append(f"release {digest[:12]} was left out: no copy of it can be trusted")
-    with _unpacked(current.archive, folder) as fresh:
-        if LAYOUT in without and (fresh / LAYOUT).is_file():
-            (fresh / FORMER_LAYOUT).write_bytes((fresh / LAYOUT).read_bytes())
-        # The stamp last: a folder that got only a part must still count as stale.
-        files = (each for each in fresh.rglob("*") if each.is_file() and each.name not in (MANIFEST, *without))
-        _move(sorted(files, key=lambda each: each.name == STAMP), fresh, folder)
+    with _unpacked(current.archive, folder) as temp_dir:
+        if LAYOUT in excluded and (temp_dir / LAYOUT).is_file():
+            (temp_dir / FORMER_LAYOUT).write_bytes((temp_dir / LAYOUT).read_bytes())
+        # Move the stamp last, so that a partly updated folder still counts as stale.
+        files = (path for path in temp_dir.rglob("*") if path.is_file() and path.name not in (MANIFEST, *excluded))
+        _move(sorted(files, key=lambda path: path.name == STAMP), temp_dir, folder)
     return Joined(current.stamp, tuple(warnings))
 
 
 def _refuse_other_origin(current: Current, folder: Path) -> None:
     """Raise RunError if the state of real servers would enter a lab's folder, or a lab's state would replace it."""
-    with _unpacked(current.archive, folder) as fresh:
-        is_real = has_changed_real_servers(fresh)
+    with _unpacked(current.archive, folder) as temp_dir:
+        is_real = has_changed_real_servers(temp_dir)
     if is_real and has_lab(folder):
         raise RunError(f"that is the state of real servers, and {folder} belongs to a lab: join in another folder")
     if not is_real and has_changed_real_servers(folder):
@@ -311,23 +319,27 @@ def _refuse_other_origin(current: Current, folder: Path) -> None:
 def _lacking(
     copies: Sequence[_Copy], current: Current, key: str, releases: Releases
 ) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
-    """Return the digests of a state's releases that a store lacks, each with what fetches its archive."""
-    there = releases.there()
+    """Map the digest of each release that is missing or differs locally to a function that fetches its archive."""
+    local_digests = releases.there()
     if current.manifest is None:
         holders = [copy for copy in copies if copy.current == current]
         names = sealing.unbound_names(key, (name for copy in holders for name in copy.names))
-        return {digest: partial(_agreed, holders, key, name) for digest, name in names.items() if digest not in there}
+        return {
+            digest: partial(_agreed, holders, key, name)
+            for digest, name in names.items()
+            if digest not in local_digests
+        }
     return {
         digest: partial(_verified, copies, key, checksum)
         for digest, checksum in current.manifest.items()
-        if digest not in there or releases.checksum(digest) != checksum
+        if digest not in local_digests or releases.checksum(digest) != checksum
     }
 
 
 async def _verified(copies: Sequence[_Copy], key: str, checksum: str) -> bytes | None:
-    """Return the archive with this SHA-256 from any copy. Raises RunError when one that may have it fails."""
+    """Return the archive with this SHA-256 from any copy. Raises RunError if it is not found and a read failed."""
     name, reasons = sealing.sealed_name(key, checksum), []
-    for copy in (each for each in copies if name in each.names):
+    for copy in (candidate for candidate in copies if name in candidate.names):
         try:
             if archive := sealing.open_release(key, checksum, await copy.read(name)):
                 return archive
@@ -339,23 +351,23 @@ async def _verified(copies: Sequence[_Copy], key: str, checksum: str) -> bytes |
 
 
 async def _agreed(holders: Sequence[_Copy], key: str, name: str) -> bytes | None:
-    """Return the unbound release that most copies have under a name: nothing else tells that it is the right one."""
-    given = [sealing.open_unbound_release(key, await copy.read(name)) for copy in holders if name in copy.names]
-    return next((archive for archive in given if 2 * given.count(archive) > len(holders)), None)
+    """Return the unbound release that a majority of copies has under ``name``; there is no other way to verify it."""
+    archives = [sealing.open_unbound_release(key, await copy.read(name)) for copy in holders if name in copy.names]
+    return next((archive for archive in archives if 2 * archives.count(archive) > len(holders)), None)
 
 
 @contextmanager
-def _unpacked(current: bytes, folder: Path) -> Iterator[Path]:
-    """Yield the small files of a state beside their place: what ends half-way must not leave half a vault."""
+def _unpacked(archive: bytes, folder: Path) -> Iterator[Path]:
+    """Unpack a state's small files into a temporary subfolder, so that an interruption leaves no partial vault."""
     private_folder(folder)
-    with TemporaryDirectory(dir=folder) as beside, tarfile.open(fileobj=io.BytesIO(current)) as tar:
-        extract_here(tar, Path(beside))
-        yield Path(beside)
+    with TemporaryDirectory(dir=folder) as temp_dir, tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        extract_here(tar, Path(temp_dir))
+        yield Path(temp_dir)
 
 
 def _move(files: Iterable[Path], source: Path, target: Path) -> None:
     for path in tuple(files):
-        place = target / path.relative_to(source)
-        private_folder(place.parent)
+        destination = target / path.relative_to(source)
+        private_folder(destination.parent)
         path.chmod(0o600)
-        move(path.resolve(), place.parent.resolve() / place.name)
+        move(path.resolve(), destination.parent.resolve() / destination.name)

@@ -1,7 +1,7 @@
-"""Continuing from the only server that is left.
+"""Continue from the only surviving server.
 
-`assess` says what may be lost. `give_up` records the operator's decision. `detach` stops all members, locks the
-lost hosts out and makes the data independent. Then an ordinary apply starts an ordinary cluster of one server.
+`assess` reports what may be lost. `give_up` records the operator's decision. `detach` stops all members, locks the
+lost hosts out and makes the data independent of them. An ordinary apply then starts a cluster of one server.
 From `give_up` to the end of `detach` the layout names the survivor, and every other change is refused.
 """
 
@@ -33,30 +33,30 @@ from holdfast.runner.transition import write_layout
 from holdfast.wire.base import WireError
 
 ASSESS_TIMEOUT_S = 3600.0
-# Given an address and ports, prints those that accept a connection.
+# Takes an address and ports, and prints the ports that accept a connection.
 OPEN_PORTS = (
     'for port; do socat -u /dev/null "TCP:$0:$port,connect-timeout=5" 2>/dev/null && echo "$port" & done; wait'
 )
 
 
 def command_for(survivor: str) -> str:
-    """Return the command's arguments, by which a second run finds what the first one left."""
+    """Return the command's arguments, which let a second run find the unfinished work of the first."""
     return f"restore --survivor {survivor}"
 
 
 def departure_of(layout: Layout, alone: Design) -> Phase:
-    """Return the step from a layout to the design of one of its hosts; ``released`` are the lost hosts."""
+    """Return the phase that shrinks a layout to the single host of ``alone``; its ``released`` hosts are lost."""
     return phases_of(layout, alone, frozenset(layout.names - {alone.spec.hosts[0].name}))[0]
 
 
 def survivals(design: Design) -> dict[Member, Survival]:
-    """Return the commands of all members whose engines need some."""
+    """Return the `Survival` commands of every member whose engine defines them."""
     hooks = {member: design.components[member.component].membership.survive for member in design.members}
     return {member: hook(design.contexts[member]) for member, hook in hooks.items() if hook}
 
 
 def refuse_missing_copies(design: Design, phase: Phase) -> None:
-    """Raise RunError if the survivor never had, or was still receiving, data that the cluster cannot do without."""
+    """Raise RunError if the survivor never had, or was still receiving, data that the cluster requires."""
     for member, survival in survivals(phase.after).items():
         # In the present ``design``, a member that offers nothing only votes.
         serves = member in design.declarations and design.declarations[member].offers
@@ -68,7 +68,7 @@ def refuse_missing_copies(design: Design, phase: Phase) -> None:
 
 
 async def assess(cluster: Cluster, phase: Phase) -> list[str]:
-    """Return lines that say what may be lost. Only Holdfast's own programs on the survivor may change.
+    """Return lines that describe what may be lost. Changes nothing except Holdfast's programs on the survivor.
 
     Raises RunError if a lost host answers or a copy is unusable, LockedError, UnreachableError.
     """
@@ -84,7 +84,7 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
         await _refuse_living(cluster, ctx, phase)
         await _update_programs(ctx, survivor)
 
-        async def report(member: Member, argv: tuple[str, ...]) -> list[str]:
+        async def assess_member(member: Member, argv: tuple[str, ...]) -> list[str]:
             layer = phase.after.contexts[member].layer.name
             output = await ctx.fleet.wires[survivor].run(argv, timeout_s=ASSESS_TIMEOUT_S)
             if output.exit_code:
@@ -92,22 +92,22 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
                 raise RunError(f"{survivor} cannot continue with layer {layer}: {reason}; nothing was changed")
             return [f"{layer}: {line}" for line in remote_tasks.without_secrets(ctx, output.stdout).splitlines()]
 
-        questions = {member: survival.assess for member, survival in survivals(phase.after).items()}
-        reports = await asyncio.gather(*(report(member, argv) for member, argv in questions.items() if argv))
+        commands = {member: survival.assess for member, survival in survivals(phase.after).items()}
+        reports = await asyncio.gather(*(assess_member(member, argv) for member, argv in commands.items() if argv))
     return [line for lines in reports for line in lines]
 
 
 async def _refuse_living(cluster: Cluster, ctx: RunContext, phase: Phase) -> None:
     answers = await asyncio.gather(*map(partial(_is_alive, cluster, ctx, phase), phase.released))
-    if living := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
+    if alive := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
         raise RunError(
-            f"still answering: {', '.join(living)}; nothing was changed. Newer data may be there: repair the cluster "
+            f"still answering: {', '.join(alive)}; nothing was changed. Newer data may be there: repair the cluster "
             "(holdfast diagnose), or switch off every host that you want to give up"
         )
 
 
 async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host) -> bool:
-    """Tell whether a host lets the operator in, or one of its engines answers the survivor."""
+    """Return whether a host accepts the operator's connection, or one of its engines answers the survivor."""
     peers = (peer for member in phase.before.on(host.name) for peer in phase.before.declarations[member].peers)
     ports = sorted({str(peer.port) for peer in peers if peer.protocol == "tcp" and not peer.transient})
     (wire,) = ctx.fleet.wires.values()
@@ -121,7 +121,7 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
 
 
 async def _update_programs(ctx: RunContext, survivor: str) -> None:
-    """Install this version's Python modules: without a quorum, no apply can update a cluster of an older one."""
+    """Install this version's Python modules, because no apply can upgrade a cluster that has no quorum."""
     requests: Requests = {survivor: []}
     for member in ctx.design.on(survivor):
         parts = [part for part in ctx.design.parts[member] if isinstance(part, File | Directory)]
@@ -131,7 +131,7 @@ async def _update_programs(ctx: RunContext, survivor: str) -> None:
 
 
 def give_up(cluster: Cluster, phase: Phase) -> None:
-    """Record in the operator's folder that all other hosts are lost. May be repeated."""
+    """Record in the operator's folder that all other hosts are lost. Idempotent."""
     write_layout(cluster.vault.path.parent, replace(phase.start, survivor=phase.after.spec.hosts[0].name))
     for host in phase.released:
         cluster.vault.give_up(host.name, host.public if phase.start.wireguard else host.address, time.time())
@@ -141,7 +141,7 @@ def give_up(cluster: Cluster, phase: Phase) -> None:
 async def detach(cluster: Cluster, layout: Layout) -> None:
     """Make the only host of ``cluster`` independent of the others in ``layout``, and leave its members stopped.
 
-    May be repeated. Raises RunError, LockedError, UnreachableError.
+    Idempotent. Raises RunError, LockedError, UnreachableError.
     """
     design, phase = cluster.design, departure_of(layout, cluster.design)
     survivor = design.spec.hosts[0].name
@@ -156,19 +156,21 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                 (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
             ):
                 await removal.stop(ctx, Member(name, survivor))
-            # Only now: after a boot without a quorum, the host is not healthy while its members are still starting.
+            # Not earlier: after a boot without a quorum, the host is unhealthy while its members are still starting.
             ctx.say(f"locking out {', '.join(host.name for host in phase.released)}")
             for stage in design.stages:
-                if system := [name for name in stage if design.components[name].system]:
-                    await converge.apply_component(ctx, *system)
+                if system_components := [name for name in stage if design.components[name].system]:
+                    await converge.apply_component(ctx, *system_components)
             for host, argv in membership.forgetting(phase):
                 if host == survivor:
                     await ctx.fleet.run(host, argv, membership.COMMAND_TIMEOUT_S)
             for member, survival in survivals(design).items():
-                what = f"detaching {member.name} from the lost hosts"
-                task = Task(member, survival.detach, what, "", "", lambda _readings: (), DATA_TIMEOUT_S, forced=True)
+                description = f"detaching {member.name} from the lost hosts"
+                task = Task(
+                    member, survival.detach, description, "", "", lambda _readings: (), DATA_TIMEOUT_S, forced=True
+                )
                 await remote_tasks.carry_out(ctx, task)
-            # So that no rebuilt cluster starts from the folder that is outdated now.
+            # Prevents a rebuilt cluster from starting from the off-site folder that is now outdated.
             last_folder = design.spec.site_number if folder_of(design.spec) else 0
             write_layout(cluster.vault.path.parent, replace(layout_of(design), last_folder=last_folder))
             run.end("done")

@@ -1,6 +1,6 @@
-"""Copying the history of backups, logs and metrics to new hosts; see `History`. Every act may be repeated.
+"""Copy the history of backups, logs and metrics to new hosts; see `History`. Every step is idempotent.
 
-Files pass through the operator's connections, so no host needs a key or an open port to another one's data.
+Files pass through the operator's connections, so no host needs a key or an open port for another host's data.
 """
 
 import json
@@ -24,13 +24,13 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
 from holdfast.wire.base import Wire, WireError
 
-# Files are compacted or expire every few hours, not during each of so many short passes.
+# Files are compacted or expire only every few hours, so one of these short passes will be undisturbed.
 PASSES = 5
-# A lock ends a minute after the operator fell silent.
+# Releases the lock a minute after the operator's last heartbeat.
 HOLD = "echo locked; while read -r -t 60; do :; done"
 TELL_EVERY_BYTES = 100_000_000
 AFTER_A_GAP = "Its backups may have a gap: run holdfast backup run after this apply"
-# Size and time by name.
+# File name → [size in bytes, modification time in ns].
 Listing = dict[str, list[int]]
 
 
@@ -42,24 +42,24 @@ class Store:
     wire: Wire
     history: History
 
-    def request(self, step: str, **more: object) -> Data:
+    def request(self, step: str, **arguments: object) -> Data:
         """Return a request for `onhost/transfer.py`."""
-        return {"folder": self.history.folder, "user": self.history.user, "step": step, **more}
+        return {"folder": self.history.folder, "user": self.history.user, "step": step, **arguments}
 
-    async def ask(self, step: str, talk: AsyncIterable[bytes] | None = None, **more: object) -> Data:
-        """Have the host do a step."""
+    async def ask(self, step: str, stdin: AsyncIterable[bytes] | None = None, **arguments: object) -> Data:
+        """Run a step on the host and return its answer."""
         try:
-            return await agent.ask(self.wire, "transfer", self.request(step, **more), talk)
+            return await agent.ask(self.wire, "transfer", self.request(step, **arguments), stdin)
         except (AskError, WireError) as error:
             raise RunError(f"{self.host}: {error}") from error
 
     async def listing(self, patterns: Sequence[str]) -> Listing:
-        """Return the files that match."""
+        """Return the files that match the glob patterns."""
         return dict((await self.ask("list", patterns=patterns))["files"])
 
     @asynccontextmanager
     async def locked(self) -> AsyncIterator[None]:
-        """Wait until its upkeep has ended, and let none begin."""
+        """Wait for running maintenance of the history to end, and block further maintenance."""
         if not self.history.lock:
             yield
             return
@@ -73,23 +73,23 @@ class Store:
 
 
 async def abandon(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
-    """Let new keepers that have no source start empty: it may have died while it seeded them. Raises RunError."""
+    """Start new keepers empty if they have no source, which may have died while seeding them. Raises RunError."""
     end = layout_of(ctx.design)
     for component, places in start.archives.items():
-        served = {*places, *(each.target for each in transfers if each.component == component)}
+        served = {*places, *(transfer.target for transfer in transfers if transfer.component == component)}
         for host in sorted(set(keepers(end, component)).intersection(ctx.fleet.wires) - served):
             for _, history in _histories(ctx, component, host):
                 store = Store(host, ctx.fleet.wires[host], history)
-                if aside := (await store.ask("abandon", patterns=history.files)).get("aside"):
-                    ctx.say(f"{host} starts without history. The part that had arrived is now in {aside}")
+                if moved_to := (await store.ask("abandon", patterns=history.files)).get("aside"):
+                    ctx.say(f"{host} starts without history. The part that had arrived is now in {moved_to}")
 
 
 def tell_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
-    """Warn of old keepers that cannot catch up when a move is taken back, because the new one has died."""
-    for each in start.transfers:
-        if each not in transfers and each.source in keepers(layout_of(ctx.design), each.component):
-            for _, history in _histories(ctx, each.component, each.source):
-                _tell_gap(ctx, history, each.source, dead=each.target)
+    """Warn about old keepers that cannot catch up when a move is reverted, because the new keeper has died."""
+    for transfer in start.transfers:
+        if transfer not in transfers and transfer.source in keepers(layout_of(ctx.design), transfer.component):
+            for _, history in _histories(ctx, transfer.component, transfer.source):
+                _tell_gap(ctx, history, transfer.source, dead=transfer.target)
 
 
 def _tell_gap(ctx: RunContext, history: History, keeper: str, dead: str) -> None:
@@ -98,36 +98,40 @@ def _tell_gap(ctx: RunContext, history: History, keeper: str, dead: str) -> None
 
 
 async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
-    """Tell whether a seeded host is empty again, as after a reinstall, and can be reseeded. Raises RunError."""
-    kept = keepers(layout_of(ctx.design), transfer.component)
-    if transfer.target not in kept or transfer.source not in ctx.fleet.wires:
+    """Return whether a seeded host is empty again, as after a reinstall, and can be reseeded. Raises RunError."""
+    final_keepers = keepers(layout_of(ctx.design), transfer.component)
+    if transfer.target not in final_keepers or transfer.source not in ctx.fleet.wires:
         return False
-    filled = {
+    hosts_with_files = {
         host
         for _, history in _histories(ctx, transfer.component, transfer.target)
         for host in (transfer.source, transfer.target)
         if await Store(host, ctx.fleet.wires[host], history).listing(history.files)
     }
-    return filled == {transfer.source}
+    return hosts_with_files == {transfer.source}
 
 
 async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
     """Give new hosts a copy of the history, before their engines start. Raises RunError."""
     pairs = []
-    for each in transfers:
-        for member, history in _histories(ctx, each.component, each.target):
+    for transfer in transfers:
+        for member, history in _histories(ctx, transfer.component, transfer.target):
             users = [part for part in ctx.design.parts[member] if isinstance(part, User)]
-            await act_on_hosts(ctx, {each.target: [(member, [*users])]})
-            source, target = (Store(host, ctx.fleet.wires[host], history) for host in (each.source, each.target))
+            await act_on_hosts(ctx, {transfer.target: [(member, [*users])]})
+            source, target = (
+                Store(host, ctx.fleet.wires[host], history) for host in (transfer.source, transfer.target)
+            )
             if history.unit:
                 await act(ctx, target.host, target.wire, {"stop": [history.unit]})
             ctx.say(f"copying {history.folder} from {source.host} to {target.host}")
-            if aside := (await target.ask("begin", patterns=history.files))["aside"]:
-                ctx.say(f"{target.host}: what it kept in earlier times is now in {aside}; delete that to free room")
-            # This may take hours, so backups go on meanwhile.
+            if moved_to := (await target.ask("begin", patterns=history.files))["aside"]:
+                ctx.say(
+                    f"{target.host}: what it kept in earlier times is now in {moved_to}; delete that to free room"
+                )
+            # This may take hours, so backups continue meanwhile.
             if await mirror(ctx, source, target):
                 pairs.append((source, target))
-    # What cannot catch up later comes last.
+    # Histories that cannot catch up later are copied last.
     for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable):
         ctx.say(f"copying what is new in {source.history.folder} on {source.host}, once its upkeep has ended")
         async with source.locked():
@@ -135,7 +139,7 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
 
 
 async def _settle(ctx: RunContext, source: Store, target: Store) -> None:
-    """Mirror until nothing was deleted meanwhile: its data may have gone into a file that was not listed."""
+    """Mirror until no file vanishes during a pass: its data may have moved into a file that was not listed."""
     for _ in range(PASSES):
         if (await mirror(ctx, source, target)).keys() <= (await source.listing(source.history.files)).keys():
             return
@@ -143,30 +147,38 @@ async def _settle(ctx: RunContext, source: Store, target: Store) -> None:
 
 
 async def mirror(ctx: RunContext, source: Store, target: Store) -> Listing:
-    """Make the files of the target those of the source, and return them. Raises RunError."""
-    wanted, there = await source.listing(source.history.files), await target.listing(source.history.files)
-    changed = {name: each for name, each in wanted.items() if there.get(name) != each}
-    await _copy(ctx, source, target, changed, sorted(there.keys() - wanted.keys()))
-    return wanted
+    """Make the target's files match the source's, and return the source's listing. Raises RunError."""
+    source_files, target_files = (
+        await source.listing(source.history.files),
+        await target.listing(source.history.files),
+    )
+    changed = {name: metadata for name, metadata in source_files.items() if target_files.get(name) != metadata}
+    await _copy(ctx, source, target, changed, sorted(target_files.keys() - source_files.keys()))
+    return source_files
 
 
 async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
-    """Bring over what old hosts got after the seeding; the other way if a move is taken back. Raises RunError."""
-    for each in transfers:
-        kept = keepers(layout_of(ctx.design), each.component)
-        forward = each.target in kept
-        twins = set(kept) - {each.source, *(other.target for other in transfers if other.component == each.component)}
-        for _, history in _histories(ctx, each.component, each.target if forward else next(iter(kept), "")):
-            target = Store(each.target, ctx.fleet.wires[each.target], history)
+    """Copy the data that old hosts received after seeding, or the reverse for a reverted move. Raises RunError."""
+    for transfer in transfers:
+        final_keepers = keepers(layout_of(ctx.design), transfer.component)
+        forward = transfer.target in final_keepers
+        twins = set(final_keepers) - {
+            transfer.source,
+            *(other.target for other in transfers if other.component == transfer.component),
+        }
+        for _, history in _histories(
+            ctx, transfer.component, transfer.target if forward else next(iter(final_keepers), "")
+        ):
+            target = Store(transfer.target, ctx.fleet.wires[transfer.target], history)
             await target.ask("end")
-            if each.source not in ctx.fleet.wires:
+            if transfer.source not in ctx.fleet.wires:
                 # Another old keeper cannot help: its files are encrypted with other keys.
                 if forward:
-                    _tell_gap(ctx, history, each.target, dead=each.source)
+                    _tell_gap(ctx, history, transfer.target, dead=transfer.source)
                 if forward and history.backfill and twins.isdisjoint(ctx.fleet.wires):
-                    ctx.say(f"{each.component} on {each.target} has only what the hosts can send again")
+                    ctx.say(f"{transfer.component} on {transfer.target} has only what the hosts can send again")
                 continue
-            source = Store(each.source, ctx.fleet.wires[each.source], history)
+            source = Store(transfer.source, ctx.fleet.wires[transfer.source], history)
             old, new = (source, target) if forward else (target, source)
             if await old.listing(history.immutable):
                 ctx.say(f"{history.folder} on {new.host} catches up with {old.host}, once their upkeep has ended")
@@ -174,54 +186,60 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                     for name in await add_missing(ctx, old, new):
                         ctx.say(f"{name} on {new.host} has other keys and cannot catch up. {AFTER_A_GAP}")
             if forward and history.backfill:
-                ctx.say(f"{each.component} on {old.host} sends its history to {new.host}")
+                ctx.say(f"{transfer.component} on {old.host} sends its history to {new.host}")
                 async with new.locked():
-                    done = await old.wire.run(history.backfill, timeout_s=DATA_TIMEOUT_S)
-                if done.exit_code and twins.isdisjoint(ctx.fleet.wires):
-                    raise RunError(f"{old.host}: {done.stderr.strip()}")
-                if done.exit_code:
+                    result = await old.wire.run(history.backfill, timeout_s=DATA_TIMEOUT_S)
+                if result.exit_code and twins.isdisjoint(ctx.fleet.wires):
+                    raise RunError(f"{old.host}: {result.stderr.strip()}")
+                if result.exit_code:
                     ctx.say(f"{old.host} could not send it; {new.host} will get it from {', '.join(sorted(twins))}")
 
 
 async def add_missing(ctx: RunContext, source: Store, target: Store) -> tuple[str, ...]:
-    """Give a target in use the immutable files that it lacks; return the folders with other keys. Raises RunError."""
+    """Copy missing immutable files to a target in use; return the folders whose keys differ. Raises RunError."""
     history = source.history
-    theirs, own = await source.listing(history.keys), await target.listing(history.keys)
-    foreign = tuple(f"{PurePosixPath(name).parent}/" for name in theirs if own.get(name) != theirs[name])
-    wanted, there = await source.listing(history.immutable), await target.listing(history.immutable)
-    missing = {name: each for name, each in wanted.items() if name not in there and not name.startswith(foreign)}
+    source_keys, target_keys = await source.listing(history.keys), await target.listing(history.keys)
+    foreign = tuple(
+        f"{PurePosixPath(name).parent}/" for name in source_keys if target_keys.get(name) != source_keys[name]
+    )
+    source_files, target_files = await source.listing(history.immutable), await target.listing(history.immutable)
+    missing = {
+        name: metadata
+        for name, metadata in source_files.items()
+        if name not in target_files and not name.startswith(foreign)
+    }
     await _copy(ctx, source, target, missing, ())
     return foreign
 
 
-async def _copy(ctx: RunContext, source: Store, target: Store, wanted: Listing, remove: Sequence[str]) -> None:
-    size_bytes, failures = sum(size for size, _ in wanted.values()), list[Exception]()
+async def _copy(ctx: RunContext, source: Store, target: Store, listing: Listing, remove: Sequence[str]) -> None:
+    size_bytes, failures = sum(size for size, _ in listing.values()), list[Exception]()
 
-    async def relayed() -> AsyncIterator[bytes]:
-        sent_bytes = told_bytes = 0
+    async def relay_events() -> AsyncIterator[bytes]:
+        sent_bytes = reported_bytes = 0
         try:
-            async for event in agent.events(source.wire, "transfer", source.request("send", names=[*wanted])):
+            async for event in agent.events(source.wire, "transfer", source.request("send", names=[*listing])):
                 if event["event"] != "answer":
                     yield json.dumps(event).encode() + b"\n"
                 sent_bytes += len(event.get("data", "")) * 3 // 4
-                if sent_bytes - told_bytes >= TELL_EVERY_BYTES:
-                    told_bytes = sent_bytes
-                    words = f"{target.host} has {sent_bytes / 1e9:.1f} of {size_bytes / 1e9:.1f} GB"
-                    ctx.tell(Event(words, waiting=True))
+                if sent_bytes - reported_bytes >= TELL_EVERY_BYTES:
+                    reported_bytes = sent_bytes
+                    message = f"{target.host} has {sent_bytes / 1e9:.1f} of {size_bytes / 1e9:.1f} GB"
+                    ctx.tell(Event(message, waiting=True))
         except Exception as error:
-            # Raised here it would be lost, and the target would wait for more.
+            # If raised here, the error would be lost and the target would wait for more data.
             failures.append(error)
 
     try:
-        if wanted or remove:
-            await target.ask("receive", relayed(), remove=remove, size_bytes=size_bytes)
+        if listing or remove:
+            await target.ask("receive", relay_events(), remove=remove, size_bytes=size_bytes)
     finally:
         if failures:
             raise RunError(f"{source.host}: {failures[0]}") from failures[0]
 
 
 def _histories(ctx: RunContext, component: str, host: str) -> Iterator[tuple[Member, History]]:
-    """Yield what a host keeps for the layer of a component."""
+    """Yield each member on a host that has a history in the component's layer, with that history."""
     for member in ctx.design.on(host):
         context, membership = ctx.design.contexts[member], ctx.design.components[member.component].membership
         if context.layer.name == layer_of(ctx.design, component) and (history := membership.history(context)):

@@ -1,7 +1,7 @@
-"""Carrying a transition out: members leave and join, phase by phase.
+"""Carry out a transition: members leave and join, phase by phase.
 
-The layout is written down before each act that changes it, so the next apply goes on from there, with the same file
-or with another one.
+The layout is recorded before each step that changes it, so the next apply resumes from there, with the same cluster
+file or a different one.
 """
 
 import json
@@ -39,13 +39,13 @@ from holdfast.runner.state import FORMER_LAYOUT
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
 
-# Opens a wire to a host that the file no longer has.
+# Opens a wire to a host that is no longer in the cluster file.
 Reach = Callable[[Host], Awaitable[Wire]]
 Keep = Callable[[RunContext], Awaitable[None]]
 
 
 def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
-    """Return the layout that an operator's folder knows; None before the first apply has ended. Raises RunError."""
+    """Return the layout in an operator's folder; None until the first apply has finished. Raises RunError."""
     try:
         return saved_layout(json.loads((folder / name).read_text()))
     except FileNotFoundError:
@@ -55,10 +55,10 @@ def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
 
 
 def write_layout(folder: Path, layout: Layout) -> None:
-    """Write the layout atomically. It inherits ``last_folder``, which no cluster file tells. Raises RunError."""
+    """Write the layout atomically, preserving ``last_folder``, which is in no cluster file. Raises RunError."""
     former = read_layout(folder)
-    if last := former or read_layout(folder, FORMER_LAYOUT):
-        layout = replace(layout, last_folder=max(layout.last_folder, last.last_folder))
+    if previous := former or read_layout(folder, FORMER_LAYOUT):
+        layout = replace(layout, last_folder=max(layout.last_folder, previous.last_folder))
     if former:
         # A host that has left comes back reinstalled, or its address goes to another machine.
         for address in {host.address for host in former.hosts} - {host.address for host in layout.hosts}:
@@ -67,31 +67,32 @@ def write_layout(folder: Path, layout: Layout) -> None:
 
 
 def forget_layout(folder: Path) -> None:
-    """Forget the servers of a cluster: none of them is left, and the next apply may name any others."""
+    """Forget a cluster's servers after all were lost, so that the next apply may name any other hosts."""
     if (layout := folder.resolve() / LAYOUT).exists():
         files.move(layout, layout.with_name(FORMER_LAYOUT))
 
 
 def refuse_layout(folder: Path, design: Design) -> None:
-    """Raise RunError if no apply leads from a folder's layout to a design. Servers would only seem not to answer."""
-    now = read_layout(folder)
-    refuse_tunnel_switch(now, design)
-    if now and now.survivor:
-        raise RunError(f"holdfast restore --survivor {now.survivor} was interrupted: run it again first")
+    """Raise RunError if no apply leads from a folder's layout to a design; servers would merely seem unreachable."""
+    layout = read_layout(folder)
+    refuse_tunnel_switch(layout, design)
+    if layout and layout.survivor:
+        raise RunError(f"holdfast restore --survivor {layout.survivor} was interrupted: run it again first")
 
 
-def refuse_tunnel_switch(now: Layout | None, design: Design) -> None:
+def refuse_tunnel_switch(saved: Layout | None, design: Design) -> None:
     """Raise RunError for a design that has a tunnel when the running cluster has none, or the other way round."""
-    if now and now.wireguard != design.spec.wireguard:
+    if saved and saved.wireguard != design.spec.wireguard:
         raise RunError(
-            f"wireguard cannot be switched {'off' if now.wireguard else 'on'} in a running cluster: all hosts would "
-            "change their addresses at once. Nothing was changed. Undo the edit, or see docs/how-to/wireguard.md"
+            f"wireguard cannot be switched {'off' if saved.wireguard else 'on'} in a running cluster: all hosts "
+            "would change their addresses at once. Nothing was changed. "
+            "Undo the edit, or see docs/how-to/wireguard.md"
         )
 
 
 @dataclass(frozen=True, slots=True)
 class Transition:
-    """The way from the layout that an operator's ``folder`` knows to a design; most applies have no ``phases``."""
+    """The path from the layout in an operator's ``folder`` to a design. Most applies have no ``phases``."""
 
     folder: Path
     phases: tuple[Phase, ...]
@@ -99,14 +100,14 @@ class Transition:
     reach: Reach
 
     def record(self, layout: Layout) -> None:
-        """Write down how far it is."""
+        """Record the transition's progress."""
         write_layout(self.folder, layout)
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
-        """Say what will happen. Raises RunError when it is not safe now, UnreachableError for a silent old host."""
+        """Describe the steps. Raises RunError if they are unsafe now, UnreachableError if an old host is down."""
         if not self.phases:
             return ()
-        known = {word for host in self.phases[0].start.hosts for word in (host.name, host.address)}
+        known = {identifier for host in self.phases[0].start.hosts for identifier in (host.name, host.address)}
         reasons = [*obstacles(self.phases, self.without), *returning(known, self.phases[-1].after, host_states)]
         if not reasons and not fleet.unreachable:
             async with self._former(fleet) as former:
@@ -121,9 +122,11 @@ class Transition:
     async def _sick(self, fleet: Fleet) -> list[str]:
         first = self.phases[0]
         if first.start.unsettled:
-            # A cut apply may have left a member half changed, and only continuing repairs it. The gates still hold.
+            # An interrupted apply may have left a member half changed; only continuing repairs it. Gates still apply.
             return []
-        needed = frozenset(each for phase in self.phases for name in phase.regrouped for each in first.staying(name))
+        needed = frozenset(
+            member for phase in self.phases for name in phase.regrouped for member in first.staying(name)
+        )
         return [
             f"{member.name} must be healthy while others join or leave, and is {reading.state}: {reading.reason}. "
             "Repair it with the previous file first, or switch its host off and remove it as dead"
@@ -132,35 +135,39 @@ class Transition:
         ]
 
     async def _empty_archives(self, fleet: Fleet) -> list[str]:
-        """Name data whose backups are all in repositories that are given up."""
+        """Return an error message for each database whose backups are all in repositories that will be dropped."""
         first, engines = self.phases[0], self.phases[-1].after.components
         names = [name for name in first.start.archives if name in engines and engines[name].backups.inventory]
         lasting = {place for name in names for place in lasting_archives(self.phases, name)}
         places = dict(enumerate((place for name in names for place in first.start.archives[name]), start=1))
-        # In the middle of a transfer, hosts differ in which repositories they know.
+        # During a transfer, hosts are configured with different repositories.
         if first.start.transfers or not set(places.values()) - lasting - self.without:
             return []
         if await stands_by(first.before, fleet):
-            # It can make none now, and begins with a full one when it takes over.
+            # A standby site cannot make backups, and starts with a full one when it takes over.
             return []
-        found = await list_backups(first.before, fleet, thorough=False)
+        inventories = await list_backups(first.before, fleet, thorough=False)
         # Servers number the repositories as the previous file did.
-        safe = {each.database for each in found if places.get(each.number, each.place) in lasting and each.backups}
-        # A listing that has failed names nothing. Nor does one of a member that a cut apply has left half changed.
-        unknown = () if first.start.unsettled else unlisted(first.before, self.without, found)
+        backed_up = {
+            inventory.database
+            for inventory in inventories
+            if places.get(inventory.number, inventory.place) in lasting and inventory.backups
+        }
+        # A failed listing names no database. Neither does that of a member left half changed by an interrupted apply.
+        unknown = () if first.start.unsettled else unlisted(first.before, self.without, inventories)
         return [
             f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
             + ("; if it is new, add it with another apply" if name in unknown else "")
-            for name in sorted({*unknown, *(each.database for each in found)} - safe)
+            for name in sorted({*unknown, *(inventory.database for inventory in inventories)} - backed_up)
         ]
 
     @asynccontextmanager
     async def _former(self, fleet: Fleet) -> AsyncIterator[dict[Host, Wire]]:
-        """Yield wires to the living hosts that the file no longer has by their name and address."""
+        """Yield wires to the live hosts whose name and address are no longer in the cluster file."""
         changed = displaced(self.phases[0].start, self.phases[-1].after)
         wires: dict[Host, Wire] = {}
         async with AsyncExitStack() as stack:
-            for host in (each for phase in self.phases for each in phase.released if each.name not in self.without):
+            for host in (host for phase in self.phases for host in phase.released if host.name not in self.without):
                 try:
                     wires[host] = await self.reach(host)
                     stack.push_async_callback(wires[host].close)
@@ -170,14 +177,14 @@ class Transition:
                             f"{error}\n{host.name} is to leave, but does not answer; nothing was changed. If it "
                             f"is dead for good, make sure that it stays off and add --without {host.name}"
                         ) from error
-                    # The machine has its new address already, or a new one stands there.
+                    # The machine already has its new address, or a new machine has replaced it.
                     wires[host] = fleet.wires[changed[host].name]
             yield wires
 
     async def carry_out(
         self, ctx: RunContext, plan: Plan, command: str, values: Callable[[Design], Mapping[str, str]], keep: Keep
     ) -> None:
-        """Make the changes of a plan. ``keep`` copies the operator's state to the servers. Raises RunError."""
+        """Apply a plan. ``keep`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
             await converge.apply(ctx, plan)
             self.record(layout_of(ctx.design))
@@ -197,10 +204,10 @@ class Transition:
         async with AsyncExitStack() as stack:
             for host, wire in former.items():
                 fleet = Fleet({host.name: wire}, {})
-                # We hold the lock of that machine already, under its new name or address.
+                # This run already holds the lock of that machine, under its new name or address.
                 with suppress(*((LockedError,) if host in changed else ())):
-                    for left in (await stack.enter_async_context(locked(fleet, command))).values():
-                        await follow(replace(ctx, fleet=fleet), host.name, left)
+                    for running_task in (await stack.enter_async_context(locked(fleet, command))).values():
+                        await follow(replace(ctx, fleet=fleet), host.name, running_task)
             yield
 
     async def _shrink(self, old: RunContext, phase: Phase, target: RunContext, keep: Keep) -> None:
@@ -221,23 +228,25 @@ class Transition:
     async def _grow(self, ctx: RunContext, phase: Phase, keep: Keep) -> None:
         end = layout_of(phase.after)
         gone = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
-        meanwhile = replace(under_way(phase.start, end, phase.transfers), unsettled=phase.joining | gone)
+        interim = replace(under_way(phase.start, end, phase.transfers), unsettled=phase.joining | gone)
         lost = []
         for (site,) in by_site((phase,)).values():
-            near = replace(ctx, design=site.after)
-            begun = (each for each in site.transfers if each in meanwhile.transfers)
-            lost += [each for each in begun if await transfers.is_lost(near, each)]
-            await transfers.abandon(near, site.start, site.transfers)
-            transfers.tell_dead_targets(near, site.start, site.transfers)
-        meanwhile = replace(meanwhile, transfers=tuple(each for each in meanwhile.transfers if each not in lost))
-        self.record(meanwhile)
+            site_ctx = replace(ctx, design=site.after)
+            begun = (transfer for transfer in site.transfers if transfer in interim.transfers)
+            lost += [transfer for transfer in begun if await transfers.is_lost(site_ctx, transfer)]
+            await transfers.abandon(site_ctx, site.start, site.transfers)
+            transfers.tell_dead_targets(site_ctx, site.start, site.transfers)
+        interim = replace(
+            interim, transfers=tuple(transfer for transfer in interim.transfers if transfer not in lost)
+        )
+        self.record(interim)
         await keep(ctx)
         if phase.joining or phase.transfers:
             await converge.prepare(ctx, await _plan(ctx))
             ctx = await with_keys(ctx)
-        if unseeded := [each for each in phase.transfers if each not in meanwhile.transfers]:
+        if unseeded := [transfer for transfer in phase.transfers if transfer not in interim.transfers]:
             await transfers.seed(ctx, unseeded)
-            self.record(replace(meanwhile, transfers=phase.transfers))
+            self.record(replace(interim, transfers=phase.transfers))
             await keep(ctx)
         if phase.joining:
             await membership.join(ctx, phase)
@@ -245,7 +254,7 @@ class Transition:
             # The old members run until the new ones have caught up.
             plan = await _plan(ctx)
             await converge.apply(
-                ctx, replace(plan, changes=tuple(each for each in plan.changes if each.action != "-"))
+                ctx, replace(plan, changes=tuple(change for change in plan.changes if change.action != "-"))
             )
             for (site,) in by_site((phase,)).values():
                 await transfers.catch_up(replace(ctx, design=site.after), site.transfers)
@@ -257,14 +266,14 @@ class Transition:
 
 def refuse(reasons: Iterable[str]) -> None:
     """Raise RunError if there are any reasons against a change of hosts."""
-    if found := tuple(reasons):
-        raise RunError("\n  ".join(("this change of hosts is not safe; nothing was changed:", *found)))
+    if all_reasons := tuple(reasons):
+        raise RunError("\n  ".join(("this change of hosts is not safe; nothing was changed:", *all_reasons)))
 
 
 def returning(known: set[str], target: Design, host_states: Mapping[str, HostState]) -> list[str]:
-    """Name new hosts that were removed as dead once: they run what the others have forgotten.
+    """Return an error message for each new host that was once removed as dead and still runs its old members.
 
-    ``known``: names or addresses of hosts that are not new.
+    ``known`` contains the names or addresses of hosts that are not new.
     """
     new = (host for host in target.spec.hosts if known.isdisjoint((host.name, host.address)))
     return [
@@ -275,7 +284,7 @@ def returning(known: set[str], target: Design, host_states: Mapping[str, HostSta
 
 
 def fleet_of(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet:
-    """Return the wires to the hosts of a design on the way, which may have some that the file no longer has."""
+    """Return the fleet of an intermediate design, which may include hosts that are no longer in the cluster file."""
     wires = {host.name: former.get(host) or fleet.wires.get(host.name) for host in design.spec.hosts}
     return Fleet({name: wire for name, wire in wires.items() if wire}, {})
 
@@ -283,7 +292,7 @@ def fleet_of(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet
 async def _plan(ctx: RunContext) -> Plan:
     host_states, failures = await look(ctx.design, ctx.fleet, ctx.values)
     plan = make_plan(ctx.design, host_states, failures, ctx.hidden)
-    # Those that the operator agreed to are over.
-    if reasons := failures | {each.member.host: each.what for each in plan.takeovers}:
+    # The takeovers that the operator confirmed are already done.
+    if reasons := failures | {change.member.host: change.what for change in plan.takeovers}:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))
     return plan

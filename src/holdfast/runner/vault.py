@@ -43,25 +43,25 @@ from holdfast.runner.authority import (
 )
 
 FOLDER = ".holdfast"
-# In that folder, while it has a lab.
+# Relative to that folder; exists while there is a lab.
 LAB_KEY_FILE = "ssh/id_ed25519"
 CA = "pki/ca"
-# The CA's certificate as people import it.
+# The CA certificate that users import into browsers and clients.
 PEOPLE = "pki/people"
-# Is there when every server knows the CA of each purpose. Those of earlier versions trusted the one CA for all.
+# Set once every server has a separate CA for each purpose. Earlier versions trusted one CA for all purposes.
 APART = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
 RECOVERY = "vault/recovery"
-# What is shorter (an operator may give a number) is found in many texts that tell nothing.
+# Shorter values (an operator may set a number) occur in many harmless texts, so they are not masked.
 SECRET_LENGTH = 6
 _ALPHABET = string.ascii_letters + string.digits
-# Crockford's base32: no letter that looks like another one.
+# Crockford's base32, which has no look-alike characters.
 _WRITTEN = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
 
 class VaultError(KnownError):
-    """The vault cannot be read or does not belong to this cluster; the message says what to do."""
+    """The vault cannot be read or does not belong to this cluster; the message gives the remedy."""
 
 
 class Vault:
@@ -85,22 +85,22 @@ class Vault:
 
     @property
     def id(self) -> str:
-        """The vault's own name, also kept on the servers: another vault must not take a cluster over."""
+        """The vault's identifier. Servers store it too, so that another vault cannot take the cluster over."""
         return self._values.setdefault(ID, secrets.token_hex(8))
 
     @property
     def recovery_key(self) -> str:
-        """What opens the copies of this vault that the servers keep; 140 random bits, to be written on paper."""
+        """The key that decrypts the servers' copies of this vault: 140 random bits, to be written on paper."""
         groups = ("".join(secrets.choice(_WRITTEN) for _ in range(4)) for _ in range(7))
         return self._values.setdefault(RECOVERY, "-".join(groups))
 
     def values_for(self, design: Design, now: datetime) -> dict[str, str]:
-        """Return all values a design names; what is missing or runs out soon is made again (in memory).
+        """Return all values that a design references, generating missing and expiring ones (in memory).
 
-        Certificates live on the servers: ``NAME.crt`` and ``NAME.key`` stay marks for them to fill in. ``NAME.pem``
-        is a fresh one for a server that needs it, ``NAME/issuer.pem`` what it renews that by.
+        Certificates live on the servers, so ``NAME.crt`` and ``NAME.key`` remain marks that the servers fill in.
+        ``NAME.pem`` is a new certificate for a server that needs one, and ``NAME/issuer.pem`` signs its renewals.
 
-        Raises VaultError when a file of the user's own cannot be read, or the vault is another cluster's.
+        Raises VaultError if a user-supplied file cannot be read, or the vault belongs to another cluster.
         """
         if self._values.setdefault(CLUSTER, design.spec.name) != design.spec.name:
             raise VaultError(
@@ -109,51 +109,64 @@ class Vault:
             )
         for secret in design.secrets():
             self._provide_secret(secret)
-        here = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
-        here[GENERATION] = self._values.get(GENERATION, "")
-        here |= {each.name: systemd_value(self._values[each.name]) for each in design.secrets() if each.given}
+        computed = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
+        computed[GENERATION] = self._values.get(GENERATION, "")
+        computed |= {
+            secret.name: systemd_value(self._values[secret.name]) for secret in design.secrets() if secret.given
+        }
         if design.spec.ssh.operators:
-            here[LAB_KEY] = _lab_key(self.path.parent / LAB_KEY_FILE)
+            computed[LAB_KEY] = _lab_key(self.path.parent / LAB_KEY_FILE)
         # A secret that joins the design during a rotation has one value only.
-        late = design.secrets() if self.phase.overlaps else ()
-        alike = {form(each.name): self._values[each.name] for each in late for form in (old, new)}
-        unmade = {each.name: "" for each in design.key_pairs()}
-        plain = alike | self._values
-        own = (each for each in design.secrets() if each.variables)
-        return unmade | plain | here | {each.name: put_variables(plain[each.name], each, plain) for each in own}
+        rotating = design.secrets() if self.phase.overlaps else ()
+        rotation_defaults = {
+            form(secret.name): self._values[secret.name] for secret in rotating for form in (old, new)
+        }
+        empty_key_pairs = {key_pair.name: "" for key_pair in design.key_pairs()}
+        plain = rotation_defaults | self._values
+        templated = (secret for secret in design.secrets() if secret.variables)
+        return (
+            empty_key_pairs
+            | plain
+            | computed
+            | {secret.name: put_variables(plain[secret.name], secret, plain) for secret in templated}
+        )
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
-        """Return what servers get to keep their certificates by, and whom they trust."""
+        """Return the certificates and issuers that servers need, and the CAs that they trust."""
         if self.is_new:
             self._values[APART] = "yes"
-        every = design.certificates()
-        names = {CA: "", **{each.authority: each.purpose for each in every}}
+        certificates = design.certificates()
+        names = {CA: "", **{certificate.authority: certificate.purpose for certificate in certificates}}
         authorities = {name: self._authority(name, design.spec.name, names[name], now) for name in names}
-        first, for_people = authorities[CA], f"{PEOPLE}.crt"
-        shown = [each for each in every if not each.purpose]
-        self._values[for_people] = name_constrained(first, shown, self._values.get(for_people, ""), now)
-        here: dict[str, str] = {}
-        vouchers = dict.fromkeys(names, "")
+        main_ca, browser_ca_name = authorities[CA], f"{PEOPLE}.crt"
+        general_certs = [certificate for certificate in certificates if not certificate.purpose]
+        self._values[browser_ca_name] = name_constrained(
+            main_ca, general_certs, self._values.get(browser_ca_name, ""), now
+        )
+        values: dict[str, str] = {}
+        cross_signatures = dict.fromkeys(names, "")
         if not self.is_apart:
-            # Servers that were changed and those that were not yet understand each other.
-            apart = {name: pair for name, pair in authorities.items() if name != CA}
-            vouchers |= {name: cross_signed(pair, first, now) for name, pair in apart.items()}
-            here |= {f"{name}.crt": pair.certificate + first.certificate for name, pair in apart.items()}
+            # Cross-sign, so that updated servers and those not yet updated trust each other.
+            purpose_cas = {name: pair for name, pair in authorities.items() if name != CA}
+            cross_signatures |= {name: cross_signed(pair, main_ca, now) for name, pair in purpose_cas.items()}
+            values |= {f"{name}.crt": pair.certificate + main_ca.certificate for name, pair in purpose_cas.items()}
         replaced = {name: pair for name in names if (pair := self._pair(old(name)))} if self.phase.overlaps else {}
-        for name, before in replaced.items():
-            here[f"{name}.crt"] = before.certificate + self._values[new(f"{name}.crt")]
-        for wanted in every:
-            authority = authorities[wanted.authority]
-            here[f"{wanted.issuer}.pem"] = self._issuer(wanted, authority, now).pem
-            here |= {name: value(name) for name in (f"{wanted.name}.crt", f"{wanted.name}.key")}
-            here[f"{wanted.name}.pem"] = issue(authority, wanted, now).pem + vouchers[wanted.authority]
-            if wanted.browsers and self.phase is Phase.SWITCH:
-                here[f"{wanted.name}.pem"] += cross_signed(authority, replaced[wanted.authority], now)
-        return here
+        for name, old_ca in replaced.items():
+            values[f"{name}.crt"] = old_ca.certificate + self._values[new(f"{name}.crt")]
+        for certificate in certificates:
+            authority = authorities[certificate.authority]
+            values[f"{certificate.issuer}.pem"] = self._issuer(certificate, authority, now).pem
+            values |= {name: value(name) for name in (f"{certificate.name}.crt", f"{certificate.name}.key")}
+            values[f"{certificate.name}.pem"] = (
+                issue(authority, certificate, now).pem + cross_signatures[certificate.authority]
+            )
+            if certificate.browsers and self.phase is Phase.SWITCH:
+                values[f"{certificate.name}.pem"] += cross_signed(authority, replaced[certificate.authority], now)
+        return values
 
     @property
     def phase(self) -> Phase:
-        """The phase of a rotation that the servers are in, or are being brought to."""
+        """The rotation phase that the servers are in, or are moving to."""
         return Phase(self._values.get(PHASE, ""))
 
     def advance(self, design: Design, now: datetime) -> None:
@@ -170,49 +183,49 @@ class Vault:
             # Not earlier: until now a stolen host certificate could fetch the new keys.
             self.start_generation()
         elif phase is Phase.NONE:
-            over = (PHASE, old(""), new(""))
-            self._values = {name: text for name, text in values.items() if not name.startswith(over)}
+            rotation_prefixes = (PHASE, old(""), new(""))
+            self._values = {name: text for name, text in values.items() if not name.startswith(rotation_prefixes)}
 
     def start_generation(self) -> None:
         """Change `GENERATION` (in memory). It is random, so that an intruder cannot prepare for the next one."""
         self._values[GENERATION] = secrets.token_hex(8)
 
     def _successors(self, design: Design, now: datetime) -> dict[str, str]:
-        """Return new passwords, and a new CA for each one here: one that is out of use may come back with a layer."""
-        found = {each.name: _password(each.length) for each in design.secrets() if each.rotates}
-        for name in (each.removesuffix(".key") for each in self._values if each.startswith((f"{CA}.", f"{CA}/"))):
-            if before := self._pair(name):
-                after = successor(before, now)
-                found |= {f"{name}.crt": after.certificate, f"{name}.key": after.key}
-        return found
+        """Return new passwords and a successor for every CA in the vault; an unused CA may return with its layer."""
+        successors = {secret.name: _password(secret.length) for secret in design.secrets() if secret.rotates}
+        for name in (key.removesuffix(".key") for key in self._values if key.startswith((f"{CA}.", f"{CA}/"))):
+            if old_ca := self._pair(name):
+                new_ca = successor(old_ca, now)
+                successors |= {f"{name}.crt": new_ca.certificate, f"{name}.key": new_ca.key}
+        return successors
 
     def forget_recovery_key(self) -> None:
-        """Have a new recovery key made; the servers' copies are sealed with it at the next change."""
+        """Discard the recovery key. The next change seals the servers' copies with a new one."""
         self._values.pop(RECOVERY, None)
 
     def unused(self, design: Design) -> tuple[str, ...]:
-        """Return the names of the secrets that are left from layers which a design no longer has."""
-        names = self._values.keys() - {each.name for each in design.secrets()}
-        others = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN, TOKENS)
-        return tuple(sorted(name for name in names if not name.startswith(others)))
+        """Return the names of secrets left over from layers that are no longer in the design."""
+        names = self._values.keys() - {secret.name for secret in design.secrets()}
+        reserved_prefixes = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN, TOKENS)
+        return tuple(sorted(name for name in names if not name.startswith(reserved_prefixes)))
 
     @property
     def is_apart(self) -> bool:
-        """Whether a server lets in whoever has a certificate for its purpose, and nobody with another one."""
+        """Whether servers accept only certificates from the CA of the matching purpose."""
         return APART in self._values
 
     def part(self) -> None:
-        """Have servers forget that one CA was good for all purposes. Every one must have its new certificates."""
+        """Stop trusting one CA for all purposes. Every server must already have its new certificates."""
         self._values[APART] = "yes"
 
     def give(self, name: str, text: str) -> None:
-        """Set a secret of an operator's own; "" removes it."""
+        """Set an operator-supplied secret; an empty ``text`` removes it."""
         self._values.pop(name, None)
         if text:
             self._values[name] = text
 
     def can_lock_out(self, host: str) -> bool:
-        """Tell whether a host has a lock-out token. Version 1.0.0 made none."""
+        """Return whether a host has a lock-out token. Version 1.0.0 created none."""
         return f"{TOKENS}{host}" in self._saved
 
     def give_up(self, host: str, address: str, now: float) -> None:
@@ -222,32 +235,32 @@ class Vault:
             self._values[f"{LOST_HOSTS}{now:.0f}/{host}"] = records.text(LostHost(host, address, tokens, round(now)))
 
     def note_import(self, layer: str) -> None:
-        """Have the next apply open an application that was closed until its import."""
+        """Record a finished import, so that the next apply opens the application that was waiting for it."""
         self._values[f"{IMPORTED}{layer}"] = "yes"
 
     def forget_imports(self) -> None:
-        """Close such applications again: the next servers have no data."""
+        """Forget all imports, which closes those applications again: the next servers will have no data."""
         self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED)}
 
     def remember(self, public_keys: Mapping[str, str]) -> None:
-        """Keep the public keys of hosts: the others still need them while one is away."""
+        """Store the hosts' public keys, which the other hosts still need while one is down."""
         self._values |= public_keys
 
     @property
     def public_keys(self) -> dict[str, str]:
-        """The public keys of hosts that were remembered, by the name of their key pair."""
+        """The stored public keys of hosts, by key pair name."""
         return {name: text for name, text in self._values.items() if name.startswith(f"{PUBLIC}/")}
 
     def given_to(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
         """Return variables that operators have set for a layer. Raises VaultError when one is missing."""
-        found = {name: self._values.get(f"{GIVEN}/{layer}/{name.lower()}", "") for name in names}
-        if missing := next((name for name, text in found.items() if not text), ""):
+        variables = {name: self._values.get(f"{GIVEN}/{layer}/{name.lower()}", "") for name in names}
+        if missing := next((name for name, text in variables.items() if not text), ""):
             raise VaultError(f"{missing}: is missing, see: holdfast secret set {missing} --app {layer}")
-        return found
+        return variables
 
     def files_of(self, design: Design) -> dict[str, str]:
-        """Return the values of a design that are files of the user's own, and nothing else. Raises VaultError."""
-        return {each.name: self._read(each) for each in design.secrets() if each.file}
+        """Return only the design's values that come from user-supplied files. Raises VaultError."""
+        return {secret.name: self._read(secret) for secret in design.secrets() if secret.file}
 
     def hidden(self) -> dict[str, str]:
         """Return value → name of everything that must never be printed (certificates are public)."""
@@ -262,12 +275,12 @@ class Vault:
 
     @property
     def is_new(self) -> bool:
-        """Whether no cluster was applied with it yet; it may have secrets of an operator's own."""
+        """Whether no cluster has been applied with this vault yet. It may still hold operator-supplied secrets."""
         return f"{CA}.crt" not in self._values
 
     @property
     def changed(self) -> bool:
-        """Whether there is something to save."""
+        """Whether there are unsaved changes."""
         return self._values != self._saved
 
     def save(self) -> None:
@@ -280,10 +293,10 @@ class Vault:
         self._export_ca()
 
     def _export_ca(self) -> None:
-        # For browsers and clients: the CA's certificate is public. The first apply makes it.
-        if for_people := self._values.get(f"{PEOPLE}.crt"):
-            both = for_people + self._values.get(old(f"{PEOPLE}.crt"), "")
-            files.replace(self.path.parent.resolve() / "ca.crt", both)
+        # The CA certificate is public, for browsers and clients. The first apply creates it.
+        if browser_ca := self._values.get(f"{PEOPLE}.crt"):
+            bundle = browser_ca + self._values.get(old(f"{PEOPLE}.crt"), "")
+            files.replace(self.path.parent.resolve() / "ca.crt", bundle)
 
     def _provide_secret(self, secret: Secret) -> None:
         if secret.given:
@@ -301,17 +314,17 @@ class Vault:
             raise VaultError(f"{path} {error.message}") from error
 
     def _authority(self, name: str, cluster: str, purpose: str, now: datetime) -> Pair:
-        known = self._pair(name)
-        authority = renewed_authority(known, now) if known else new_authority(cluster, now, purpose)
+        pair = self._pair(name)
+        authority = renewed_authority(pair, now) if pair else new_authority(cluster, now, purpose)
         self._keep(name, authority)
         return authority
 
-    def _issuer(self, wanted: Certificate, authority: Pair, now: datetime) -> Pair:
-        known = self._pair(wanted.issuer)
-        if known is None or not can_renew(known, wanted, authority):
-            known = delegate(authority, wanted, now)
-            self._keep(wanted.issuer, known)
-        return known
+    def _issuer(self, certificate: Certificate, authority: Pair, now: datetime) -> Pair:
+        pair = self._pair(certificate.issuer)
+        if pair is None or not can_renew(pair, certificate, authority):
+            pair = delegate(authority, certificate, now)
+            self._keep(certificate.issuer, pair)
+        return pair
 
     def _pair(self, name: str) -> Pair | None:
         if f"{name}.crt" not in self._values:
@@ -334,7 +347,7 @@ def _lab_key(path: Path) -> str:
 
 
 def private_folder(path: Path) -> None:
-    """Make a folder, and those above it that are missing, for its owner only."""
-    for each in (*reversed(path.parents), path):
-        if not each.exists():
-            files.make_folder(each.resolve(), 0o700)
+    """Create a folder and any missing parents, accessible to their owner only."""
+    for folder in (*reversed(path.parents), path):
+        if not folder.exists():
+            files.make_folder(folder.resolve(), 0o700)

@@ -1,4 +1,4 @@
-"""Which Holdfast may change a cluster: the version that applied it last, or a newer one."""
+"""Allow a cluster to be changed only by the Holdfast version that applied it last, or a newer one."""
 
 import re
 
@@ -7,9 +7,9 @@ from holdfast.runner.errors import RunError
 
 
 def refuse_newer(host: str, applied_by: str) -> None:
-    """Raise RunError when a newer Holdfast has applied a host. ``applied_by`` is empty when none has said so.
+    """Raise RunError if a newer Holdfast has applied a host. ``applied_by`` is empty if no version was recorded.
 
-    This one would put back older programs, and remove what it does not know.
+    An older version would reinstall older programs and remove parts that it does not recognize.
     """
     if _numbers(applied_by) > _numbers(__version__):
         raise RunError(
@@ -19,4 +19,4 @@ def refuse_newer(host: str, applied_by: str) -> None:
 
 
 def _numbers(version: str) -> tuple[int, ...]:
-    return tuple(int(each) for each in re.findall(r"\d+", version)[:3])
+    return tuple(int(number) for number in re.findall(r"\d+", version)[:3])

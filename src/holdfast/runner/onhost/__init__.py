@@ -1,5 +1,5 @@
-"""Runs on the servers; standard library of Python 3.11+ only.
+"""Code that runs on the servers; it may use only the standard library of Python 3.11+.
 
-The modules of this folder are sent over standard input with a JSON request behind them (`runner.agent`) and
-answer in JSON lines; nothing stays on the server. What they have changed stands in `host/ledger.py`.
+These modules are sent over standard input, followed by a JSON request (`runner.agent`), and answer in JSON lines.
+They are not installed on the server. Their changes are recorded in the ledger (`host/ledger.py`).
 """

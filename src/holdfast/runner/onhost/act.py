@@ -1,4 +1,4 @@
-"""Bringing parts about on a server: packages, users, files, units, steps, in that order for each member."""
+"""Apply parts on a server: packages, users, files, units and steps, in that order for each member."""
 
 import copy
 import os
@@ -21,9 +21,9 @@ from holdfast.runner.onhost.systemd import unit_states
 from holdfast.runner.onhost.turn import in_turn
 from holdfast.runner.onhost.users import gid, is_free, lacks_group, uid
 
-# An engine may start a server of its own to try its files.
+# An engine may start a temporary server to check its files.
 VERIFY_TIMEOUT_S = 120
-# Below it, by its path: what lay in the place of a file of ours before.
+# Backups of the files that Holdfast replaced, each under its original path.
 FORMER = Path("/var/lib/holdfast/former")
 EFFECTS = {"none": 0, "reload": 1, "restart": 2}
 UNIT_FILES = "/etc/systemd/system/"
@@ -32,9 +32,9 @@ KINDS = ("file", "package", "user", "directory", "certificate", "once", "link", 
 
 @in_turn()
 def answer(request: Data) -> Data:
-    """Bring parts about, member by member; every event is told. Raises Failed at the first part that fails.
+    """Apply parts member by member, reporting each as an event. Raises Failed at the first part that fails.
 
-    Packages of all members are installed in one go, after the files that must be there before them.
+    The packages of all members are installed together, after the early files.
     """
     make_room()
     ledger = read_ledger()
@@ -42,15 +42,15 @@ def answer(request: Data) -> Data:
         ledger[name] = request.get(name, ledger[name])
     write_ledger(ledger)
     remove(ledger, request["remove"], request["stop"])
-    ledger["owed"] |= {unit: "restart" for each in request["members"] for unit in each.get("restart", ())}
-    members = [(each["name"], by_kind(each["parts"])) for each in request["members"]]
-    for member, of in members:
-        write_files(ledger, member, [part for part in of["file"] if part["early"]])
-    if packages := [part for _, of in members for part in of["package"]]:
+    ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}
+    members = [(entry["name"], by_kind(entry["parts"])) for entry in request["members"]]
+    for member, parts_by_kind in members:
+        write_files(ledger, member, [part for part in parts_by_kind["file"] if part["early"]])
+    if packages := [part for _, parts_by_kind in members for part in parts_by_kind["package"]]:
         install(ledger, packages)
-    for member, of in members:
-        act_member(ledger, member, of)
-    # systemctl and useradd flush nothing of their links and renames.
+    for member, parts_by_kind in members:
+        act_member(ledger, member, parts_by_kind)
+    # systemctl and useradd do not flush their links and renames to disk.
     files.flush(*files.SYSTEM)
     return {}
 
@@ -60,44 +60,44 @@ def by_kind(parts: list[Data]) -> dict[str, list[Data]]:
     return {kind: [part for part in parts if part["kind"] == kind] for kind in KINDS}
 
 
-def act_member(ledger: Ledger, member: str, of: dict[str, list[Data]]) -> None:
-    """Bring the parts of one member about in the fixed order of kinds. Raises Failed."""
+def act_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
+    """Apply the parts of one member in the fixed order of kinds. Raises Failed."""
     before = copy.deepcopy(ledger)
-    owe_for(ledger, of["file"] + of["link"])
-    for part in of["user"]:
+    owe_for(ledger, parts_by_kind["file"] + parts_by_kind["link"])
+    for part in parts_by_kind["user"]:
         add_user(part)
-    for part in of["directory"]:
+    for part in parts_by_kind["directory"]:
         make_directory(part)
-    for part in of["certificate"]:
+    for part in parts_by_kind["certificate"]:
         put_certificate(ledger, member, part)
         say(event="done", key=part["key"])
-    for part in [part for part in of["step"] if part["ahead"]]:
+    for part in [part for part in parts_by_kind["step"] if part["ahead"]]:
         do_step(part)
-    later = [part for part in of["file"] if not part["early"]]
-    saved = {part["path"]: snapshot(Path(part["path"])) for part in later}
-    write_files(ledger, member, later)
+    regular_files = [part for part in parts_by_kind["file"] if not part["early"]]
+    saved = {part["path"]: snapshot(Path(part["path"])) for part in regular_files}
+    write_files(ledger, member, regular_files)
     try:
-        restarts = any(ledger["owed"].get(part["name"]) == "restart" for part in of["unit"])
-        verify(of["unit"] if later or of["link"] or restarts else [])
-        for part in of["once"]:
+        restarts = any(ledger["owed"].get(part["name"]) == "restart" for part in parts_by_kind["unit"])
+        verify(parts_by_kind["unit"] if regular_files or parts_by_kind["link"] or restarts else [])
+        for part in parts_by_kind["once"]:
             mark_once(part)
     except Failed:
-        for path, data in saved.items():
-            put_back(Path(path), data)
+        for path, previous in saved.items():
+            put_back(Path(path), previous)
         write_ledger(before)
         raise
-    for part in of["link"]:
+    for part in parts_by_kind["link"]:
         make_link(ledger, member, part)
-    settle_units(ledger, member, of["unit"], [part["path"] for part in later])
+    settle_units(ledger, member, parts_by_kind["unit"], [part["path"] for part in regular_files])
     write_ledger(ledger)
-    for part in [part for part in of["step"] if not part["ahead"]]:
+    for part in [part for part in parts_by_kind["step"] if not part["ahead"]]:
         if not do_step(part):
-            # What comes after it needs it.
+            # Later steps depend on the deferred one.
             return
 
 
 def owe_for(ledger: Ledger, parts: list[Data]) -> None:
-    """Write down which units must be reloaded or restarted before anything is changed: apply may be cut off."""
+    """Record the reloads and restarts that parts need before changing anything, in case apply is interrupted."""
     for part in parts:
         if part["unit"] and EFFECTS[part["effect"]] > EFFECTS[ledger["owed"].get(part["unit"], "none")]:
             ledger["owed"][part["unit"]] = part["effect"]
@@ -105,7 +105,7 @@ def owe_for(ledger: Ledger, parts: list[Data]) -> None:
 
 
 def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
-    """Write files. That they are ours is remembered first: an apply may be cut off between the two."""
+    """Write files, recording them in the ledger first, in case apply is interrupted in between."""
     contents = {part["path"]: filled(part) for part in parts}
     for part in parts:
         if part["path"] not in ledger["files"]:
@@ -122,20 +122,20 @@ def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
 
 
 def keep_former(path: Path) -> None:
-    """Copy somebody else's file, with owner and mode, before ours takes its place."""
+    """Back up a foreign file, with its owner and mode, before Holdfast replaces it."""
     if files.is_file(path):
         files.make_folder(FORMER, 0o700, os.geteuid(), os.getegid())
         files.copy(path, FORMER / path.relative_to("/"))
 
 
 def add_user(part: Data) -> None:
-    """Make a system user and put it into its groups."""
+    """Create a system user and add it to its groups."""
     name = part["name"]
     if look_user(part, {}).get("state") == "absent":
-        words = ["--system", "--user-group", "--home-dir", part["home"], "--shell", "/usr/sbin/nologin"]
+        options = ["--system", "--user-group", "--home-dir", part["home"], "--shell", "/usr/sbin/nologin"]
         if part["number"] and is_free(part["number"]):
-            words += ["--uid", str(part["number"])]
-        must(["useradd", *words, name])
+            options += ["--uid", str(part["number"])]
+        must(["useradd", *options, name])
     elif lacks_group(user := pwd.getpwnam(name)):
         must(["groupadd", "--system", "--gid", str(user.pw_gid), name])
     for group in part["groups"]:
@@ -144,13 +144,13 @@ def add_user(part: Data) -> None:
 
 
 def make_directory(part: Data) -> None:
-    """Make a directory with owner and mode."""
+    """Create a directory with its owner and mode."""
     files.make_folder(Path(part["path"]), part["mode"], uid(part["owner"]), gid(part["group"]))
     say(event="done", key=part["key"])
 
 
 def make_link(ledger: Ledger, member: str, part: Data) -> None:
-    """Point a symbolic link somewhere else atomically."""
+    """Create or replace a symbolic link atomically."""
     ledger["files"][part["path"]] = {"sha256": files.link_mark(part["target"]), "member": member}
     write_ledger(ledger)
     files.link(Path(part["path"]), part["target"])
@@ -158,16 +158,16 @@ def make_link(ledger: Ledger, member: str, part: Data) -> None:
 
 
 def verify(units: list[Data]) -> None:
-    """Let every engine check its new files. Raises Failed with the engine's own words."""
+    """Have each engine check its new files. Raises Failed with the engine's error message."""
     for part in units:
-        if part["verify"] and (done := run(part["verify"], VERIFY_TIMEOUT_S)).exit_code:
-            words = (done.stderr or done.stdout).strip()
-            verdict = "timed out checking" if done.exit_code in TIMED_OUT else "refuses"
-            raise Failed(f"{part['name']} {verdict} its new configuration (the old files are back): {words[-1500:]}")
+        if part["verify"] and (result := run(part["verify"], VERIFY_TIMEOUT_S)).exit_code:
+            output = (result.stderr or result.stdout).strip()
+            verdict = "timed out checking" if result.exit_code in TIMED_OUT else "refuses"
+            raise Failed(f"{part['name']} {verdict} its new configuration (the old files are back): {output[-1500:]}")
 
 
 def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
-    """Return the content and ownership of a file; None when there is none."""
+    """Return the content and the stat result of a file; None if there is no such file."""
     if not files.is_file(path):
         return None
     with files.reading(path) as file:
@@ -175,26 +175,26 @@ def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
 
 
 def put_back(path: Path, before: tuple[bytes, os.stat_result] | None) -> None:
-    """Make a file what it was."""
+    """Restore a file from its `snapshot`, or remove it if it did not exist."""
     if before is None:
         files.remove(path)
     else:
-        data, found = before
-        files.replace(path, data, stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid)
+        data, status = before
+        files.replace(path, data, stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid)
 
 
 def settle_units(ledger: Ledger, member: str, units: list[Data], changed: list[str]) -> None:
-    """Start, reload, restart or stop units as wanted and owed; ``changed``: paths of files just written."""
+    """Start, reload, restart or stop units as the design and the ledger demand; ``changed``: files just written."""
     names = [part["name"] for part in units]
     read_units_anew(names, changed)
-    # Units of the system itself, which no member has. Those of other members wait for their own new files.
+    # System units that belong to no member. The units of other members wait for their own new files.
     for name in [name for name in ledger["owed"] if name not in names and name not in ledger["units"]]:
         if unit_states([name])[name].get("ActiveState") == "active":
             settle(ledger, name, ledger["owed"][name])
         ledger["owed"].pop(name, None)
     for part in units:
         if part["running"]:
-            # Written down before it starts: a unit that runs and is not in the ledger is somebody else's.
+            # Record it before it starts: a running unit that is not in the ledger counts as foreign.
             ledger["units"][part["name"]] = {"member": member}
             write_ledger(ledger)
             limit = Stall(part["timeout_s"], part["name"]) if part["loads_data"] else part["timeout_s"]
@@ -205,18 +205,18 @@ def settle_units(ledger: Ledger, member: str, units: list[Data], changed: list[s
 
 
 def read_units_anew(names: list[str], changed: list[str]) -> None:
-    """Let systemd read its units again when it has to, also for an apply that was cut off before it did.
+    """Run ``systemctl daemon-reload`` only if needed, including when an interrupted apply left it undone.
 
-    That takes a third of a second, or more on a busy server. So does disabling a unit with an old init script (done
-    twice by Debian's tool), even one that is disabled.
+    A reload takes a third of a second, or more on a busy server. So does disabling a unit with an old init script
+    (Debian's tool does it twice), even if the unit is already disabled.
     """
-    stale = any(found.get("NeedDaemonReload") == "yes" for found in unit_states(names).values())
+    stale = any(state.get("NeedDaemonReload") == "yes" for state in unit_states(names).values())
     if stale or any(path.startswith(UNIT_FILES) for path in changed):
         must(["systemctl", "daemon-reload"])
 
 
 def settle(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 120.0) -> None:
-    """Enable a unit and bring it to run with its present files."""
+    """Enable a unit and make sure that it runs with its current files."""
     state = unit_states([name])[name]
     if state.get("UnitFileState") in ("masked", "masked-runtime"):
         must(["systemctl", "unmask", "--quiet", "--", name])
@@ -236,28 +236,28 @@ def settle(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 120.0) -> 
 
 
 def start_or_explain(action: str, name: str, timeout_s: Limit) -> None:
-    """Do something to a unit. Raises Failed with the unit's last journal lines."""
-    done = run(["systemctl", action, "--", name], timeout_s)
-    if done.exit_code:
+    """Run a systemctl action on a unit. Raises Failed with the unit's last journal lines."""
+    result = run(["systemctl", action, "--", name], timeout_s)
+    if result.exit_code:
         lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], 10).stdout
-        raise Failed(f"systemctl {action} {name}: {done.stderr.strip()}\n{lines.rstrip()}")
+        raise Failed(f"systemctl {action} {name}: {result.stderr.strip()}\n{lines.rstrip()}")
 
 
 def do_step(part: Data) -> bool:
-    """Run a step unless its state is there; afterwards it must be. Raises Failed.
+    """Run a step unless its check passes; afterwards the check must pass. Raises Failed.
 
-    Returns False when it wants to be asked again later, as a member gets all of its data first.
+    Returns False if the step is deferred until the member has a full copy of its data.
     """
     if not ask(part["unless"]).ok:
         say(event="step", name=part["name"])
-        done = run(part["argv"], part["timeout_s"])
-        # Its check may go by a name alone, and a name reaches the disk before the data.
+        result = run(part["argv"], part["timeout_s"])
+        # The step's check may test only a file name, and a name reaches the disk before the data does.
         files.flush(*files.SYSTEM)
-        if done.exit_code not in (0, os.EX_TEMPFAIL):
-            raise Failed(done.failure)
-        if words := done.stdout.strip():
-            say(event="note", text=words)
-        if done.exit_code:
+        if result.exit_code not in (0, os.EX_TEMPFAIL):
+            raise Failed(result.failure)
+        if output := result.stdout.strip():
+            say(event="note", text=output)
+        if result.exit_code:
             return False
         after = ask(part["unless"])
         if not after.ok:
@@ -267,16 +267,16 @@ def do_step(part: Data) -> bool:
 
 
 def mark_once(part: Data) -> None:
-    """Make this host know what another one has done for all. Raises Failed."""
+    """Record on this host that another host has run a Once part. Raises Failed."""
     must(part["mark"])
     say(event="done", key=part["key"])
 
 
 def remove(ledger: Ledger, paths: list[str], units: list[str]) -> None:
-    """Stop units and remove files that are Holdfast's, no longer wanted, and as Holdfast wrote them."""
+    """Stop obsolete units, and remove obsolete files unless they have changed since Holdfast wrote them."""
     for name in units:
         run(["systemctl", "disable", "--now", "--quiet", "--", name], 90)
-        # One that ended badly would count as failed until the next boot.
+        # A unit that exited with an error would count as failed until the next boot.
         run(["systemctl", "reset-failed", "--", name])
         ledger["units"].pop(name, None)
         say(event="done", key=f"unit:{name}")

@@ -1,4 +1,4 @@
-"""What somebody has changed in Debian that engines would inherit; changes nothing, and judges nothing."""
+"""Collect local changes to Debian that engines would inherit. Read-only; the preflight evaluates the results."""
 
 import pwd
 import re
@@ -9,35 +9,35 @@ from holdfast.model.preflight import Alterations, Inspection
 from holdfast.runner.onhost.identity import text_of
 from holdfast.runner.onhost.processes import ask
 
-# Debian's are many times these.
+# Debian's defaults are many times higher.
 LEAST_LIMITS = {"DefaultLimitNOFILE": 65536, "DefaultLimitNPROC": 1024, "DefaultTasksMax": 512}
 # Small images leave out manuals and translations on purpose.
 _OPTIONAL = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
 
 
-def find(asked: Inspection, installed: set[str]) -> Alterations:
+def find(inspection: Inspection, installed: set[str]) -> Alterations:
     """Return the alterations that concern the units, packages and data of a cluster. Raises Unanswered."""
-    # Debian keeps an engine's folders and settings in a package of their own.
-    common = {f"{name.partition('-')[0]}-common" for name in asked.packages}
-    packages = sorted({*asked.packages, *common} & installed)
-    manager = ask(["systemctl", "show-environment"]).stdout + text_of("/etc/environment")
+    # Debian keeps an engine's folders and settings in a separate package.
+    common = {f"{name.partition('-')[0]}-common" for name in inspection.packages}
+    packages = sorted({*inspection.packages, *common} & installed)
+    assignments = ask(["systemctl", "show-environment"]).stdout + text_of("/etc/environment")
     return Alterations(
-        overrides=tuple(overrides(asked.units, Path("/etc/systemd"))),
-        environment=environment(manager),
+        overrides=tuple(overrides(inspection.units, Path("/etc/systemd"))),
+        environment=environment(assignments),
         limits=tuple(limits(ask(["systemctl", "show"]).stdout)),
         damaged=damaged(ask(["dpkg", "--verify", *packages]).stdout) if packages else (),
         shadowing=tuple(shadowing(Path("/usr"))),
         preloaded=tuple(re.findall(r"^/\S+", text_of("/etc/ld.so.preload"), re.MULTILINE)),
-        disowned=tuple(filter(disowned, asked.data)),
+        disowned=tuple(filter(disowned, inspection.data)),
         pinned=tuple(re.findall(r"^\S+", ask(["ip", "-4", "neighbour", "show", "nud", "permanent"]).stdout, re.M)),
     )
 
 
 def overrides(units: Collection[str], systemd: Path) -> Iterator[str]:
-    """Yield the administrator's unit files and drop-ins that apply to some units. A link only enables or masks."""
+    """Yield the administrator's unit files and drop-ins for the given units. Links only enable or mask: skip them."""
     for unit in (*units, "service", "system.slice"):
-        found = (*systemd.glob(f"system*/{unit}"), *systemd.glob(f"system*/{unit}.d/*.conf"))
-        yield from sorted(str(path) for path in found if not path.is_symlink())
+        paths = (*systemd.glob(f"system*/{unit}"), *systemd.glob(f"system*/{unit}.d/*.conf"))
+        yield from sorted(str(path) for path in paths if not path.is_symlink())
 
 
 def environment(assignments: str) -> tuple[str, ...]:
@@ -46,25 +46,25 @@ def environment(assignments: str) -> tuple[str, ...]:
     return tuple(sorted(set(names)))
 
 
-def limits(manager: str) -> Iterator[str]:
-    """Yield those default limits in the output of ``systemctl show`` that are too low for a database."""
-    for name, value in re.findall(r"^(\w+)=(\d+)$", manager, re.MULTILINE):
+def limits(properties: str) -> Iterator[str]:
+    """Yield the default limits in the output of ``systemctl show`` that are too low for a database."""
+    for name, value in re.findall(r"^(\w+)=(\d+)$", properties, re.MULTILINE):
         if int(value) < LEAST_LIMITS.get(name, 0):
             yield f"{name}={value}"
 
 
-def damaged(verified: str) -> tuple[str, ...]:
-    """Return the paths that ``dpkg --verify`` finds missing or changed. A configuration file may be edited."""
-    found = re.findall(r"^(\S+) +(c )?(/\S+)", verified, re.MULTILINE)
-    faulty = (path for state, conffile, path in found if state == "missing" or not conffile)
+def damaged(dpkg_output: str) -> tuple[str, ...]:
+    """Return the paths that ``dpkg --verify`` finds missing or changed, except edited configuration files."""
+    entries = re.findall(r"^(\S+) +(c )?(/\S+)", dpkg_output, re.MULTILINE)
+    faulty = (path for state, conffile, path in entries if state == "missing" or not conffile)
     return tuple(path for path in faulty if not _OPTIONAL.match(path))
 
 
 def shadowing(usr: Path) -> Iterator[str]:
-    """Yield the programs and Python modules under ``usr``/local that are found before Debian's of the same name."""
+    """Yield the programs and Python modules under ``usr``/local that shadow Debian's of the same name."""
     for path in sorted(usr.glob("local/*bin/*")):
-        debians = (usr / folder / path.name for folder in ("bin", "sbin"))
-        if any(each.exists() and each.resolve() != path.resolve() for each in debians):
+        debian_paths = (usr / folder / path.name for folder in ("bin", "sbin"))
+        if any(debian_path.exists() and debian_path.resolve() != path.resolve() for debian_path in debian_paths):
             yield str(path)
     for path in sorted(usr.glob("local/lib/python3*/dist-packages/[!_]*")):
         if (usr / "lib/python3/dist-packages" / path.name).exists():
@@ -72,7 +72,7 @@ def shadowing(usr: Path) -> Iterator[str]:
 
 
 def disowned(folder: str) -> bool:
-    """Return whether a folder is the home of a service's user, and belongs to somebody else."""
+    """Return whether a folder is a user's home directory but is owned by another user."""
     home = Path(folder)
-    users = (each for each in pwd.getpwall() if Path(each.pw_dir) == home and home.is_dir())
-    return any(home.stat().st_uid != each.pw_uid for each in users)
+    users = (user for user in pwd.getpwall() if Path(user.pw_dir) == home and home.is_dir())
+    return any(home.stat().st_uid != user.pw_uid for user in users)

@@ -1,4 +1,4 @@
-"""What a server can tell of its own safety; changes nothing, and tells no secret."""
+"""Collect a server's facts for a security audit. Read-only, and reveals no secret."""
 
 import base64
 import hashlib
@@ -19,7 +19,7 @@ from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.users import user_name
 
-# Where people keep keys. Services have private folders, and sources of applications have keys for their own tests.
+# Where people keep keys. Services' folders are private, and application sources contain keys for their tests.
 KEY_FOLDERS = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups", "/var/lib/holdfast")
 KEY_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
 PRIVATE = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
@@ -27,7 +27,7 @@ KEY_MAX_BYTES, SEARCH_S = 100_000, 5.0
 SHADOW, LISTS = Path("/etc/shadow"), Path("/var/lib/apt/lists")
 NO_SHELLS = ("nologin", "false", "sync")
 KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
-# What is asked of others. sshd answers for one visitor, as blocks `Match` may make exceptions: here for root.
+# The commands to run. sshd reports its settings for one connection (here root's), as `Match` blocks can vary them.
 FORM = "${db:Status-Abbrev}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
 QUESTIONS = {
     "ssh": ("/usr/sbin/sshd", "-T", "-C", "user=root,host=visitor.invalid,addr=192.0.2.1"),
@@ -41,23 +41,23 @@ TIMEOUT_S = 200.0
 
 
 def answer(request: Data) -> Data:
-    """Return what listens, who may log in, which files others can read, and which packages there are.
+    """Return the listening ports, login accounts, world-readable secrets and installed packages.
 
-    ``secrets``: paths of files that hold some. ``failed``: by question, why nobody answered.
+    ``secrets`` in the request: paths of files with secrets. ``failed`` in the answer: the error of each command.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
-        asked = {name: pool.submit(run, argv, TIMEOUT_S) for name, argv in QUESTIONS.items()}
-        keys, whole = open_keys()
-        said = {name: each.result() for name, each in asked.items()}
-    lines = {name: each.stdout.splitlines() for name, each in said.items()}
+        futures = {name: pool.submit(run, argv, TIMEOUT_S) for name, argv in QUESTIONS.items()}
+        keys, is_complete = open_keys()
+        results = {name: future.result() for name, future in futures.items()}
+    lines = {name: result.stdout.splitlines() for name, result in results.items()}
     ssh = dict(line.split(" ", 1) for line in lines["ssh"] if " " in line)
     return {
-        "failed": {name: each.failure for name, each in said.items() if each.exit_code},
+        "failed": {name: result.failure for name, result in results.items() if result.exit_code},
         "listening": listening(lines["sockets"]),
         "ssh": ssh,
-        "secrets": {path: found for path in request["secrets"] if (found := owned(Path(path)))},
+        "secrets": {path: permissions for path in request["secrets"] if (permissions := owned(Path(path)))},
         "open_keys": keys,
-        "searched": whole,
+        "searched": is_complete,
         "accounts": accounts(ssh.get("authorizedkeysfile", ".ssh/authorized_keys").split()),
         "packages": packages(lines["packages"]),
         "kernel": os.uname().release,
@@ -68,83 +68,87 @@ def answer(request: Data) -> Data:
 
 
 def listening(sockets: list[str]) -> list[Data]:
-    """Return what others could reach, as `ss` tells it: protocol, port and program."""
-    found = []
+    """Return the protocol, port and program of each socket in the output of `ss` that is not on loopback."""
+    listeners = []
     for line in sockets:
         kind, _, _, _, local, _, *users = line.split(maxsplit=6)
         address, _, port = local.rpartition(":")
         if not address.startswith(("127.", "[::1]", "[::ffff:127.")) and not address.endswith("%lo"):
             program = re.search(r'\(\("([^"]*)"', "".join(users))
-            each = {"protocol": kind, "port": int(port), "program": program.group(1) if program else ""}
-            if each not in found:
-                found.append(each)
-    return found
+            listener = {"protocol": kind, "port": int(port), "program": program.group(1) if program else ""}
+            if listener not in listeners:
+                listeners.append(listener)
+    return listeners
 
 
 def owned(path: Path) -> Data:
-    """Return whose a file is, its mode, and whether everybody can read it; {} when it is not there."""
+    """Return a file's owner and mode, and whether it is world-readable; {} if it does not exist."""
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return {}
-    mode = stat.S_IMODE(found.st_mode)
-    passable = all(each.stat().st_mode & stat.S_IXOTH for each in path.parents)
-    return {"owner": user_name(found.st_uid), "mode": mode, "open": bool(mode & stat.S_IROTH) and passable}
+    mode = stat.S_IMODE(status.st_mode)
+    passable = all(parent.stat().st_mode & stat.S_IXOTH for parent in path.parents)
+    return {"owner": user_name(status.st_uid), "mode": mode, "open": bool(mode & stat.S_IROTH) and passable}
 
 
 def open_keys() -> tuple[list[str], bool]:
-    """Return private keys that everybody can read, and whether there was time to look everywhere."""
-    end_s, found = time.monotonic() + SEARCH_S, []
+    """Return the world-readable private keys, and whether the search finished in time."""
+    deadline_s, keys = time.monotonic() + SEARCH_S, []
     for path in open_files():
         if KEY_NAME.search(path.name) and is_private_key(path):
-            found.append(str(path))
-        if time.monotonic() > end_s:
-            return found, False
-    return found, True
+            keys.append(str(path))
+        if time.monotonic() > deadline_s:
+            return keys, False
+    return keys, True
 
 
 def open_files() -> Iterator[Path]:
-    """Yield small files that everybody can read, in folders that everybody can enter."""
+    """Yield small world-readable files in folders that any user can enter."""
     for top in KEY_FOLDERS:
-        for folder, below, names in os.walk(top):
+        for folder, subfolders, names in os.walk(top):
             if not os.lstat(folder).st_mode & stat.S_IXOTH:
-                below.clear()
+                subfolders.clear()
                 continue
             for name in names:
                 path = Path(folder, name)
                 with suppress(OSError):
-                    found = path.lstat()
-                    if stat.S_ISREG(found.st_mode) and found.st_mode & stat.S_IROTH and found.st_size < KEY_MAX_BYTES:
+                    status = path.lstat()
+                    if (
+                        stat.S_ISREG(status.st_mode)
+                        and status.st_mode & stat.S_IROTH
+                        and status.st_size < KEY_MAX_BYTES
+                    ):
                         yield path
 
 
 def is_private_key(path: Path) -> bool:
-    """Return whether a file holds a private key; what it says is told to nobody."""
+    """Return whether a file holds a private key; its content is never reported."""
     with suppress(OSError, Failed), reading(path) as file:
         return PRIVATE.search(file.read(KEY_MAX_BYTES)) is not None
     return False
 
 
 def accounts(key_files: list[str]) -> list[Data]:
-    """Return who may log in: each user with a shell who has a password or keys, and everybody with root's number."""
+    """Return the login accounts: each user with a shell and a password or keys, and each user with UID 0."""
     passwords = dict(line.split(":")[:2] for line in SHADOW.read_text().splitlines() if ":" in line)
-    found = []
+    logins = []
     for user in pwd.getpwall():
         if Path(user.pw_shell).name in NO_SHELLS and user.pw_uid:
             continue
-        # Of a password only whether there is one, and whether it is empty.
+        # Report only whether there is a password, and whether it is empty.
         field = passwords.get(user.pw_name, "*")
         keys = [key for name in key_files for key in authorized(path_of(name, user))]
-        ways = {"password": not field.startswith(("!", "*")), "no_password": not field, "keys": keys}
-        if any(ways.values()) or not user.pw_uid:
-            found.append({"user": user.pw_name, "uid": user.pw_uid} | ways)
-    return found
+        credentials = {"password": not field.startswith(("!", "*")), "no_password": not field, "keys": keys}
+        if any(credentials.values()) or not user.pw_uid:
+            logins.append({"user": user.pw_name, "uid": user.pw_uid} | credentials)
+    return logins
 
 
 def path_of(name: str, user: pwd.struct_passwd) -> Path:
     """Return the file that sshd reads for a user (AuthorizedKeysFile in sshd_config(5))."""
-    signs = {"%%": "%", "%h": user.pw_dir, "%u": user.pw_name, "%U": str(user.pw_uid)}
-    return Path(user.pw_dir, re.sub("%.", lambda found: signs.get(found.group(), found.group()), name))
+    tokens = {"%%": "%", "%h": user.pw_dir, "%u": user.pw_name, "%U": str(user.pw_uid)}
+    return Path(user.pw_dir, re.sub("%.", lambda match: tokens.get(match.group(), match.group()), name))
 
 
 def authorized(path: Path) -> list[Data]:
@@ -156,22 +160,27 @@ def authorized(path: Path) -> list[Data]:
 
 
 def key_of(line: str) -> Data:
-    """Return what one line of authorized_keys lets in; {} for a remark."""
-    words = line.split()
-    at = next((index for index, word in enumerate(words[:-1]) if word.startswith(KEY_KINDS)), -1)
-    if at < 0 or line.lstrip().startswith("#"):
+    """Return the key in one line of authorized_keys; {} for a comment or an invalid line."""
+    fields = line.split()
+    kind_index = next((index for index, field in enumerate(fields[:-1]) if field.startswith(KEY_KINDS)), -1)
+    if kind_index < 0 or line.lstrip().startswith("#"):
         return {}
     try:
-        blob = base64.b64decode(words[at + 1], validate=True)
+        blob = base64.b64decode(fields[kind_index + 1], validate=True)
     except ValueError:
         return {}
     digest = base64.b64encode(hashlib.sha256(blob).digest()).decode().rstrip("=")
-    comment = " ".join(words[at + 2 :])
-    return {"kind": words[at], "bits": rsa_bits(blob), "fingerprint": f"SHA256:{digest}", "comment": comment[:100]}
+    comment = " ".join(fields[kind_index + 2 :])
+    return {
+        "kind": fields[kind_index],
+        "bits": rsa_bits(blob),
+        "fingerprint": f"SHA256:{digest}",
+        "comment": comment[:100],
+    }
 
 
 def rsa_bits(blob: bytes) -> int:
-    """Return the length of an RSA key; 0 for any other, whose kind says how long it is."""
+    """Return the length of an RSA key in bits; 0 for other keys, whose kind implies their length."""
     fields = []
     while len(blob) >= 4:
         size = struct.unpack(">I", blob[:4])[0]
@@ -181,14 +190,14 @@ def rsa_bits(blob: bytes) -> int:
 
 
 def packages(lines: list[str]) -> list[Data]:
-    """Return what is installed, and from which source it was built."""
+    """Return the installed packages, each with its source package."""
     names = ("source", "source_version", "name", "version")
     rows = (line.split("\t") for line in lines)
     return [dict(zip(names, row[1:], strict=True)) for row in rows if row[0][1:2] == "i"]
 
 
 def lists_s() -> float:
-    """Return of when apt's lists are (files have the time of their server), in seconds since 1970; 0 without any."""
+    """Return the Unix time of apt's newest list, or 0 without any. List files carry their mirror's time."""
     with suppress(OSError):
-        return max((each.stat().st_mtime for each in LISTS.glob("*Release")), default=0.0)
+        return max((path.stat().st_mtime for path in LISTS.glob("*Release")), default=0.0)
     return 0.0

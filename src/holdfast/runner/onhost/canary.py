@@ -1,7 +1,7 @@
-"""Writing a canary beside the off-site backups, and trying to destroy it with this server's keys.
+"""Write a canary file beside the off-site backups, and try to destroy it with this server's keys.
 
-Every request names the canary. Nothing is tried on the bucket itself, such as suspending its versioning: a success
-would endanger the backups.
+Every request targets the canary only. Nothing is tried on the bucket itself, such as suspending its versioning,
+because a success would endanger the backups.
 """
 
 import hashlib
@@ -31,25 +31,27 @@ WRITE_ONCE = (Verdict.PROTECTED, "the canary could be neither deleted nor overwr
 
 
 def answer(request: Data) -> Data:
-    """Return ``verdict`` and ``why`` for the ``folder`` of a ``storage``, given by its options. Raises Failed.
+    """Return ``verdict`` and ``reason`` for the ``folder`` of a ``storage``, given by its options. Raises Failed.
 
-    ``keys``: what the paths of its files on this server begin with.
+    ``keys``: the path prefix of the storage's key files on this server.
     """
-    storage, keys = request["storage"], request["keys"]
+    storage, key_prefix = request["storage"], request["keys"]
     name = f"{request['folder']}/canary-{secrets.token_hex(8)}"
     try:
-        verdict, why = (
-            in_bucket(S3Object(storage, keys, name)) if "bucket" in storage else by_sftp(storage, keys, name)
+        verdict, reason = (
+            in_bucket(S3Object(storage, key_prefix, name))
+            if "bucket" in storage
+            else by_sftp(storage, key_prefix, name)
         )
     except FileNotFoundError as error:
         raise Failed(f"{error.filename or 'a key'} is missing: run holdfast apply") from None
     except (OSError, HTTPException) as error:
         raise Failed(f"no answer: {error}") from None
-    return {"verdict": verdict, "why": why}
+    return {"verdict": verdict, "why": reason}
 
 
 class Reply(NamedTuple):
-    """Whether a request was ``allowed``, and the ``version`` that it made; "" without versioning."""
+    """Whether a request was ``allowed``, and the object ``version`` that it created; "" without versioning."""
 
     allowed: bool
     version: str
@@ -57,50 +59,55 @@ class Reply(NamedTuple):
 
 @dataclass(frozen=True)
 class S3Object:
-    """One object in a bucket."""
+    """One object in a bucket; ``keys`` is the path prefix of the storage's key files."""
 
     storage: Data
     keys: str
     name: str
 
     def ask(self, method: str, version: str = "", body: bytes = b"", bypass: bool = False) -> Reply:
-        """Send a request. Raises Failed for an error that is no refusal, OSError, HTTPException."""
+        """Send a request. Raises OSError, HTTPException, or Failed for any error other than denied access."""
         host, bucket = self.storage["endpoint"], self.storage["bucket"]
-        by_name = host.endswith(".amazonaws.com") and "." not in bucket
-        host, path = (f"{bucket}.{host}", f"/{self.name}") if by_name else (host, f"/{bucket}/{self.name}")
+        is_virtual_hosted = host.endswith(".amazonaws.com") and "." not in bucket
+        host, path = (f"{bucket}.{host}", f"/{self.name}") if is_virtual_hosted else (host, f"/{bucket}/{self.name}")
         query = f"versionId={quote(version, safe='')}" if version else ""
         headers = {"host": host} | ({"x-amz-bypass-governance-retention": "true"} if bypass else {})
         if body:
             # Object Lock demands it.
             headers["content-md5"] = b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
         tls = ssl.create_default_context(cafile=f"{self.keys}ca" if self.storage["ca"] else None)
-        # The backup engines accept a private CA without the extensions that Python wants.
+        # The backup engines accept a private CA without the extensions that Python requires.
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with closing(HTTPSConnection(host, timeout=TIMEOUT_S, context=tls)) as connection:
             signed = self._signed((method, path, query), headers, body)
             connection.request(method, f"{path}?{query}" if query else path, body, signed)
             reply = connection.getresponse()
-            said = reply.read(4096).decode(errors="replace")
-        code = said.partition("<Code>")[2].partition("<")[0]
-        # MinIO calls the deletion of a locked version an invalid request.
-        allowed, refused = reply.status < HTTPStatus.MULTIPLE_CHOICES, code == "AccessDenied" or "WORM" in said
+            response_text = reply.read(4096).decode(errors="replace")
+        code = response_text.partition("<Code>")[2].partition("<")[0]
+        # MinIO reports the deletion of a locked version as an invalid request.
+        allowed, refused = (
+            reply.status < HTTPStatus.MULTIPLE_CHOICES,
+            code == "AccessDenied" or "WORM" in response_text,
+        )
         if not allowed and not refused:
             raise Failed(f"{method} of the canary ends with {reply.status} {code}")
-        made = reply.getheader("x-amz-version-id", "null")
-        return Reply(allowed, "" if made == "null" else made)
+        new_version = reply.getheader("x-amz-version-id", "null")
+        return Reply(allowed, "" if new_version == "null" else new_version)
 
     def _signed(self, request: tuple[str, ...], headers: dict[str, str], body: bytes) -> dict[str, str]:
-        """Return headers with a Signature Version 4."""
+        """Return the headers, signed with AWS Signature Version 4."""
         now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
         headers = dict(sorted((headers | {"x-amz-date": now, "x-amz-content-sha256": digest}).items()))
         names, scope = ";".join(headers), f"{now[:8]}/{self.storage['region']}/s3/aws4_request"
         canonical = "\n".join((*request, *map(":".join, headers.items()), "", names, digest))
         text = "\n".join(("AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical.encode()).hexdigest()))
         key = b"AWS4" + Path(f"{self.keys}secret_key").read_bytes().strip()
-        for each in (*scope.split("/"), text):
-            key = hmac.digest(key, each.encode(), "sha256")
-        proof = f"Credential={self.storage['access_key']}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
-        return headers | {"authorization": f"AWS4-HMAC-SHA256 {proof}"}
+        for message in (*scope.split("/"), text):
+            key = hmac.digest(key, message.encode(), "sha256")
+        authorization = (
+            f"Credential={self.storage['access_key']}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+        )
+        return headers | {"authorization": f"AWS4-HMAC-SHA256 {authorization}"}
 
 
 def in_bucket(canary: S3Object) -> Outcome:
@@ -109,8 +116,8 @@ def in_bucket(canary: S3Object) -> Outcome:
     if not written:
         raise Failed("the key may not write a canary")
     if not version:
-        gone = canary.ask("DELETE").allowed or canary.ask("PUT", body=b"overwritten").allowed
-        return (Verdict.DELETABLE, "the bucket keeps no versions") if gone else WRITE_ONCE
+        destroyed = canary.ask("DELETE").allowed or canary.ask("PUT", body=b"overwritten").allowed
+        return (Verdict.DELETABLE, "the bucket keeps no versions") if destroyed else WRITE_ONCE
     if canary.ask("DELETE", version).allowed:
         return Verdict.DELETABLE, "the bucket keeps versions, but the key may delete them"
     if canary.ask("DELETE", version, bypass=True).allowed:
@@ -126,12 +133,16 @@ def in_bucket(canary: S3Object) -> Outcome:
     return Verdict.LOCKED, "Object Lock holds, but the key may delete versions, and backups outlive their lock"
 
 
-def by_sftp(storage: Data, keys: str, name: str) -> Outcome:
+def by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
     """Try to delete a file, and to overwrite it. Raises Failed."""
     server, _, port = storage["server"].partition(":")
     trust = ("IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no")
-    login = (f"User={storage['user']}", f"IdentityFile={keys}key", f"UserKnownHostsFile={keys}known_hosts")
-    argv = ("sftp", "-F/dev/null", "-b-", f"-P{port or 22}", *(f"-o{each}" for each in (*trust, *login)), server)
+    login = (
+        f"User={storage['user']}",
+        f"IdentityFile={key_prefix}key",
+        f"UserKnownHostsFile={key_prefix}known_hosts",
+    )
+    argv = ("sftp", "-F/dev/null", "-b-", f"-P{port or 22}", *(f"-o{option}" for option in (*trust, *login)), server)
     path = PurePath(storage["path"], name)
     with TemporaryDirectory() as folder:
 
@@ -143,8 +154,8 @@ def by_sftp(storage: Data, keys: str, name: str) -> Outcome:
         sftp(f"-mkdir {path.parent}", f"put canary {path}").checked()
         if sftp(f"rm {path}").ok:
             return Verdict.DELETABLE, "the canary was deleted; snapshots of the server cannot be seen from here"
-        # In one session, so that a lost connection does not pass for a refusal.
+        # Use one session, so that a lost connection is not mistaken for a refusal.
         attempts = (f"-rm {path}", f"-put other {path}", f"-put other {path}.new", f"-rename {path}.new {path}")
         sftp(*attempts, f"get {path} left").checked()
-        is_whole = Path(folder, "left").read_bytes() == CONTENT
-    return WRITE_ONCE if is_whole else (Verdict.DELETABLE, "the canary was overwritten")
+        is_intact = Path(folder, "left").read_bytes() == CONTENT
+    return WRITE_ONCE if is_intact else (Verdict.DELETABLE, "the canary was overwritten")

@@ -1,4 +1,4 @@
-"""Checking and installing the certificates of a server, and filling them into the files of engines."""
+"""Check and install a server's certificates, and fill them into the files of engines."""
 
 import re
 import time
@@ -11,59 +11,61 @@ from holdfast.runner.onhost.names import own_names
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
 
-# The one value besides certificates that only the server knows (`holdfast.model.parts.OWN_NAMES`).
+# The only value besides certificates that the server itself fills in (`holdfast.model.parts.OWN_NAMES`).
 OWN_NAMES = "host/names"
 
 
 def look_certificates(parts: list[Data]) -> dict[str, Data]:
-    """Return by key how certificates are: there, of the right issuer, and good for long enough, or not."""
-    lasting = lasting_ones([part for part in parts if paths_of(part["name"])[0].is_file()])
-    return {part["key"]: _looked(part, lasting) for part in parts}
+    """Return each certificate's state by key: it must exist, have the right issuer, and stay valid long enough."""
+    valid_names = lasting_ones([part for part in parts if paths_of(part["name"])[0].is_file()])
+    return {part["key"]: _looked(part, valid_names) for part in parts}
 
 
 def lasting_ones(parts: list[Data]) -> set[str]:
-    """Return the names of certificates that are good for as long as their parts want, by one question for all.
+    """Return the names of the certificates that stay valid long enough, checking all with one openssl call.
 
-    One that cannot be read makes the answer empty.
+    If any certificate is unreadable, the result is empty.
     """
     if not parts:
         return set()
-    own = [str(paths_of(part["name"])[0]) for part in parts]
+    paths = [str(paths_of(part["name"])[0]) for part in parts]
     until_s = time.time() + max(part["renew_s"] for part in parts)
-    # Each is trusted itself, so only its time counts.
-    trusted = [word for path in own for word in ("-trusted", path)]
-    done = ask(["openssl", "verify", "-partial_chain", "-attime", f"{until_s:.0f}", *trusted, *own])
-    good = set(done.stdout.splitlines())
-    return {part["name"] for part, path in zip(parts, own, strict=True) if f"{path}: OK" in good}
+    # Each certificate is its own trust anchor, so only its validity period is checked.
+    trusted = [arg for path in paths for arg in ("-trusted", path)]
+    result = ask(["openssl", "verify", "-partial_chain", "-attime", f"{until_s:.0f}", *trusted, *paths])
+    output_lines = set(result.stdout.splitlines())
+    return {part["name"] for part, path in zip(parts, paths, strict=True) if f"{path}: OK" in output_lines}
 
 
-def _looked(part: Data, lasting: set[str]) -> Data:
-    own, issuer = paths_of(part["name"])
-    if not (own.is_file() and issuer.is_file()):
+def _looked(part: Data, valid_names: set[str]) -> Data:
+    certificate, issuer = paths_of(part["name"])
+    if not (certificate.is_file() and issuer.is_file()):
         return {"state": "absent"}
     if digest_of(issuer) != part["issuer"]:
         return {"state": "differs", "why": "for other names, or of another authority"}
-    if part["name"] in lasting:
+    if part["name"] in valid_names:
         return {}
-    done = ask(["openssl", "x509", "-noout", "-enddate", "-checkend", f"{part['renew_s']:.0f}", "-in", str(own)])
-    if done.ok:
+    result = ask(
+        ["openssl", "x509", "-noout", "-enddate", "-checkend", f"{part['renew_s']:.0f}", "-in", str(certificate)]
+    )
+    if result.ok:
         return {}
-    end = re.search(r"notAfter=(.+)", done.stdout)
+    end = re.search(r"notAfter=(.+)", result.stdout)
     return {"state": "differs", "why": f"ends {end.group(1)}" if end else "cannot be read"}
 
 
 def put_certificate(ledger: Ledger, member: str, part: Data) -> None:
-    """Put a fresh certificate and its issuer in place; the issuer last, for looking trusts it."""
-    own, issuer = paths_of(part["name"])
+    """Install a new certificate and its issuer. The issuer goes last, because `look_certificates` relies on it."""
+    certificate, issuer = paths_of(part["name"])
     make_folder(certificates.FOLDER, 0o700, 0, 0)
-    for path, text in ((own, part["pem"]), (issuer, part["issuer"])):
+    for path, text in ((certificate, part["pem"]), (issuer, part["issuer"])):
         ledger["files"][str(path)] = {"sha256": text_digest(text), "member": member}
         write_ledger(ledger)
         replace(path, text.encode(), 0o600, 0, 0)
 
 
 def filled(part: Data) -> str:
-    """Return the content of a file with what only this server knows. Raises Failed when one is missing."""
+    """Return a file's content with the server's own values filled in. Raises Failed if a value is missing."""
     text: str = part["content"]
     for name in part.get("certificates", []):
         text = text.replace(f"@@{name}@@", own_names(text) if name == OWN_NAMES else certificates.value_of(name))

@@ -1,4 +1,4 @@
-"""Which ports take a connection, all tried side by side: by a server, or by the operator's own computer."""
+"""Test in parallel which ports accept a connection, from a server or from the operator's computer."""
 
 import errno
 import os
@@ -13,44 +13,44 @@ from holdfast.runner.onhost.protocol import Data
 OPEN, REFUSED, SILENT = "open", "refused", "silent"
 # A lost packet is sent again after a second.
 CONNECT_TIMEOUT_S = 2.5
-# Each is an open file, and a process has 1024 of them unless somebody allows more.
+# Each socket is an open file, and the default limit for a process is 1024.
 AT_ONCE = 500
 Target = tuple[str, int]
 
 
 def answer(request: Data) -> Data:
-    """Return how each of ``targets``, an address and a port, took the attempt."""
-    found = tried([(address, port) for address, port in request["targets"]])
-    return {"tried": [[*target, how] for target, how in found.items()]}
+    """Return the outcome of connecting to each (address, port) in ``targets``."""
+    outcomes = tried([(address, port) for address, port in request["targets"]])
+    return {"tried": [[*target, outcome] for target, outcome in outcomes.items()]}
 
 
 def tried(targets: Sequence[Target], wait_s: float = CONNECT_TIMEOUT_S) -> dict[Target, str]:
-    """Try to connect to addresses and ports; return for each whether it was open, refused, silent or out of reach."""
-    found: dict[Target, str] = {}
+    """Try to connect to each target; return its outcome: open, refused, silent, or the text of another error."""
+    outcomes: dict[Target, str] = {}
     for first in range(0, len(targets), AT_ONCE):
-        found |= _tried_at_once(targets[first : first + AT_ONCE], wait_s)
-    return found
+        outcomes |= _tried_at_once(targets[first : first + AT_ONCE], wait_s)
+    return outcomes
 
 
 def _tried_at_once(targets: Sequence[Target], wait_s: float) -> dict[Target, str]:
-    found: dict[Target, str] = {}
-    with selectors.DefaultSelector() as waiting, ExitStack() as opened:
+    outcomes: dict[Target, str] = {}
+    with selectors.DefaultSelector() as selector, ExitStack() as stack:
         for target in targets:
-            each = opened.enter_context(socket.socket())
-            each.setblocking(False)
-            if (code := each.connect_ex(target)) == errno.EINPROGRESS:
-                waiting.register(each, selectors.EVENT_WRITE, (each, target))
+            sock = stack.enter_context(socket.socket())
+            sock.setblocking(False)
+            if (code := sock.connect_ex(target)) == errno.EINPROGRESS:
+                selector.register(sock, selectors.EVENT_WRITE, (sock, target))
             else:
-                found[target] = _in_words(code)
-        end_s = time.monotonic() + wait_s
-        # Silent is who has not answered when we look after the end: a busy host may not have let us look before.
-        while waiting.get_map() and (ready := waiting.select(max(end_s - time.monotonic(), 0))):
+                outcomes[target] = _in_words(code)
+        deadline_s = time.monotonic() + wait_s
+        # Poll once more after the deadline before calling a target silent: a busy host may have delayed this process.
+        while selector.get_map() and (ready := selector.select(max(deadline_s - time.monotonic(), 0))):
             for key, _ in ready:
-                each, target = key.data
-                waiting.unregister(each)
-                found[target] = _in_words(each.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
-        found |= {key.data[1]: SILENT for key in waiting.get_map().values()}
-    return found
+                sock, target = key.data
+                selector.unregister(sock)
+                outcomes[target] = _in_words(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+        outcomes |= {key.data[1]: SILENT for key in selector.get_map().values()}
+    return outcomes
 
 
 def _in_words(code: int) -> str:

@@ -1,4 +1,4 @@
-"""A command whose run time grows with the data, and whose output the operator needs."""
+"""Run a command whose duration grows with the data, and return its output to the operator."""
 
 from holdfast.host import commands
 from holdfast.host.activity import DATA_STALL

@@ -1,9 +1,9 @@
-"""How much some units have read and written: a gate's measure of progress where an engine has none."""
+"""Measure the disk traffic of units. A gate uses it as progress where an engine reports none."""
 
 from holdfast.host.activity import disk_bytes_of
 from holdfast.runner.onhost.protocol import Data
 
 
 def answer(request: Data) -> Data:
-    """Return the ``disk_bytes`` of some ``units``."""
+    """Return ``disk_bytes``: how much the requested ``units`` have read and written."""
     return {"disk_bytes": disk_bytes_of(request["units"])}

@@ -1,4 +1,4 @@
-"""The first and last word on a server: answers a request in JSON lines."""
+"""The entry point on a server: dispatch a request, and answer it in JSON lines."""
 
 import contextlib
 import errno
@@ -16,11 +16,11 @@ LOOKING = ("look", "observe", "survey", "evidence", "audit")
 
 
 def main(request: Data, stay: bool) -> None:
-    """Answer a request, and exit unless we are to ``stay``: then an empty line ends the answer.
+    """Answer a request and exit. With ``stay``, end the answer with an empty line and return instead.
 
-    Starting Python and loading the modules takes longer than most answers, and an apply asks dozens of times.
+    Starting Python and loading the modules takes longer than most answers, and an apply sends dozens of requests.
     """
-    # A child answers, so that no request inherits the priority, the user or the caches of another.
+    # A child process answers, so that no request inherits the priority, the user or the caches of another.
     if not stay or not (child := os.fork()):
         _answer(request)
         sys.exit()
@@ -31,16 +31,16 @@ def main(request: Data, stay: bool) -> None:
 
 
 def _answer(request: Data) -> None:
-    """Answer by the module that is asked for; every failure becomes an answer."""
-    begun = time.monotonic()
+    """Call the module that the request names, and report any exception as a ``failed`` event."""
+    started_s = time.monotonic()
     if request["ask"] in LOOKING:
         lower_own_priority()
     with contextlib.suppress(BrokenPipeError):
         try:
             answer = import_module(f"holdfast.runner.onhost.{request['ask']}").answer(request)
-            say(event="answer", answer=answer, seconds=round(time.monotonic() - begun, 3))
+            say(event="answer", answer=answer, seconds=round(time.monotonic() - started_s, 3))
         except (Failed, Unanswered) as failure:
             say(event="failed", why=str(failure))
         except Exception as error:
-            full = isinstance(error, OSError) and error.errno == errno.ENOSPC
-            say(event="failed", why=NO_ROOM if full else f"{type(error).__name__}: {error}")
+            is_disk_full = isinstance(error, OSError) and error.errno == errno.ENOSPC
+            say(event="failed", why=NO_ROOM if is_disk_full else f"{type(error).__name__}: {error}")

@@ -1,4 +1,4 @@
-"""What a server is like before Holdfast sets it up; changes nothing, and judges nothing."""
+"""Collect facts about a server before Holdfast sets it up. Read-only; the preflight evaluates the results."""
 
 import json
 import os
@@ -33,9 +33,9 @@ UNITS = "/etc/systemd/system"
 FLUSHES, FLUSHING_S = 15, 1.0
 ARP_PROBES, ARP_TIMEOUT_S = 3, 0.1
 NTP_TRIES, NTP_TIMEOUT_S = 3, 1.0
-# A client's request of NTP version 4 (RFC 5905).
+# An NTP version 4 client request (RFC 5905).
 _NTP_REQUEST = b"\x23" + bytes(39) + b"holdfast"
-# What Debian's chrony asks unless it is told otherwise.
+# The default of Debian's chrony.
 DEFAULT_TIME_SERVER = "2.debian.pool.ntp.org"
 # Any answer shows that a name server works, also "no such name".
 ANY_NAME = "debian.org"
@@ -44,45 +44,49 @@ LISTS_BYTES, LISTS_INODES = 200 * 10**6, 100
 
 def answer(request: Data) -> Data:
     """Return the `Facts` that an `Inspection` asks for."""
-    asked = records.load(Inspection, request["inspection"])
+    inspection = records.load(Inspection, request["inspection"])
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
     container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
     sshd = ask(["sshd", "-T"]).stdout
-    found = places((*asked.paths, *asked.data))
-    # Before apt and the others have work for disk and memory.
+    known_places = places((*inspection.paths, *inspection.data))
+    # Measure first, before apt and the other checks load the disk and the memory.
     flush_s, (memory_bytes, available_bytes) = flush_time_s("/var/lib"), memory()
     installed = installed_packages()
     with ThreadPoolExecutor(max_workers=16) as pool:
-        packages = pool.submit(sources.examine, tuple(sorted(set(asked.packages) - installed)), scratch(found))
-        altered = pool.submit(alterations.find, asked, installed)
-        resolved = pool.submit(resolve, asked.names)
-        told = pool.submit(time_sources, asked.time_servers, container)
-        claimed = pool.map(claimants, asked.addresses)
-        services = foreign(asked.units, asked.ports, read_ledger())
+        packages = pool.submit(
+            sources.examine, tuple(sorted(set(inspection.packages) - installed)), scratch(known_places)
+        )
+        altered = pool.submit(alterations.find, inspection, installed)
+        resolved = pool.submit(resolve, inspection.names)
+        time_servers = pool.submit(time_sources, inspection.time_servers, container)
+        claimed = pool.map(claimants, inspection.addresses)
+        services = foreign(inspection.units, inspection.ports, read_ledger())
         facts = Facts(
             container=container,
             lacking=lacking(text_of("/proc/self/status")),
             mapped=text_of("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
             memory_bytes=memory_bytes,
             available_bytes=available_bytes,
-            places=found,
+            places=known_places,
             flush_s=flush_s,
             synchronised=not container and ask(["timedatectl", "show", "-P", "NTPSynchronized"]).stdout == "yes\n",
             default_route=bool(ask(["ip", "-4", "route", "show", "table", "all", "default"]).stdout),
             listeners=tuple(listeners(ask(["ss", "-Hlntup"]).stdout)),
-            in_the_way={each["unit"]: tuple(each["ports"]) for each in services},
+            in_the_way={service["unit"]: tuple(service["ports"]) for service in services},
             running=running(),
             failed=units("--failed"),
             filters=filters(ask(["nft", "--json", "list", "ruleset"]).stdout),
             needs_reboot=needs_reboot(container),
             forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", sshd),
             accepts_passwords="passwordauthentication yes" in sshd,
-            masked=tuple(each for each in asked.units if Path(UNITS, each).resolve() == Path(os.devnull)),
-            in_use=tuple(filter(has_data, asked.data)),
-            modes={path: stat.S_IMODE(Path(path).stat().st_mode) for path in asked.public if Path(path).exists()},
+            masked=tuple(unit for unit in inspection.units if Path(UNITS, unit).resolve() == Path(os.devnull)),
+            in_use=tuple(filter(has_data, inspection.data)),
+            modes={
+                path: stat.S_IMODE(Path(path).stat().st_mode) for path in inspection.public if Path(path).exists()
+            },
             alterations=altered.result(),
-            time_servers=told.result(),
-            claimed=dict(zip(asked.addresses, claimed, strict=True)),
+            time_servers=time_servers.result(),
+            claimed=dict(zip(inspection.addresses, claimed, strict=True)),
             resolved=resolved.result(),
             packages=packages.result(),
         )
@@ -90,13 +94,13 @@ def answer(request: Data) -> Data:
 
 
 def lacking(status: str) -> tuple[str, ...]:
-    """Return the needed capabilities that are not in a process's status."""
+    """Return the required capabilities that a process lacks, given the text of its status file."""
     effective = int(re.findall(r"CapEff:\s*(\w+)", status)[0], 16)
     return tuple(name for bit, name in CAPABILITIES.items() if not effective >> bit & 1)
 
 
 def memory() -> tuple[int, int]:
-    """Return all memory and what is available of it, in bytes. A container may see more than it is allowed."""
+    """Return the total and the available memory in bytes. A container may see more than its cgroup allows."""
     kilobytes = dict(re.findall(r"(\w+):\s+(\d+)", text_of("/proc/meminfo")))
     total, available = (int(kilobytes[name]) * 1024 for name in ("MemTotal", "MemAvailable"))
     limit = text_of("/sys/fs/cgroup/memory.max")
@@ -105,7 +109,7 @@ def memory() -> tuple[int, int]:
 
 
 def places(paths: Iterable[str]) -> tuple[Place, ...]:
-    """Return what is known of some paths, and of the disks that are mounted directly in /var/lib."""
+    """Return file system facts for the given paths, and for the disks that are mounted directly in /var/lib."""
     kinds = {Path(mount): kind for mount, kind in mount_points(text_of("/proc/self/mounts")).items()}
     data = (str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISKS)
     return tuple(_place(path, kinds) for path in dict.fromkeys((*paths, *data)))
@@ -113,9 +117,9 @@ def places(paths: Iterable[str]) -> tuple[Place, ...]:
 
 def _place(path: str, kinds: dict[Path, str]) -> Place:
     real = Path(path).resolve()
-    there = next(each for each in (real, *real.parents) if each.exists())
-    mount = next((each for each in (there, *there.parents) if each in kinds), Path("/"))
-    disk = os.statvfs(there)
+    existing = next(candidate for candidate in (real, *real.parents) if candidate.exists())
+    mount = next((candidate for candidate in (existing, *existing.parents) if candidate in kinds), Path("/"))
+    disk = os.statvfs(existing)
     read_only = bool(disk.f_flag & os.ST_RDONLY)
     return Place(
         path=path,
@@ -126,22 +130,22 @@ def _place(path: str, kinds: dict[Path, str]) -> Place:
         free_inodes=disk.f_favail if disk.f_files else None,
         read_only=read_only,
         noexec=bool(disk.f_flag & os.ST_NOEXEC),
-        immutable=not read_only and not os.access(there, os.W_OK),
+        immutable=not read_only and not os.access(existing, os.W_OK),
     )
 
 
 def has_data(folder: str) -> bool:
-    """Return whether the folders below one hold files that no package has brought. A few tell enough."""
-    below = (f"{path}/{name}" for path, _, names in islice(os.walk(folder), 1, None) for name in names)
-    found = list(islice(below, 100))
-    return bool(found) and not ask(["dpkg-query", "--search", *found]).ok
+    """Return whether a folder's subfolders hold files that belong to no package. A small sample is enough."""
+    paths = (f"{path}/{name}" for path, _, names in islice(os.walk(folder), 1, None) for name in names)
+    sample = list(islice(paths, 100))
+    return bool(sample) and not ask(["dpkg-query", "--search", *sample]).ok
 
 
-def scratch(found: Iterable[Place]) -> str:
-    """Return a folder for temporary files that has room for apt's lists; "" if there is none."""
-    writable = (each for each in found if not each.read_only and not each.immutable)
-    roomy = (each for each in writable if each.free_inodes is None or each.free_inodes > LISTS_INODES)
-    usable = {each.path for each in roomy if each.free_bytes > LISTS_BYTES}
+def scratch(candidates: Iterable[Place]) -> str:
+    """Return a folder for temporary files with enough free space for apt's lists; "" if there is none."""
+    writable = (place for place in candidates if not place.read_only and not place.immutable)
+    with_inodes = (place for place in writable if place.free_inodes is None or place.free_inodes > LISTS_INODES)
+    usable = {place.path for place in with_inodes if place.free_bytes > LISTS_BYTES}
     return next((path for path in TEMPORARY if path in usable), "")
 
 
@@ -150,100 +154,104 @@ def flush_time_s(folder: str) -> float | None:
     times: list[float] = []
     with suppress(OSError), tempfile.TemporaryFile(dir=folder, buffering=0) as file:
         while len(times) < FLUSHES and sum(times) < FLUSHING_S:
-            begun = time.monotonic()
+            started_s = time.monotonic()
             file.write(bytes(4096))
             os.fdatasync(file.fileno())
-            times.append(time.monotonic() - begun)
+            times.append(time.monotonic() - started_s)
     return statistics.median(times) if times else None
 
 
-def time_sources(named: tuple[str, ...], container: bool) -> dict[str, bool]:
-    """Return which time servers answer: the named ones, and without them the server's own. A container needs none."""
+def time_sources(configured: tuple[str, ...], container: bool) -> dict[str, bool]:
+    """Return which time servers answer. If no configured one does, also try the host's own, except in a container."""
     with ThreadPoolExecutor(max_workers=8) as pool:
-        found = dict(zip(named, pool.map(tells_time, named), strict=True))
-        own = () if container or any(found.values()) else own_time_servers()
-        return found | dict(zip(own, pool.map(tells_time, own), strict=True))
+        answers = dict(zip(configured, pool.map(tells_time, configured), strict=True))
+        fallback = () if container or any(answers.values()) else own_time_servers()
+        return answers | dict(zip(fallback, pool.map(tells_time, fallback), strict=True))
 
 
 def own_time_servers() -> tuple[str, ...]:
-    """Return the time servers that chrony is set to ask, or will be once it is installed."""
+    """Return the time servers that chrony is configured to use, or will use once it is installed."""
     paths = (*Path("/etc/chrony").rglob("*"), *Path("/run/chrony-dhcp").glob("*"))
-    named = (re.findall(r"^(?:server|pool)\s+(\S+)", text_of(path), re.MULTILINE) for path in paths)
-    found = tuple(dict.fromkeys(name for each in named for name in each))
-    return found if Path("/etc/chrony/chrony.conf").exists() else (*found, DEFAULT_TIME_SERVER)
+    names_by_file = (re.findall(r"^(?:server|pool)\s+(\S+)", text_of(path), re.MULTILINE) for path in paths)
+    servers = tuple(dict.fromkeys(name for names in names_by_file for name in names))
+    return servers if Path("/etc/chrony/chrony.conf").exists() else (*servers, DEFAULT_TIME_SERVER)
 
 
 def tells_time(server: str) -> bool:
-    """Return whether a time server answers, and knows the time itself. A pool is asked at several addresses."""
-    with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as line:
+    """Return whether a time server answers and is synchronised. All addresses of a pool are queried."""
+    with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         addresses = socket.gethostbyname_ex(server)[2]
-        line.settimeout(NTP_TIMEOUT_S * commands.slowness())
+        sock.settimeout(NTP_TIMEOUT_S * commands.slowness())
         for _ in range(NTP_TRIES):
             for address in addresses:
-                line.sendto(_NTP_REQUEST, (address, 123))
+                sock.sendto(_NTP_REQUEST, (address, 123))
             with suppress(TimeoutError):
-                # The second byte is the stratum: 0 and 16 mean that it has no time to give.
-                if b"\x01" <= line.recv(512)[1:2] < b"\x10":
+                # The second byte is the stratum: 0 and 16 mean that the server has no valid time.
+                if b"\x01" <= sock.recv(512)[1:2] < b"\x10":
                     return True
     return False
 
 
 def resolve(names: Iterable[str]) -> dict[str, tuple[str, ...]] | None:
     """Return the IPv4 addresses of names; None if no name server answers."""
-    found: dict[str, tuple[str, ...]] = {}
+    addresses: dict[str, tuple[str, ...]] = {}
     for name in (ANY_NAME, *names):
         try:
-            found[name] = tuple(sorted({str(each[4][0]) for each in socket.getaddrinfo(name, 0, socket.AF_INET)}))
+            addresses[name] = tuple(sorted({str(info[4][0]) for info in socket.getaddrinfo(name, 0, socket.AF_INET)}))
         except socket.gaierror as error:
             if name == ANY_NAME and error.errno == socket.EAI_AGAIN:
                 return None
-            found[name] = ()
-    return found
+            addresses[name] = ()
+    return addresses
 
 
 def claimants(address: str) -> tuple[str, ...]:
     """Return the hardware addresses of other machines that answer ARP for an address."""
-    wire, found = Neighbours(address), set()
+    prober, macs = Neighbours(address), set()
     for _ in range(ARP_PROBES):
-        wire.ask(0.0)
-        end_s = time.monotonic() + ARP_TIMEOUT_S
-        while wire.fd and (left_s := end_s - time.monotonic()) > 0 and select.select([wire.fd], [], [], left_s)[0]:
-            wire.hear(0.0)
-        found |= set(told[2] if (told := wire.tell(0.0)) else ())
-    return tuple(sorted(found - {wire.mac, *map(text_of, Path("/sys/class/net").glob("*/address"))}))
+        prober.ask(0.0)
+        deadline_s = time.monotonic() + ARP_TIMEOUT_S
+        while (
+            prober.fd
+            and (remaining_s := deadline_s - time.monotonic()) > 0
+            and select.select([prober.fd], [], [], remaining_s)[0]
+        ):
+            prober.hear(0.0)
+        macs |= set(report[2] if (report := prober.tell(0.0)) else ())
+    return tuple(sorted(macs - {prober.mac, *map(text_of, Path("/sys/class/net").glob("*/address"))}))
 
 
 def listeners(sockets: str) -> Iterator[Listener]:
-    """Yield the ports that are taken, from the output of ``ss``."""
-    found = re.findall(r'^(tcp|udp) .*?:(\d+)\s+\S+\s+users:\(\("(.*?)",pid=(\d+)', sockets, re.MULTILINE)
-    for protocol, port, program, pid in dict.fromkeys(found):
-        # It may have ended since.
+    """Yield the ports in use, from the output of ``ss``."""
+    matches = re.findall(r'^(tcp|udp) .*?:(\d+)\s+\S+\s+users:\(\("(.*?)",pid=(\d+)', sockets, re.MULTILINE)
+    for protocol, port, program, pid in dict.fromkeys(matches):
+        # The process may have exited since.
         with suppress(OSError):
             yield Listener(protocol, int(port), program, unit_of(pid) or f"process {pid}")
 
 
-def units(*which: str) -> tuple[str, ...]:
-    """Return the names of some of systemd's units."""
-    lines = ask(["systemctl", "list-units", "--plain", "--no-legend", *which]).stdout.splitlines()
+def units(*options: str) -> tuple[str, ...]:
+    """Return the names of the units that ``systemctl list-units`` selects with the given options."""
+    lines = ask(["systemctl", "list-units", "--plain", "--no-legend", *options]).stdout.splitlines()
     return tuple(line.split()[0] for line in lines if line.strip())
 
 
 def running() -> tuple[str, ...]:
-    """Return the services that are at work. The unit of ufw says nothing: it is active while ufw is switched off."""
-    found = {*units("--type=service", "--state=running,activating")} - {"ufw.service"}
+    """Return the running services. ufw is judged by its configuration, as its unit is active even when it is off."""
+    services = {*units("--type=service", "--state=running,activating")} - {"ufw.service"}
     ufw = re.search(r"^ENABLED=yes", text_of("/etc/ufw/ufw.conf"), re.MULTILINE)
-    return tuple(sorted(found | {"ufw.service"} if ufw else found))
+    return tuple(sorted(services | {"ufw.service"} if ufw else services))
 
 
 def filters(ruleset: str) -> tuple[str, ...]:
     """Return the tables of an nftables ruleset in JSON that drop or reject something."""
-    entries = (each for entry in json.loads(ruleset or "{}").get("nftables", ()) for each in entry.values())
-    dropping = (each for each in entries if "table" in each and re.search('"(drop|reject)"', json.dumps(each)))
-    return tuple(dict.fromkeys(f"{each['family']} {each['table']}" for each in dropping))
+    entries = (item for entry in json.loads(ruleset or "{}").get("nftables", ()) for item in entry.values())
+    dropping = (item for item in entries if "table" in item and re.search('"(drop|reject)"', json.dumps(item)))
+    return tuple(dict.fromkeys(f"{item['family']} {item['table']}" for item in dropping))
 
 
 def needs_reboot(container: bool) -> bool:
-    """Return whether an update asks for a reboot, or has removed the modules of the kernel that runs."""
+    """Return whether an update requires a reboot, or has removed the modules of the running kernel."""
     has_modules = not container and Path("/proc/modules").exists()
-    gone = has_modules and not Path("/usr/lib/modules", os.uname().release).exists()
-    return gone or Path("/run/reboot-required").exists()
+    modules_removed = has_modules and not Path("/usr/lib/modules", os.uname().release).exists()
+    return modules_removed or Path("/run/reboot-required").exists()

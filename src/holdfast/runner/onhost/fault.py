@@ -1,12 +1,12 @@
-"""Faults on one machine: the dead man's switch first, then the fault; and undoing it.
+"""Inject a fault on one machine, after arming a dead man's switch for it, and undo the fault.
 
-Two requests, told apart by ``do``:
+There are two requests, selected by ``do``:
 
-- ``inject``: ``id``, ``undo_after_s``, ``inject`` and ``heal`` (commands), ``switch`` (the text of `switch`).
+- ``inject``: ``id``, ``undo_after_s``, ``inject`` and ``heal`` (commands), ``switch`` (the source of `switch`).
   Without ``heal`` commands there is nothing to undo and no switch. Answers ``took_s``.
-- ``heal``: ``id``, ``heal`` (none: those that are remembered). Answers ``by_switch`` and ``took_s``.
+- ``heal``: ``id``, ``heal`` (if empty, the stored commands). Answers ``by_switch`` and ``took_s``.
 
-State is in `STATE`, one folder for each fault; it does not outlive a restart of the machine, and no switch does.
+`STATE` has one folder for each fault. Neither the folders nor the switches survive a reboot.
 """
 
 import json
@@ -28,38 +28,38 @@ STATE = Path("/run/holdfast-drill")
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 START_TIMEOUT_S = READY_TIMEOUT_S = 10.0
 POLL_S = 0.005
-# The word that a switch fired is for the drill that armed it; nobody asks for it after this time.
+# Only the drill that armed a switch needs the record that it fired, and not for longer than this.
 FORGOTTEN_AFTER_S = 3600.0
 SYSTEMD = Path("/run/systemd/system")
 
 
 def answer(request: Data) -> Data:
-    """Do what is asked. Raises Failed."""
+    """Inject or heal a fault, as ``do`` selects. Raises Failed."""
     return {"inject": inject, "heal": heal}[request["do"]](request)
 
 
 def inject(request: Data) -> Data:
-    """Arm the switch, then inject. Raises Failed when either fails; then nothing is left in force."""
+    """Arm the switch, then inject the fault. If either fails, undo the fault and raise Failed."""
     folder = folder_of(request["id"])
     forget_old()
     if request["heal"]:
         arm(folder, request)
-    begun = time.monotonic()
+    started_s = time.monotonic()
     for argv in request["inject"]:
-        if words := complaint(argv):
-            raise Failed("; ".join([words, *give_up(folder, request["heal"])]))
-    return {"took_s": round(time.monotonic() - begun, 3)}
+        if error := complaint(argv):
+            raise Failed("; ".join([error, *give_up(folder, request["heal"])]))
+    return {"took_s": round(time.monotonic() - started_s, 3)}
 
 
 def folder_of(fault: str) -> Path:
-    """Return the folder of a fault. Raises Failed for a name that cannot be one."""
+    """Return the folder of a fault. Raises Failed for an invalid name."""
     if not ID.fullmatch(fault):
         raise Failed(f"{fault!r} cannot name a fault: up to 100 letters, digits, '.', '_' and '-'")
     return STATE / fault
 
 
 def arm(folder: Path, request: Data) -> None:
-    """Start the switch and wait until it waits. Raises Failed when it does not, or a fault of that name is armed."""
+    """Start the switch and wait until it is ready. Raises Failed on a timeout, or if the fault is already armed."""
     if is_left(folder):
         heal({"id": folder.name, "heal": []})
     if is_folder(folder):
@@ -75,22 +75,22 @@ def arm(folder: Path, request: Data) -> None:
 
 
 def start_switch(folder: Path) -> None:
-    """Start the switch where neither the end of our connection nor a lack of memory ends it."""
+    """Start the switch so that it survives the end of the SSH connection and a lack of memory."""
     command = ["python3", "-I", "-S", str(folder / "switch.py"), str(folder)]
     if SYSTEMD.is_dir():
         unit = f"--unit=holdfast-undo-{folder.name}"
         options = ["--property=OOMScoreAdjust=-1000", "--description=Undo a drill's fault"]
         if run(["systemd-run", "--quiet", "--collect", unit, *options, "--", *command], START_TIMEOUT_S).ok:
             return
-    # No pipe of ours is handed on: an SSH connection would wait for its end.
+    # The switch must inherit no pipe: the SSH connection would wait for it to close.
     output(["setsid", "--fork", *command], START_TIMEOUT_S, stdout=DEVNULL, stderr=DEVNULL, cwd="/")
 
 
 def give_up(folder: Path, commands: list[list[str]]) -> list[str]:
-    """Undo a fault that came about in part only; return what could not be undone (the switch stays armed then)."""
+    """Undo a partly injected fault, and return the errors. If there are any, the switch stays armed."""
     with held(folder):
-        if complaints := undo(commands):
-            return [f"undoing it failed too: {each}" for each in complaints]
+        if errors := undo(commands):
+            return [f"undoing it failed too: {error}" for error in errors]
         disarm(folder)
     return []
 
@@ -98,17 +98,17 @@ def give_up(folder: Path, commands: list[list[str]]) -> list[str]:
 def heal(request: Data) -> Data:
     """Undo a fault and disarm its switch. Raises Failed when it cannot be undone; the switch stays armed then."""
     folder = folder_of(request["id"])
-    begun = time.monotonic()
+    started_s = time.monotonic()
     with held(folder):
         fired = (folder / FIRED).exists()
-        if complaints := undo(request["heal"] or (read(folder / ARMED) or {}).get("heal", [])):
-            raise Failed("; ".join(complaints))
+        if errors := undo(request["heal"] or (read(folder / ARMED) or {}).get("heal", [])):
+            raise Failed("; ".join(errors))
         disarm(folder)
-    return {"by_switch": fired, "took_s": round(time.monotonic() - begun, 3)}
+    return {"by_switch": fired, "took_s": round(time.monotonic() - started_s, 3)}
 
 
 def disarm(folder: Path) -> None:
-    """End a switch and forget its fault; the last one leaves nothing behind."""
+    """Stop a switch and remove its fault's folder, and `STATE` too if that is then empty."""
     if is_alive(folder):
         os.kill(read(folder / READY), signal.SIGTERM)
     remove(folder)
@@ -116,7 +116,7 @@ def disarm(folder: Path) -> None:
 
 
 def is_alive(folder: Path) -> bool:
-    """Return whether the switch of a fault still waits."""
+    """Return whether the switch of a fault is still running."""
     try:
         arguments = Path(f"/proc/{read(folder / READY)}/cmdline").read_bytes().split(b"\0")
     except (FileNotFoundError, ProcessLookupError):
@@ -125,15 +125,15 @@ def is_alive(folder: Path) -> bool:
 
 
 def is_left(folder: Path) -> bool:
-    """Return whether a fault is left of a drill that is over: its switch waited once, and does not wait any more.
+    """Return whether a fault is left over from an earlier drill: its switch was ready once, but has exited.
 
-    It fired, or was killed; then nobody undoes the fault any more.
+    The switch has fired or was killed, so nothing will undo the fault any more.
     """
     return (folder / READY).exists() and not is_alive(folder)
 
 
 def forget_old() -> None:
-    """Forget faults that their switches undid long ago."""
+    """Remove the folders of faults that their switches undid long ago."""
     for folder in STATE.glob("*"):
         fired = read(folder / FIRED)
         if fired and not fired["complaints"] and time.time() - fired["at"] > FORGOTTEN_AFTER_S:

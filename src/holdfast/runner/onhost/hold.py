@@ -1,4 +1,4 @@
-"""Holding the lock of an operation on a server for as long as the operator's side is alive."""
+"""Hold the lock of an operation on a server for as long as the operator's side sends heartbeats."""
 
 import json
 import os
@@ -14,14 +14,14 @@ from holdfast.runner.onhost.protocol import Data, say
 from holdfast.runner.onhost.task import at_work
 
 SILENCE_S = 30.0
-# There while this host is being patched, which goes on without an operator.
+# Exists while this host is being patched, which continues without an operator.
 PATCHING = Path("/run/holdfast-patch/turn")
 
 
 def answer(request: Data) -> Data:
-    """Take the lock and keep it until standard input ends or is silent for `SILENCE_S`; or say who holds it.
+    """Hold the lock until standard input ends or is silent for `SILENCE_S`; if it is taken, return its holder.
 
-    A command that still runs for an interrupted operation keeps the lock for that one: ``left`` tells of it.
+    The running task of an interrupted operation reserves the lock for the same command; ``left`` describes the task.
     """
     try:
         with locked(APPLY_LOCK, timeout_s=0) as file:
@@ -31,24 +31,24 @@ def answer(request: Data) -> Data:
 
 
 def _hold(file: TextIO, owner: Data) -> str:
-    """Keep the lock for an owner and return "", or return at once what stands in the way, as JSON."""
+    """Hold the lock for an owner and then return "", or at once return the conflicting activity as JSON."""
     if PATCHING.exists() and not owner["command"].startswith("patch"):
         return json.dumps({"patching": True})
-    left = at_work()
-    if left and left["command"] != owner["command"]:
-        return json.dumps(left)
+    running_task = at_work()
+    if running_task and running_task["command"] != owner["command"]:
+        return json.dumps(running_task)
     file.truncate(0)
     file.write(json.dumps(owner))
     file.flush()
     _note(owner)
-    say(event="answer", answer={"held": True, "by": "", "left": left, "version": read_ledger()["version"]})
+    say(event="answer", answer={"held": True, "by": "", "left": running_task, "version": read_ledger()["version"]})
     _wait_for_end()
     file.truncate(0)
     return ""
 
 
 def _note(owner: Data) -> None:
-    """Write into the journal who does what: whoever looks for a cause later sees it among the engines' lines."""
+    """Log the operator and the command to the journal, so that a diagnosis finds them among the engines' lines."""
     syslog.openlog("holdfast")
     syslog.syslog(syslog.LOG_NOTICE, f"{owner['user']} on {owner['machine']} runs 'holdfast {owner['command']}'")
 

@@ -1,4 +1,4 @@
-"""Which machine this is; changes nothing."""
+"""Identify this machine. Read-only."""
 
 import json
 import re
@@ -16,9 +16,9 @@ _FENCE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comm
 
 def answer(_request: Data) -> Data:
     """Return the `Identity` of this machine."""
-    # Containers may share the boot of their kernel, but not their network.
+    # Containers may share their kernel's boot ID, but not their network namespace.
     instance = f"{text_of('/proc/sys/kernel/random/boot_id')} {Path('/proc/self/ns/net').stat().st_ino}"
-    found = Identity(
+    identity = Identity(
         instance=instance,
         machine_id=text_of("/etc/machine-id"),
         host_key=" ".join(text_of("/etc/ssh/ssh_host_ed25519_key.pub").split()[:2]),
@@ -29,24 +29,28 @@ def answer(_request: Data) -> Data:
         slowness=commands.slowness(),
         fenced=fenced(ask(["nft", "--terse", "list", "ruleset"]).stdout),
     )
-    return {"identity": records.dump(found)}
+    return {"identity": records.dump(identity)}
 
 
 def cards() -> tuple[Card, ...]:
     """Return the network interfaces that are up. Raises Failed."""
     return tuple(
         Card(
-            each["ifname"],
-            each["mtu"],
-            tuple(f"{own['local']}/{own['prefixlen']}" for own in each["addr_info"] if own["family"] == "inet"),
+            interface["ifname"],
+            interface["mtu"],
+            tuple(
+                f"{address['local']}/{address['prefixlen']}"
+                for address in interface["addr_info"]
+                if address["family"] == "inet"
+            ),
         )
-        for each in json.loads(must(["ip", "-json", "address"]))
-        if "UP" in each["flags"]
+        for interface in json.loads(must(["ip", "-json", "address"]))
+        if "UP" in interface["flags"]
     )
 
 
 def fenced(ruleset: str) -> tuple[str, ...]:
-    """Return each ``address:port`` that our own rules refuse, from the text of an nftables ruleset."""
+    """Return each ``address:port`` that Holdfast's own rules reject, from the text of an nftables ruleset."""
     return tuple(f"{address}:{port}" for address, ports in _FENCE.findall(ruleset) for port in ports.split(", "))
 
 

@@ -1,4 +1,4 @@
-"""Looking at the state of parts on a server; changes nothing."""
+"""Compare the parts of a design with their state on a server. Read-only."""
 
 import hashlib
 import os
@@ -33,35 +33,41 @@ def installed_packages() -> set[str]:
 
 
 def answer(request: Data) -> Data:
-    """Return the state of every part, files of the ledger that no part names, and the ledger itself.
+    """Return the state of every part, the ledger's files that no part names, and the ledger itself.
 
-    ``wanted``, when it is there: units and ports that may be taken by somebody else (`foreign`).
-    ``partial``: the parts are not all of this host's, so other files are not looked at.
+    ``wanted``, if present: units and ports to check for foreign services (`foreign`).
+    ``partial``: the request has only some of this host's parts, so the ledger's other files are not examined.
     """
     ledger, parts = read_ledger(), request["parts"]
-    of: dict[str, list[Data]] = {}
+    parts_by_kind: dict[str, list[Data]] = {}
     for part in parts:
-        of.setdefault(part["kind"], []).append(part)
-    # systemd and the engines are asked side by side while files are read: most of that time is waiting.
+        parts_by_kind.setdefault(part["kind"], []).append(part)
+    # Query systemd and the engines in parallel while files are read: those queries mostly wait.
     with ThreadPoolExecutor(max_workers=8) as pool:
-        units = pool.submit(look_at_systemd, of)
-        steps = [(part["key"], pool.submit(look_step, part)) for part in (*of.pop("step", []), *of.pop("once", []))]
+        units = pool.submit(look_at_systemd, parts_by_kind)
+        steps = [
+            (part["key"], pool.submit(look_step, part))
+            for part in (*parts_by_kind.pop("step", []), *parts_by_kind.pop("once", []))
+        ]
         foreign_services = pool.submit(foreign, **request["wanted"], ledger=ledger) if "wanted" in request else None
-        facts: Data = {"packages": installed_packages(), "loose": told_by(of.get("package", []), loose_units(ledger))}
+        facts: Data = {
+            "packages": installed_packages(),
+            "loose": told_by(parts_by_kind.get("package", []), loose_units(ledger)),
+        }
         facts["installing"] = ledger["installing"]
-        wanted = {part["path"] for part in parts if part["kind"] in ("file", "link")}
-        own = of.pop("certificate", [])
-        wanted |= {str(path) for part in own for path in paths_of(part["name"])}
-        certificates = look_certificates(own)
-        facts["reissued"] = {part["name"] for part in own if certificates[part["key"]]}
-        unnamed = () if request.get("partial") else (path for path in ledger["files"] if path not in wanted)
+        design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link")}
+        certificate_parts = parts_by_kind.pop("certificate", [])
+        design_paths |= {str(path) for part in certificate_parts for path in paths_of(part["name"])}
+        certificates = look_certificates(certificate_parts)
+        facts["reissued"] = {part["name"] for part in certificate_parts if certificates[part["key"]]}
+        unnamed = () if request.get("partial") else (path for path in ledger["files"] if path not in design_paths)
         extra = {path: files.digest_of(Path(path)) for path in unnamed}
-        still = [part for kind, each in of.items() if kind != "unit" for part in each]
-        states = certificates | {part["key"]: looked(part, facts) for part in still}
+        remaining = [part for kind, group in parts_by_kind.items() if kind != "unit" for part in group]
+        states = certificates | {part["key"]: looked(part, facts) for part in remaining}
         facts |= units.result()
-    states |= {part["key"]: look_unit(part, facts) for part in of.get("unit", [])}
-    states |= {key: asked.result() for key, asked in steps}
-    states = {key: {"state": "same"} | found for key, found in states.items()}
+    states |= {part["key"]: look_unit(part, facts) for part in parts_by_kind.get("unit", [])}
+    states |= {key: future.result() for key, future in steps}
+    states = {key: {"state": "same"} | state for key, state in states.items()}
     return {
         "states": states,
         "extra": extra,
@@ -71,33 +77,33 @@ def answer(request: Data) -> Data:
 
 
 def looked(part: Data, facts: Data) -> Data:
-    """Return the state of a part; one that lies behind a link of a stranger differs, and acting will refuse it."""
+    """Return the state of a part. A path behind an untrusted link counts as differing; ``act`` will refuse it."""
     try:
-        found: Data = LOOKS[part["kind"]](part, facts)
-    except Failed as refusal:
-        return {"state": "differs", "why": str(refusal)}
-    return found
+        state: Data = LOOKS[part["kind"]](part, facts)
+    except Failed as error:
+        return {"state": "differs", "why": str(error)}
+    return state
 
 
-def look_at_systemd(of: dict[str, list[Data]]) -> Data:
-    """Return what systemd says of all units, and which are outdated. It is asked once: each unit takes it a while."""
-    names = [part["name"] for part in of.get("unit", [])]
-    found, running = (
+def look_at_systemd(parts_by_kind: dict[str, list[Data]]) -> Data:
+    """Return the properties of all units, and which are outdated. Uses one query, as systemd is slow per unit."""
+    names = [part["name"] for part in parts_by_kind.get("unit", [])]
+    units, running = (
         unit_facts(names, "Id,ActiveState,UnitFileState,LoadState,ExecMainStartTimestamp"),
-        read_at_start(of),
+        read_at_start(parts_by_kind),
     )
-    return {"units": found, "outdated": outdated(running, {name: found[name] for name in running if name in found})}
+    return {"units": units, "outdated": outdated(running, {name: units[name] for name in running if name in units})}
 
 
-def read_at_start(of: dict[str, list[Data]]) -> dict[str, list[str]]:
-    """Return every unit that shall run, with the packages that it reads when it starts."""
-    packages = of.get("package", [])
-    names = [part["name"] for part in of.get("unit", []) if part["running"]]
+def read_at_start(parts_by_kind: dict[str, list[Data]]) -> dict[str, list[str]]:
+    """Return every unit that should run, with the packages that it reads when it starts."""
+    packages = parts_by_kind.get("package", [])
+    names = [part["name"] for part in parts_by_kind.get("unit", []) if part["running"]]
     return {name: [part["name"] for part in packages if part["unit"] == name] for name in names}
 
 
 def look_package(part: Data, facts: Data) -> Data:
-    """Installed or not; one of the application's may have services of its own that would start."""
+    """Check that a package is installed and, for an application's package, that its own services cannot start."""
     if part["name"] not in facts["packages"]:
         needless = part.get("physical_only") and ask(["systemd-detect-virt", "--quiet"]).ok
         return {} if needless else {"state": "absent"}
@@ -108,16 +114,16 @@ def look_package(part: Data, facts: Data) -> Data:
 
 
 def told_by(packages: list[Data], loose: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Return units by the package of the design that tells of them; the first one does for those that came along."""
-    guests = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
-    found: dict[str, list[str]] = {}
-    for package, units in loose.items() if guests else ():
-        found.setdefault(package if package in guests else guests[0], []).extend(units)
-    return found
+    """Group loose units by the design's package that reports them; the first one reports those of dependencies."""
+    app_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
+    by_package: dict[str, list[str]] = {}
+    for package, units in loose.items() if app_packages else ():
+        by_package.setdefault(package if package in app_packages else app_packages[0], []).extend(units)
+    return by_package
 
 
 def look_user(part: Data, facts: Data) -> Data:
-    """There and in its groups or not."""
+    """Check that a user exists and is in its groups."""
     try:
         user = pwd.getpwnam(part["name"])
     except KeyError:
@@ -129,40 +135,40 @@ def look_user(part: Data, facts: Data) -> Data:
 
 
 def look_directory(part: Data, facts: Data) -> Data:
-    """There with owner and mode or not."""
-    found = files.status(Path(part["path"]))
-    return look_owner(part, found) if found and stat.S_ISDIR(found.st_mode) else {"state": "absent"}
+    """Check that a directory exists with the right owner and mode."""
+    status = files.status(Path(part["path"]))
+    return look_owner(part, status) if status and stat.S_ISDIR(status.st_mode) else {"state": "absent"}
 
 
-def look_owner(part: Data, found: os.stat_result) -> Data:
+def look_owner(part: Data, status: os.stat_result) -> Data:
     """Compare owner, group and mode."""
-    present = f"{user_name(found.st_uid)}:{group_name(found.st_gid)} {stat.S_IMODE(found.st_mode):04o}"
-    wanted = f"{part['owner']}:{part['group']} {part['mode']:04o}"
-    return {} if present == wanted else {"state": "differs", "why": f"{present}, should be {wanted}"}
+    actual = f"{user_name(status.st_uid)}:{group_name(status.st_gid)} {stat.S_IMODE(status.st_mode):04o}"
+    expected = f"{part['owner']}:{part['group']} {part['mode']:04o}"
+    return {} if actual == expected else {"state": "differs", "why": f"{actual}, should be {expected}"}
 
 
 def look_file(part: Data, facts: Data) -> Data:
-    """Compare content, owner and mode; a text that differs comes along for the diff."""
+    """Compare content, owner and mode. Differing content is included for the diff, unless sensitive or large."""
     path = Path(part["path"])
     if not files.is_file(path):
         return {"state": "absent"}
     with files.reading(path) as file:
         status = os.fstat(file.fileno())
-        present = hashlib.file_digest(file, "sha256").hexdigest()
+        actual_digest = hashlib.file_digest(file, "sha256").hexdigest()
         file.seek(0)
         data = file.read(SHOWN_BYTES + 1)
     names = part.get("certificates", [])
     if any(name.rpartition(".")[0] in facts["reissued"] for name in names):
-        return {"state": "differs", "why": "its certificate is reissued", "sha256": present}
-    if present == (text_digest(filled(part)) if names else part["sha256"]):
-        return look_owner(part, status) | {"sha256": present}
-    shown = not part["sensitive"] and len(data) <= SHOWN_BYTES
-    text = {"text": data.decode(errors="replace")} if shown else {}
-    return {"state": "differs", "why": "content", "sha256": present} | text
+        return {"state": "differs", "why": "its certificate is reissued", "sha256": actual_digest}
+    if actual_digest == (text_digest(filled(part)) if names else part["sha256"]):
+        return look_owner(part, status) | {"sha256": actual_digest}
+    can_show = not part["sensitive"] and len(data) <= SHOWN_BYTES
+    text = {"text": data.decode(errors="replace")} if can_show else {}
+    return {"state": "differs", "why": "content", "sha256": actual_digest} | text
 
 
 def look_archive(part: Data, facts: Data) -> Data:
-    """There with the files that it came with, or not."""
+    """Check that an archive is unpacked and still has its original files."""
     return manifests.state_of(Path(part["path"]), part["beside"])
 
 
@@ -176,30 +182,30 @@ def look_link(part: Data, facts: Data) -> Data:
 
 
 def look_unit(part: Data, facts: Data) -> Data:
-    """Compare enabled and running with what is wanted."""
-    found = facts["units"].get(part["name"], {})
-    # One that ends again and again is started again and again: its probe tells of that.
-    active = found.get("ActiveState") in ("active", "activating", "deactivating", "reloading")
-    enabled = found.get("UnitFileState") not in ("disabled", "masked", "", None)
+    """Check that a unit is enabled and running, or masked and stopped, as the part demands."""
+    properties = facts["units"].get(part["name"], {})
+    # A unit in a restart loop counts as active here; its probe reports the problem.
+    active = properties.get("ActiveState") in ("active", "activating", "deactivating", "reloading")
+    enabled = properties.get("UnitFileState") not in ("disabled", "masked", "", None)
     if not part["running"]:
         # Masked, not disabled: an update of its package would enable it again.
-        off = found.get("UnitFileState") == "masked" or found.get("LoadState") == "not-found"
+        off = properties.get("UnitFileState") == "masked" or properties.get("LoadState") == "not-found"
         return {} if off and not active else {"state": "differs", "why": "is running" if active else "could start"}
-    if found.get("LoadState") == "not-found":
+    if properties.get("LoadState") == "not-found":
         return {"state": "absent"}
-    wrong = [] if enabled else ["not enabled"]
-    wrong += [] if active else [f"not running ({found.get('ActiveState')})"]
-    if wrong:
-        return {"state": "differs", "why": ", ".join(wrong), "active": active}
+    problems = [] if enabled else ["not enabled"]
+    problems += [] if active else [f"not running ({properties.get('ActiveState')})"]
+    if problems:
+        return {"state": "differs", "why": ", ".join(problems), "active": active}
     return {"outdated": facts["outdated"][part["name"]]} if part["name"] in facts["outdated"] else {}
 
 
 def look_step(part: Data) -> Data:
-    """Ask the check of a step, or of what is run once for all hosts. Raises Unanswered."""
-    done = ask(part["unless"])
-    if done.ok:
+    """Run the check of a Step or Once part. Raises Unanswered."""
+    result = ask(part["unless"])
+    if result.ok:
         return {}
-    return {"state": "differs", "why": (done.stdout or done.stderr).strip()[:300] or "not done yet"}
+    return {"state": "differs", "why": (result.stdout or result.stderr).strip()[:300] or "not done yet"}
 
 
 LOOKS = {

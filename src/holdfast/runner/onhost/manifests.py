@@ -1,8 +1,8 @@
-"""Whether an unpacked archive still has the files that it came with.
+"""Check that an unpacked archive still has its original files.
 
-Its manifest lies beside it, with the mode and SHA-256 of every file. Files are read again only when stat(2) says that
-one has changed, or after a boot: what a power cut tears keeps its times. Files that came later are nobody's concern
-here; systemd makes mount points in a release.
+A manifest beside the directory has the mode and SHA-256 of every file. Files are read again only if stat(2) shows a
+change, or after a boot, because a file torn by a power cut keeps its timestamps. Files added later are ignored:
+systemd creates mount points in a release.
 """
 
 import hashlib
@@ -23,69 +23,71 @@ NAMES_SHOWN = 3
 
 
 def manifest_of(folder: Path) -> dict[str, str]:
-    """Return what each name in a directory is. Bundles are only kept there for the next release."""
-    paths = (Path(place, name) for place, folders, others in os.walk(folder) for name in (*folders, *others))
+    """Return the kind, mode and digest of each entry of a directory, except bundles, kept for the next release."""
+    paths = (
+        Path(parent, name) for parent, folders, file_names in os.walk(folder) for name in (*folders, *file_names)
+    )
     names = sorted(str(path.relative_to(folder)) for path in paths)
     return {name: _described(folder / name) for name in names if not f"{name}/".startswith(BUNDLES)}
 
 
 def keep(folder: Path, manifest: Mapping[str, str]) -> None:
-    """Write down what a directory has to be."""
+    """Store the manifest of a directory."""
     files.replace(_place(folder, "json"), json.dumps(manifest), 0o600)
 
 
 def forget(folder: Path) -> None:
-    """Remove what is written down of a directory."""
+    """Remove the manifest of a directory, and the cached result of its check."""
     for kind in ("json", "checked"):
         files.remove(_place(folder, kind))
 
 
 def damaged(folder: Path) -> list[str] | None:
-    """Return the names that are missing or other than they came; None for a directory without a manifest."""
+    """Return the names that are missing or changed; None for a directory without a manifest."""
     manifest = _read(_place(folder, "json"))
     if manifest is None:
         return None
-    # Before anything is read: what changes meanwhile is read again the next time.
+    # Take the signature before reading, so that a file that changes meanwhile is read again next time.
     signature = _signature(folder, manifest)
     checked = _read(_place(folder, "checked")) or {}
     if checked.get("signature") == signature:
         return list(checked["damaged"])
-    names = [name for name, wanted in manifest.items() if _described(folder / name) != wanted]
+    names = [name for name, expected in manifest.items() if _described(folder / name) != expected]
     _note(folder, signature, names)
     return names
 
 
 def note_sound(folder: Path) -> None:
-    """Spare the next look reading a directory whose manifest was made of it just now."""
+    """Record a directory as intact right after its manifest was made, so that the next check need not read it."""
     _note(folder, _signature(folder, _read(_place(folder, "json")) or {}), [])
 
 
 def _note(folder: Path, signature: str, names: list[str]) -> None:
-    # A full disk only makes the next look slower.
+    # On a full disk the result is not cached, which only makes the next check slower.
     with suppress(OSError):
         files.replace(_place(folder, "checked"), json.dumps({"signature": signature, "damaged": names}), 0o600)
 
 
 def is_live(folder: Path) -> bool:
-    """Return whether a link in the home of all releases leads to a directory, or to one that has links into it."""
+    """Return whether a link in the releases' home points to a directory, or to another one with links into it."""
     linked = _targets(folder.parent.parent)
-    return folder in linked or any(folder == inner.parent for each in linked for inner in _targets(each))
+    return folder in linked or any(folder == inner.parent for target in linked for inner in _targets(target))
 
 
 def lacking_links(folder: Path, beside: str) -> list[Path]:
-    """Return the directories of ``beside`` for which a release has nothing of that name."""
-    there = sorted(Path(beside).glob("*")) if beside else []
-    return [each for each in there if each.is_dir() and not os.path.lexists(folder / each.name)]
+    """Return the directories in ``beside`` for which a release has no entry of the same name."""
+    entries = sorted(Path(beside).glob("*")) if beside else []
+    return [entry for entry in entries if entry.is_dir() and not os.path.lexists(folder / entry.name)]
 
 
 def state_of(folder: Path, beside: str) -> Data:
-    """Return the state of an archive as a look tells it; ``live``: something runs from it that a repair restarts."""
+    """Return an archive's state for ``look``; ``live``: a service runs from it, and a repair will restart that."""
     if not files.is_folder(folder):
         return {"state": "absent"} | ({"why": "it is gone", "live": True} if is_live(folder) else {})
     names = damaged(folder)
     if names is None:
         return {"state": "differs", "why": "its files were never checked", "unchecked": True}
-    names = names or [each.name for each in lacking_links(folder, beside)]
+    names = names or [entry.name for entry in lacking_links(folder, beside)]
     if not names:
         return {}
     shown = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
@@ -94,7 +96,7 @@ def state_of(folder: Path, beside: str) -> Data:
 
 
 def _targets(folder: Path) -> list[Path]:
-    return [each.readlink() for each in folder.glob("*") if each.is_symlink()]
+    return [entry.readlink() for entry in folder.glob("*") if entry.is_symlink()]
 
 
 def _place(folder: Path, kind: str) -> Path:
@@ -109,7 +111,7 @@ def _read(path: Path) -> Data | None:
 
 
 def _described(path: Path) -> str:
-    """Return kind, mode and content of what is at a path; "" when it is missing or cannot be read."""
+    """Return the kind, mode and digest of a path; "" if it is missing or unreadable."""
     try:
         mode = path.lstat().st_mode
         if stat.S_ISLNK(mode):
@@ -123,11 +125,11 @@ def _described(path: Path) -> str:
 
 
 def _signature(folder: Path, names: Iterable[str]) -> str:
-    """Return what changes with these files or their manifest, and with a boot. Nobody can set a ctime back."""
-    whole = hashlib.sha256(BOOT_ID.read_bytes())
+    """Return a hash that changes with these files, their manifest, or a reboot. A ctime cannot be set back."""
+    digest = hashlib.sha256(BOOT_ID.read_bytes())
     for path in (str(_place(folder, "json")), *(f"{folder}/{name}" for name in names)):
         with suppress(OSError):
-            found = os.lstat(path)
-            whole.update(f"{found.st_ino} {found.st_size} {found.st_ctime_ns}".encode())
-        whole.update(b"\n")
-    return whole.hexdigest()
+            status = os.lstat(path)
+            digest.update(f"{status.st_ino} {status.st_size} {status.st_ctime_ns}".encode())
+        digest.update(b"\n")
+    return digest.hexdigest()

@@ -1,4 +1,4 @@
-"""Names that a machine knew before it came into a cluster: its own, and what its owner wrote down."""
+"""Preserve the ``/etc/hosts`` entries from before a machine joined a cluster: its hostname, and any added by hand."""
 
 import socket
 from pathlib import Path
@@ -6,30 +6,34 @@ from pathlib import Path
 from holdfast.host.ledger import read_ledger
 
 HOSTS, FORMER = Path("/etc/hosts"), Path("/var/lib/holdfast/former/etc/hosts")
-# As Debian does it: the own name means an address even without a network.
+# As in Debian: the hostname resolves even without a network.
 OWN_ADDRESS = "127.0.1.1"
 
 
-def own_names(cluster: str) -> str:
-    """Return lines for ``/etc/hosts`` besides those of the cluster."""
+def own_names(cluster_hosts: str) -> str:
+    """Return the lines to keep in ``/etc/hosts`` besides the cluster's, which are given as text."""
     source = FORMER if str(HOSTS) in read_ledger()["files"] else HOSTS
-    former = source.read_text(errors="replace") if source.is_file() else ""
-    return "\n".join(lines_beside(cluster, former, socket.gethostname()))
+    former_hosts = source.read_text(errors="replace") if source.is_file() else ""
+    return "\n".join(lines_beside(cluster_hosts, former_hosts, socket.gethostname()))
 
 
-def lines_beside(cluster: str, former: str, own: str) -> list[str]:
-    """Return the former lines without names of the cluster, and one for the own name if it has none.
+def lines_beside(cluster_hosts: str, former_hosts: str, hostname: str) -> list[str]:
+    """Return the former lines without the cluster's names, plus a line for the hostname if it has none.
 
-    A host's name in the cluster must mean its real address only: others are told it.
+    A host's name in the cluster must resolve only to its real address, which is passed on to other hosts.
     """
-    taken = {name for _, names in entries(cluster) for name in names}
-    kept = [(address, [name for name in names if name not in taken]) for address, names in entries(former)]
-    known = taken.union(*(names for _, names in kept))
-    names = [name for name in dict.fromkeys((own, own.partition(".")[0])) if name and name not in known]
-    return [" ".join((address, *names)) for address, names in (*kept, (OWN_ADDRESS, names)) if names]
+    cluster_names = {name for _, names in entries(cluster_hosts) for name in names}
+    retained = [
+        (address, [name for name in names if name not in cluster_names]) for address, names in entries(former_hosts)
+    ]
+    known_names = cluster_names.union(*(names for _, names in retained))
+    names = [
+        name for name in dict.fromkeys((hostname, hostname.partition(".")[0])) if name and name not in known_names
+    ]
+    return [" ".join((address, *names)) for address, names in (*retained, (OWN_ADDRESS, names)) if names]
 
 
 def entries(text: str) -> list[tuple[str, list[str]]]:
-    """Return every address of a file of hosts with its names."""
+    """Return every address in a hosts file with its names."""
     lines = (line.partition("#")[0].split() for line in text.splitlines())
     return [(address, names) for address, *names in filter(None, lines)]

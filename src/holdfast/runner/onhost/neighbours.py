@@ -1,4 +1,4 @@
-"""Who answers for an address on the wire, as its neighbours see it: ARP probes, and nothing else."""
+"""Find out which machines on the local network answer for an address, using only ARP probes."""
 
 import ipaddress
 import json
@@ -13,14 +13,14 @@ _ARP = 0x0806
 _REQUEST, _REPLY = 1, 2
 _EVERYBODY = b"\xff" * 6
 _FORM = struct.Struct("!6s6sH HHBBH 6s4s6s4s")
-# A probe names no sender (RFC 5227): asking changes nobody's table.
+# A probe has no sender address (RFC 5227), so it changes no ARP table.
 _NOBODY = bytes(4)
 RETRY_S = 2.0
 LOCAL_ADDRESSES = Path("/proc/net/fib_trie")
 
 
 class Neighbours:
-    """Asks the wire for an address, one probe at a time. The own machine does not hear itself: it is looked at."""
+    """Sends ARP probes for an address, one at a time. A machine cannot probe itself, so it is checked locally."""
 
     def __init__(self, address: str) -> None:
         self._address = address
@@ -34,12 +34,12 @@ class Neighbours:
 
     @property
     def mac(self) -> str:
-        """The own hardware address on that wire, "" when there is no interface to it."""
+        """This machine's hardware address on the address's network; "" if it has no interface there."""
         return self._mac.hex(":")
 
     @property
     def fd(self) -> int | None:
-        """The file descriptor frames come from; None while the interface is away."""
+        """The file descriptor on which frames arrive; None while the interface is missing."""
         return self._socket.fileno() if self._socket else None
 
     def ask(self, now_s: float) -> None:
@@ -57,7 +57,7 @@ class Neighbours:
             self._close()
 
     def hear(self, now_s: float) -> None:
-        """Take in one frame."""
+        """Receive one frame, and record its sender if it replies to the probe."""
         try:
             frame = self._socket.recv(2048) if self._socket else b""
         except BlockingIOError:
@@ -70,17 +70,17 @@ class Neighbours:
             self._answered_s = now_s
 
     def tell(self, now_s: float) -> list[Any] | None:
-        """Return when the probe was sent, when the last reply came, and who replied; None when none was sent."""
+        """Return the times of the probe and the last reply, and the replying MACs; None if no probe was sent."""
         if self._socket is None:
             return None
-        # Silence is only known when the time for answers is over.
+        # Without replies, use the current time: silence is only certain once the wait is over.
         return [self._asked_s, self._answered_s if self._macs else now_s, sorted(self._macs)]
 
     def _open(self) -> None:
-        found = interface_to(self._address)
-        if found is None:
+        interface = interface_to(self._address)
+        if interface is None:
             return
-        name, self._mac = found
+        name, self._mac = interface
         try:
             self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ARP))
             self._socket.bind((name, _ARP))
@@ -95,33 +95,33 @@ class Neighbours:
 
 
 def probe(mac: bytes, address: bytes) -> bytes:
-    """Return the frame that asks who has an address."""
+    """Return the ARP probe frame for an address."""
     return _FORM.pack(_EVERYBODY, mac, _ARP, 1, 0x0800, 6, 4, _REQUEST, mac, _NOBODY, bytes(6), address)
 
 
 def replier(frame: bytes, mac: bytes, address: bytes) -> bytes:
-    """Return the hardware address of who replied to us for an address; b"" for any other frame."""
+    """Return the sender's hardware address if a frame replies to our probe for an address; otherwise b""."""
     if len(frame) < _FORM.size:
         return b""
     fields = _FORM.unpack(frame[: _FORM.size])
     target, kind, operation, sender, claimed = fields[0], fields[2], fields[7], fields[8], fields[9]
-    ours = target == mac and kind == _ARP and operation == _REPLY and claimed == address
-    return bytes(sender) if ours else b""
+    is_our_reply = target == mac and kind == _ARP and operation == _REPLY and claimed == address
+    return bytes(sender) if is_our_reply else b""
 
 
 def interface_to(address: str) -> tuple[str, bytes] | None:
     """Return the interface whose network an address belongs to, and its hardware address."""
-    wanted = ipaddress.IPv4Address(address)
-    for each in json.loads(run(["ip", "-json", "-4", "address"], 5.0).stdout or "[]"):
-        for own in each.get("addr_info", []):
-            network = ipaddress.IPv4Interface(f"{own['local']}/{own['prefixlen']}").network
-            if network.prefixlen < 32 and wanted in network:
-                mac = Path(f"/sys/class/net/{each['ifname']}/address").read_text()
-                return each["ifname"], bytes.fromhex(mac.strip().replace(":", ""))
+    target = ipaddress.IPv4Address(address)
+    for interface in json.loads(run(["ip", "-json", "-4", "address"], 5.0).stdout or "[]"):
+        for address_info in interface.get("addr_info", []):
+            network = ipaddress.IPv4Interface(f"{address_info['local']}/{address_info['prefixlen']}").network
+            if network.prefixlen < 32 and target in network:
+                mac = Path(f"/sys/class/net/{interface['ifname']}/address").read_text()
+                return interface["ifname"], bytes.fromhex(mac.strip().replace(":", ""))
     return None
 
 
 def is_here(address: str) -> bool:
-    """Return whether this machine has an address (binding to it would not tell: that may be allowed to anybody)."""
+    """Return whether this machine has an address. A bind would not prove it: non-local binds may be allowed."""
     blocks = LOCAL_ADDRESSES.read_text().split("|-- ")
-    return any(each.startswith(f"{address}\n") and "host LOCAL" in each for each in blocks)
+    return any(block.startswith(f"{address}\n") and "host LOCAL" in block for block in blocks)

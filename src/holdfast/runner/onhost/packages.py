@@ -1,4 +1,4 @@
-"""Installing packages: apt's locks are waited for, and nothing that a package brings starts by itself."""
+"""Install packages, waiting for apt's locks and preventing their services from starting automatically."""
 
 import fcntl
 import os
@@ -17,7 +17,7 @@ from holdfast.runner.onhost.processes import must, run
 from holdfast.runner.onhost.protocol import Data, say
 from holdfast.runner.onhost.units import loose_units
 
-# Whoever updates package lists, downloads or installs holds one of these.
+# A process that updates package lists, downloads or installs holds one of these locks.
 LOCKS = (
     "/var/lib/dpkg/lock-frontend",
     "/var/lib/dpkg/lock",
@@ -25,24 +25,24 @@ LOCKS = (
     "/var/cache/apt/archives/lock",
 )
 LISTS = Path("/var/lib/apt/lists")
-# A server's own first update takes minutes.
+# A new server's first automatic update takes minutes.
 LOCK_TIMEOUT_S, LOCK_POLL_S = 600.0, 1.0
 _LOCKED = re.compile("Could not get lock|frontend lock was locked|is locked by another")
 _FLOCK = "@hhqqi0q"
-# Our own policy-rc.d then refuses every start: a package just installed has no configuration yet.
+# HOLDFAST_INSTALLS makes our policy-rc.d refuse every service start: a new package has no configuration yet.
 _QUIET = {"HOLDFAST_INSTALLS": "1", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
 _APT = ("apt-get", "-q", "-o", "Dpkg::Options::=--force-confold")
-# An unknown name with a dot is otherwise a pattern to apt, and all that fits is installed.
+# Without Pattern-Only, apt treats an unknown name with a dot as a pattern and installs every match.
 _INSTALL = ("-o", "APT::Cmd::Pattern-Only=true", "install", "-y", "--no-install-recommends")
 
 
 def install(ledger: Ledger, parts: list[Data]) -> None:
-    """Install packages; what those marked ``masked`` bring along is kept off. Raises Failed."""
+    """Install packages, and mask the units that come with those marked ``masked``. Raises Failed."""
     os.environ |= _QUIET
     if ledger["installing"]:
         repair(ledger)
-    there = installed_packages()
-    if missing := [part for part in parts if part["name"] not in there]:
+    installed = installed_packages()
+    if missing := [part for part in parts if part["name"] not in installed]:
         try:
             install_missing(ledger, missing)
         finally:
@@ -53,28 +53,28 @@ def install(ledger: Ledger, parts: list[Data]) -> None:
 
 
 def install_missing(ledger: Ledger, parts: list[Data]) -> None:
-    """Install packages, each noted in the ledger before: see `repair`. Raises Failed."""
+    """Install packages, recording them in the ledger first for `repair`. Raises Failed."""
     names = {part["name"] for part in parts}
     note_installing(ledger, names)
     run_apt([*_APT, "update"], 300)
     finish_interrupted()
     say(event="note", text=f"installing {len(parts)} packages")
-    if engines := {part["name"] for part in parts if not part["masked"]}:
-        note_installing(ledger, names | coming(engines))
-        add(engines)
-    if guests := names - engines:
-        # Written down before they are there: an apply may be cut off between the two.
-        new = coming(guests)
-        ledger["masked"] = sorted({*ledger["masked"], *new})
-        note_installing(ledger, {*ledger["installing"], *new})
-        add(guests)
+    if unmasked := {part["name"] for part in parts if not part["masked"]}:
+        note_installing(ledger, names | coming(unmasked))
+        add(unmasked)
+    if masked := names - unmasked:
+        # Record them before installing: an apply may be interrupted between the two steps.
+        new_packages = coming(masked)
+        ledger["masked"] = sorted({*ledger["masked"], *new_packages})
+        note_installing(ledger, {*ledger["installing"], *new_packages})
+        add(masked)
 
 
 def repair(ledger: Ledger) -> None:
-    """Repair what a power cut may have left of an installation. Raises Failed.
+    """Repair an installation that a power cut may have damaged. Raises Failed.
 
-    dpkg flushes its own record, but nobody flushes apt's lists and downloads, or what the scripts of packages write:
-    a package may count as installed and have empty files.
+    dpkg flushes its own database, but nothing flushes apt's lists and downloads or the files that package scripts
+    write. A package may therefore count as installed and have empty files.
     """
     say(event="note", text="an installation of packages was cut off: it is made again")
     run_apt([*_APT, "clean"], 60)
@@ -82,50 +82,50 @@ def repair(ledger: Ledger) -> None:
         files.discard(path)
     run_apt([*_APT, "update"], 300)
     finish_interrupted()
-    if again := sorted(installed_packages().intersection(ledger["installing"])):
-        run_apt([*_APT, *_INSTALL, "--reinstall", "--", *again], 1200)
+    if to_reinstall := sorted(installed_packages().intersection(ledger["installing"])):
+        run_apt([*_APT, *_INSTALL, "--reinstall", "--", *to_reinstall], 1200)
     note_flushed(ledger)
 
 
 def finish_interrupted() -> None:
-    """Finish an installation that was cut off, ours or another one. Raises Failed."""
-    # It fails where something that a package depends on is not unpacked yet, or only half: that takes apt.
+    """Finish an interrupted installation, whichever program began it. Raises Failed."""
+    # dpkg fails if a dependency is not fully unpacked yet; apt repairs that below.
     with suppress(Failed):
         run_apt(["dpkg", "--configure", "-a", "--force-confold"], 600)
-    known = must(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
-    if re.search(r"^install \S+ (half-\w+|unpacked) ", known, re.MULTILINE):
-        # apt takes these for installed, unless it is told otherwise.
-        half = re.findall(r"^install \S+ half-installed (\S+)$", known, re.MULTILINE)
-        run_apt([*_APT, *_INSTALL, "--fix-broken", "--no-remove", "--reinstall", "--", *half], 1200)
+    statuses = must(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
+    if re.search(r"^install \S+ (half-\w+|unpacked) ", statuses, re.MULTILINE):
+        # apt treats these as installed unless it is asked to reinstall them.
+        half_installed = re.findall(r"^install \S+ half-installed (\S+)$", statuses, re.MULTILINE)
+        run_apt([*_APT, *_INSTALL, "--fix-broken", "--no-remove", "--reinstall", "--", *half_installed], 1200)
 
 
 def note_installing(ledger: Ledger, names: Iterable[str]) -> None:
-    """Write down which packages cannot be relied on after a power cut."""
+    """Record in the ledger which packages cannot be trusted after a power cut."""
     ledger["installing"] = sorted(names)
     write_ledger(ledger)
 
 
 def note_flushed(ledger: Ledger) -> None:
-    """Flush what was installed; from then on dpkg's word holds."""
+    """Flush the installed files to disk and clear the ledger's list; dpkg's database is reliable from then on."""
     files.flush(*files.SYSTEM)
     note_installing(ledger, ())
 
 
 def add(names: Iterable[str]) -> None:
-    """Install packages in one go."""
+    """Install packages with a single apt command."""
     run_apt([*_APT, *_INSTALL, "--", *sorted(names)], 1200)
 
 
 def coming(names: Iterable[str]) -> set[str]:
-    """Return the packages that would be newly installed with some: these, and what they depend on."""
-    lines = run_apt([*_APT, *_INSTALL, "--simulate", "--", *sorted(names)], 60)
+    """Return the packages that installing ``names`` would add, including dependencies."""
+    stdout = run_apt([*_APT, *_INSTALL, "--simulate", "--", *sorted(names)], 60)
     # "Inst NAME (VERSION …)" is new, "Inst NAME [OLD] (VERSION …)" an update.
-    return set(re.findall(r"^Inst (\S+) \(", lines, re.MULTILINE))
+    return set(re.findall(r"^Inst (\S+) \(", stdout, re.MULTILINE))
 
 
 def mask(ledger: Ledger) -> None:
-    """Mask the units that packages of the application brought: beside ours they would run a second time."""
-    units = sorted(unit for found in loose_units(ledger).values() for unit in found)
+    """Mask the units that came with the application's packages: they would duplicate Holdfast's own units."""
+    units = sorted(unit for package_units in loose_units(ledger).values() for unit in package_units)
     if not units:
         return
     must(["systemctl", "mask", "--now", "--quiet", "--", *units], 90)
@@ -134,31 +134,34 @@ def mask(ledger: Ledger) -> None:
 
 
 def run_apt(argv: list[str], timeout_s: float) -> str:
-    """Run apt or dpkg as soon as nobody else holds their locks, naming who does; return its output. Raises Failed."""
+    """Run apt or dpkg once their locks are free, and return stdout. Raises Failed.
+
+    Reports which process holds a lock while waiting.
+    """
     announced = "another process"
     for _ in polls(LOCK_TIMEOUT_S, LOCK_POLL_S):
         if not (holder := next(filter(None, map(held_by, LOCKS)), "")):
-            done = run(argv, timeout_s)
-            # Somebody else may have been quicker.
-            if done.ok or not _LOCKED.search(done.stderr):
-                return done.checked()
+            result = run(argv, timeout_s)
+            # Another process may have taken the lock since the check.
+            if result.ok or not _LOCKED.search(result.stderr):
+                return result.checked()
         elif holder != announced:
             say(event="note", text=f"waiting for apt, which is in use by {holder}")
             announced = holder
     raise Failed(f"apt is still in use by {announced} after {LOCK_TIMEOUT_S:.0f} s; when that has ended, try again")
 
 
-def held_by(lock: str) -> str:
-    """Return the command and number of the process that holds a lock; "" when nobody does."""
+def held_by(lock_path: str) -> str:
+    """Return the command line and PID of the process that holds a lock, or "" if the lock is free."""
     try:
-        with Path(lock).open("rb") as file:
-            answer = fcntl.fcntl(file, fcntl.F_GETLK, struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
+        with Path(lock_path).open("rb") as file:
+            lock_info = fcntl.fcntl(file, fcntl.F_GETLK, struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
     except FileNotFoundError:
         return ""
-    kind, _, _, _, pid = struct.unpack(_FLOCK, answer)
-    if kind == fcntl.F_UNLCK:
+    lock_type, _, _, _, pid = struct.unpack(_FLOCK, lock_info)
+    if lock_type == fcntl.F_UNLCK:
         return ""
-    words = b""
+    cmdline = b""
     with suppress(OSError):
-        words = Path(f"/proc/{pid}/cmdline").read_bytes()
-    return f"{words.replace(bytes(1), b' ').decode(errors='replace').strip()[:100] or 'a process'} (pid {pid})"
+        cmdline = Path(f"/proc/{pid}/cmdline").read_bytes()
+    return f"{cmdline.replace(bytes(1), b' ').decode(errors='replace').strip()[:100] or 'a process'} (pid {pid})"

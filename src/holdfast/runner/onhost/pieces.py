@@ -1,4 +1,4 @@
-"""Pieces: the parts of a large directory that travel on their own, and only when they have changed.
+"""Pieces: the parts of a large directory that are transferred separately, and only when they have changed.
 
 A piece is a large file, or a bundle of small ones in a plain tar archive. It is named by its content.
 """
@@ -9,34 +9,37 @@ from collections.abc import Mapping
 from hashlib import sha256
 from posixpath import dirname
 
-# The file of a release that names those of its files that are kept apart, and each by its content.
+# The index file of a release: it maps the path of every separately stored file to its piece name.
 PIECES = ".pieces"
-# What such a content is called: its SHA-256, with an x for a file that can be run.
+# A piece name is the SHA-256 of the content, followed by an x if the file is executable.
 PIECE = re.compile("[0-9a-f]{64}x?")
-# The folder of a release that has its bundles.
+# The folder of a release that holds its bundles.
 BUNDLES = ".bundles/"
 LARGE_BYTES, BUNDLE_BYTES = 2**20, 16 * 2**20
 
 
 def piece_name(digest: str, mode: int) -> str:
-    """Return what a file with this SHA-256 and mode is called as a piece."""
+    """Return the piece name of a file with the given SHA-256 and mode."""
     return digest + ("x" if mode & 0o100 else "")
 
 
 def bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
-    """Return the names of bundles, each with its small files; none when those are few.
+    """Group the small files into bundles, keyed by bundle name; the result is empty if there are few such files.
 
-    Files are shared out by their directories: a change in one of them changes one bundle, and leaves the others.
-    A directory that is larger than a bundle, such as a shop's pictures, is shared out file by file.
+    Files are assigned by directory, so a change within one directory changes only one bundle.
+    A directory that is larger than a bundle, such as a shop's images, is assigned file by file.
     """
-    small, folders = sorted(name for name, size in sizes_bytes.items() if size < LARGE_BYTES), Counter[str]()
-    for name in small:
-        folders[dirname(name)] += sizes_bytes[name]
-    # A power of two: a source that grows a little is shared out as before.
-    count = 1 << (folders.total() // BUNDLE_BYTES).bit_length()
-    found: dict[str, list[str]] = {}
-    for name in small if count > 1 else ():
-        key = name if folders[dirname(name)] > BUNDLE_BYTES else dirname(name)
-        number = int(sha256(key.encode(errors="surrogateescape")).hexdigest(), 16) % count
-        found.setdefault(f"{BUNDLES}{number}", []).append(name)
-    return found
+    small_files, folder_bytes = (
+        sorted(name for name, size in sizes_bytes.items() if size < LARGE_BYTES),
+        Counter[str](),
+    )
+    for name in small_files:
+        folder_bytes[dirname(name)] += sizes_bytes[name]
+    # A power of two, so that the assignment stays the same when the source grows a little.
+    bundle_count = 1 << (folder_bytes.total() // BUNDLE_BYTES).bit_length()
+    files_by_bundle: dict[str, list[str]] = {}
+    for name in small_files if bundle_count > 1 else ():
+        key = name if folder_bytes[dirname(name)] > BUNDLE_BYTES else dirname(name)
+        number = int(sha256(key.encode(errors="surrogateescape")).hexdigest(), 16) % bundle_count
+        files_by_bundle.setdefault(f"{BUNDLES}{number}", []).append(name)
+    return files_by_bundle

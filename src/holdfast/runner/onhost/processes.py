@@ -1,4 +1,4 @@
-"""How a request runs commands: with timeouts that stretch on a slow server, and at low priority if it only looks."""
+"""Run commands for a request, with timeouts that stretch on a slow server and low priority for read-only work."""
 
 import os
 from contextlib import suppress
@@ -9,30 +9,30 @@ from holdfast.host.commands import Argv, Result
 
 # A third of the weight of an ordinary process: a busy server still answers within the timeouts of its probes.
 LOOKING_NICE = 5
-# A question that timed out is asked once more, with this multiple of its timeout.
+# A query that timed out is retried once, with this multiple of its timeout.
 RETRY_FACTOR = 3
 # Our own exit code for a timeout, and curl's.
 TIMED_OUT = (commands.TIMED_OUT, 28)
-# systemctl would give up after 25 s however slow the server is, and end like one that was told no.
+# By default systemctl gives up after 25 s, however slow the server is, and exits as if the answer were negative.
 NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 
 
 class Unanswered(Exception):
-    """A question that got no answer, so nothing is known. It is no `Failed`: nobody may take it for a no."""
+    """A query got no answer, so its result is unknown. Not a `Failed`, so that no caller takes it for a "no"."""
 
 
 def lower_own_priority() -> None:
-    """Lower the priority of this process, and of all that it will start."""
+    """Lower the priority of this process and of its future children."""
     with suppress(OSError):
-        # Refused to the first process of a session that we have for ourselves already, as under SSH.
+        # Fails if this process already leads its own session, as it does under SSH.
         os.setsid()
     lower_priority(os.getpid())
 
 
 def lower_priority(pid: int) -> None:
-    """Let a process and all that it will start come after what the server is there for.
+    """Lower the priority of a process and its future children below that of the server's real workload.
 
-    Sharing between sessions (sched(7), autogroup) comes before sharing by niceness, where the kernel does it.
+    Where the kernel uses autogroups (sched(7)), it divides CPU time between sessions before it considers niceness.
     """
     # A short command may have ended already.
     with suppress(OSError):
@@ -42,16 +42,16 @@ def lower_priority(pid: int) -> None:
 
 
 def run(argv: Argv, timeout_s: commands.Limit = 60.0, aside: bool = False) -> Result:
-    """Run a command; see `commands.run`. A failure names its first words, and all lines end as on Unix.
+    """Run a command; see `commands.run`. Output has Unix line endings, and failures quote the start of ``argv``.
 
-    ``aside``: it runs at low priority, and its timeout does not stretch: a drill looks in rounds.
+    ``aside`` runs it at low priority with a timeout that does not stretch, because a drill polls in fixed rounds.
     """
     env = os.environ | NO_BUS_TIMEOUT
     if aside:
-        done = commands.run(argv, timeout_s, on_start=lower_priority, env=env, start_new_session=True)
+        result = commands.run(argv, timeout_s, on_start=lower_priority, env=env, start_new_session=True)
     else:
-        done = commands.run(argv, timeout_s, stretch=True, env=env, process_group=0)
-    return done.as_text()._replace(program=" ".join(map(str, argv[:4])))
+        result = commands.run(argv, timeout_s, stretch=True, env=env, process_group=0)
+    return result.as_text()._replace(program=" ".join(map(str, argv[:4])))
 
 
 def must(argv: Argv, timeout_s: float = 60.0) -> str:
@@ -60,8 +60,8 @@ def must(argv: Argv, timeout_s: float = 60.0) -> str:
 
 
 def ask(argv: Argv, timeout_s: float = 20.0) -> Result:
-    """Run a command that changes nothing, and whose answer will be taken for a fact. Raises Unanswered."""
-    for each_s in (timeout_s, timeout_s * RETRY_FACTOR):
-        if (done := run(argv, each_s)).exit_code not in TIMED_OUT:
-            return done
+    """Run a read-only command whose result will be taken as fact. Raises Unanswered if it times out twice."""
+    for attempt_timeout_s in (timeout_s, timeout_s * RETRY_FACTOR):
+        if (result := run(argv, attempt_timeout_s)).exit_code not in TIMED_OUT:
+            return result
     raise Unanswered(f"{' '.join(map(str, argv[:2]))} timed out twice: what it asks hangs, or the host is too busy")

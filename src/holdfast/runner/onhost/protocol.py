@@ -1,4 +1,4 @@
-"""How a server talks to the operator's side (`runner/agent.py`): one JSON object a line."""
+"""The protocol from a server to the operator's side (`runner/agent.py`): one JSON object per line."""
 
 import json
 import sys
@@ -8,6 +8,6 @@ Data = dict[str, Any]
 
 
 def say(**event: object) -> None:
-    """Write one event for the operator's side."""
+    """Send one event to the operator's side."""
     sys.stdout.write(json.dumps(event) + "\n")
     sys.stdout.flush()

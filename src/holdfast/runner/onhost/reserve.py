@@ -1,11 +1,11 @@
-"""The reserve of a disk: a file that is removed when the disk is too full for an apply."""
+"""The disk reserve: a file that is removed when the disk is too full for an apply."""
 
 import shutil
 
 from holdfast.host import files, ledger
 from holdfast.runner.onhost.protocol import say
 
-# What an apply writes itself fits into so much.
+# Enough free space for the files that an apply itself writes.
 ROOM_BYTES = 32 * 2**20
 
 

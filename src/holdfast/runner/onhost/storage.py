@@ -1,4 +1,4 @@
-"""Getting files out of a storage elsewhere, on a server that has nothing of the cluster yet."""
+"""Fetch files from an off-site storage, on a server that has nothing of the cluster yet."""
 
 import base64
 import os
@@ -14,9 +14,9 @@ COPY_TIMEOUT_S = 600.0
 
 
 def answer(request: Data) -> Data:
-    """Install ``package``, write ``files``, run ``argv``; return what is in ``target`` then, in base64 by name.
+    """Install ``package``, write ``files``, run ``argv``, and return the files in ``target`` by name, in base64.
 
-    Nothing but the package stays. Raises Failed.
+    Only the package remains on the server afterwards. Raises Failed.
     """
     install(read_ledger(), [{"key": "package:", "name": request["package"], "masked": False}])
     target = Path(request["target"])

@@ -1,4 +1,4 @@
-"""How everything on a server is, in one round trip: probes, and units as systemd and the disk know them."""
+"""Survey a server in one round trip: its probes, units and archives."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -11,25 +11,25 @@ from holdfast.runner.onhost.protocol import Data
 
 
 def answer(request: Data) -> Data:
-    """Return the outputs of probes by key, units that are outdated or do not run though they shall, and archives.
+    """Return probe outputs by key, the units that are outdated or unexpectedly stopped, and the archives' states.
 
-    ``unanswered``: why nothing is known of units; the probes count all the same.
+    ``unanswered`` gives the reason if the units' state is unknown; the probe outputs are still valid then.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
-        asked = pool.submit(units.state_of, request["packages"])
+        unit_states = pool.submit(units.state_of, request["packages"])
         archives = pool.submit(states_of, request["archives"])
-        found = {"probes": observe.answer(request), "archives": archives.result()}
+        result = {"probes": observe.answer(request), "archives": archives.result()}
     try:
-        return found | asked.result()
-    except Unanswered as silence:
-        return found | {"outdated": {}, "idle": [], "unanswered": str(silence)}
+        return result | unit_states.result()
+    except Unanswered as error:
+        return result | {"outdated": {}, "idle": [], "unanswered": str(error)}
 
 
 def states_of(archives: dict[str, str]) -> dict[str, Data]:
-    """Return the state of archives, which are given by their paths, each with what lies beside it."""
+    """Return the state of archives. ``archives`` maps each path to the folder whose directories it links to."""
     states: dict[str, Data] = {}
     for path, beside in archives.items():
-        # Behind a stranger's link: a plan tells of that, and all else must still be told here.
+        # The path is behind an untrusted link. A plan reports that; the rest must still be reported here.
         with suppress(Refused):
             states[path] = manifests.state_of(Path(path), beside) | {"in_use": manifests.is_live(Path(path))}
     return states

@@ -1,6 +1,6 @@
-"""The dead man's switch: undoes a fault when its time is up, whatever has become of who injected it.
+"""The dead man's switch: undoes a fault when its time is up, even if the drill that injected it has died.
 
-Runs as a file of its own beside the fault's state (`python3 switch.py FOLDER`), and uses nothing of ours.
+Runs as a standalone script in the fault's folder (`python3 switch.py FOLDER`), and imports nothing from Holdfast.
 """
 
 import fcntl
@@ -14,29 +14,29 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-# What a fault's folder holds: the state, the switch's process once it waits, and the word that it fired.
+# The files in a fault's folder: its state, the PID of the waiting switch, and the record that the switch fired.
 ARMED = "armed.json"
 READY = "pid"
 FIRED = "fired.json"
 COMMAND_TIMEOUT_S = 120.0
-# A command that fails is tried again: what it needs may itself just be coming back.
+# A failed command is retried: something it depends on may still be recovering.
 PAUSES_S = (0.5, 1.0, 2.0, 4.0, 0.0)
 
 
 def main(folder: Path) -> None:
-    """Wait for the time, then undo the fault, unless it was undone before."""
+    """Wait until the fault's time is up, then undo it unless it has been undone already."""
     state = json.loads((folder / ARMED).read_text())
     put(folder / READY, str(os.getpid()))
     time.sleep(state["undo_after_s"])
     with held(folder):
         if (folder / ARMED).exists():
-            complaints = undo(state["heal"])
-            put(folder / FIRED, json.dumps({"at": time.time(), "complaints": complaints}))
+            failures = undo(state["heal"])
+            put(folder / FIRED, json.dumps({"at": time.time(), "complaints": failures}))
 
 
 @contextmanager
 def held(folder: Path) -> Iterator[None]:
-    """Keep the switch and whoever heals apart. Does nothing where there is no such fault (any more)."""
+    """Lock a fault, so that the switch and a heal request exclude each other. A no-op if its folder is gone."""
     try:
         file = (folder / "lock").open("a")
     except FileNotFoundError:
@@ -48,43 +48,45 @@ def held(folder: Path) -> Iterator[None]:
 
 
 def undo(commands: list[list[str]]) -> list[str]:
-    """Run commands in their order, failed ones again; return the last words of those that never succeeded."""
-    return [words for argv in commands if (words := insist(argv))]
+    """Run commands in order, with retries; return the error messages of those that never succeeded."""
+    return [failure for argv in commands if (failure := insist(argv))]
 
 
 def insist(argv: list[str]) -> str:
-    """Run a command until it succeeds, a few times; return its last words when it never did, else ""."""
-    words = ""
+    """Run a command, retrying a few times; return its last error message, or "" once it succeeds."""
+    failure = ""
     for pause_s in PAUSES_S:
-        if not (words := complaint(argv)):
+        if not (failure := complaint(argv)):
             return ""
         time.sleep(pause_s)
-    return words
+    return failure
 
 
 def complaint(argv: list[str]) -> str:
-    """Run a command; return why it failed, "" when it did not."""
+    """Run a command; return an error message, or "" on success."""
     try:
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=COMMAND_TIMEOUT_S)
+        result = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=COMMAND_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         return f"{' '.join(argv[:4])}: timed out after {COMMAND_TIMEOUT_S:g} s"
     except OSError as error:
         return f"{argv[0]}: {error.strerror}"
-    if done.returncode == 0:
+    if result.returncode == 0:
         return ""
-    words = (done.stderr or done.stdout).decode(errors="replace").strip().splitlines()[-3:]
-    return ": ".join([" ".join(argv[:4]), f"exit code {done.returncode}", *([" / ".join(words)] if words else [])])
+    last_lines = (result.stderr or result.stdout).decode(errors="replace").strip().splitlines()[-3:]
+    return ": ".join(
+        [" ".join(argv[:4]), f"exit code {result.returncode}", *([" / ".join(last_lines)] if last_lines else [])]
+    )
 
 
 def put(path: Path, text: str) -> None:
-    """Write a file that is there whole or not at all."""
-    draft = path.with_suffix(".new")
-    draft.write_text(text)
-    draft.replace(path)
+    """Write a file atomically."""
+    temp_path = path.with_suffix(".new")
+    temp_path.write_text(text)
+    temp_path.replace(path)
 
 
 def read(path: Path) -> Any:
-    """Return what a JSON file holds; None when it is not there."""
+    """Return the content of a JSON file, or None if the file does not exist."""
     try:
         return json.loads(path.read_text())
     except FileNotFoundError:

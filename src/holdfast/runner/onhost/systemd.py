@@ -1,4 +1,4 @@
-"""What systemd says of units."""
+"""Query systemd for the properties of units."""
 
 from holdfast.runner.onhost.processes import Unanswered, ask
 
@@ -6,17 +6,17 @@ Properties = dict[str, str]
 
 
 def unit_states(names: list[str]) -> dict[str, Properties]:
-    """Return the state of units: UnitFileState is "" for one that does not exist. Raises Unanswered."""
+    """Return the state of units by name; UnitFileState is "" for a unit that does not exist. Raises Unanswered."""
     return unit_facts(names, "Id,ActiveState,UnitFileState,LoadState,NeedDaemonReload")
 
 
 def unit_facts(names: list[str], properties: str) -> dict[str, Properties]:
-    """Return properties of units; times are seconds since 1970, after an ``@``. Raises Unanswered."""
+    """Return the properties of units by name; timestamps are ``@`` followed by Unix time. Raises Unanswered."""
     if not names:
         return {}
-    done = ask(["systemctl", "show", "--timestamp=unix", "-p", properties, "--", *names])
-    if not done.ok and not done.stdout:
-        raise Unanswered(done.failure)
-    blocks = done.stdout.strip().split("\n\n")
-    found = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
-    return dict(zip(names, found, strict=False))
+    result = ask(["systemctl", "show", "--timestamp=unix", "-p", properties, "--", *names])
+    if not result.ok and not result.stdout:
+        raise Unanswered(result.failure)
+    blocks = result.stdout.strip().split("\n\n")
+    unit_properties = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
+    return dict(zip(names, unit_properties, strict=False))

@@ -1,4 +1,4 @@
-"""One end of a copy between two servers: see `runner/transfers.py`. All is done as the user who owns the folder."""
+"""One end of a copy between two servers; see `runner/transfers.py`. Runs as the user who owns the folder."""
 
 import base64
 import json
@@ -16,13 +16,13 @@ from holdfast.host.errors import Failed
 from holdfast.runner.onhost.processes import lower_own_priority
 from holdfast.runner.onhost.protocol import Data, say
 
-# While this is in a folder, the files there are a copy that may be overwritten.
+# While this marker is in a folder, the files there are a copy that may be overwritten.
 SEEDING = ".seeding"
 CHUNK_BYTES = 192 * 1024
 
 
 def answer(request: Data) -> Data:
-    """Do one ``step`` in a ``folder``. Raises Failed."""
+    """Perform one ``step`` of a transfer in ``folder``. Raises Failed."""
     folder, step = Path(request["folder"]), request["step"]
     if not files.is_folder(folder):
         if step != "begin":
@@ -52,50 +52,53 @@ def answer(request: Data) -> Data:
 
 
 def listing(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
-    """Return size and time (ns) by name, in the order of the patterns; zeros for a directory."""
-    # Backwards: then all that a listed file refers to is listed too, whatever is written meanwhile.
+    """Return size and modification time (ns) by name, in the order of ``patterns``; zeros for a directory."""
+    # Glob in reverse order, so that everything a listed file refers to is listed too, despite concurrent writes.
     matches = [sorted(folder.glob(pattern)) for pattern in reversed(patterns)]
-    found = {}
+    entries = {}
     for path in (path for paths in reversed(matches) for path in paths):
         with suppress(FileNotFoundError):
             status, name = path.lstat(), str(path.relative_to(folder))
             if stat.S_ISDIR(status.st_mode):
-                found[name] = (0, 0)
+                entries[name] = (0, 0)
             elif stat.S_ISREG(status.st_mode):
-                found[name] = (status.st_size, status.st_mtime_ns)
-    return found
+                entries[name] = (status.st_size, status.st_mtime_ns)
+    return entries
 
 
 def begin(folder: Path, patterns: list[str]) -> str:
-    """Put aside what this host has kept in earlier times, which may be nowhere else; return where, "" for nothing."""
+    """Mark a folder as being seeded and move its old files aside, as they may exist nowhere else.
+
+    Returns their new location, or "" if nothing was moved.
+    """
     if files.is_folder(folder / SEEDING):
         return ""
-    aside = _put_aside(folder, patterns, "former")
+    aside_dir = _put_aside(folder, patterns, "former")
     files.make_folder(folder / SEEDING)
-    return aside
+    return aside_dir
 
 
 def abandon(folder: Path, patterns: list[str]) -> str:
-    """Put aside a copy that was never finished; return where, "" for nothing."""
+    """Move an unfinished copy aside; return its new location, or "" if nothing was moved."""
     if not files.is_folder(folder / SEEDING):
         return ""
-    aside = _put_aside(folder, patterns, "partial")
+    aside_dir = _put_aside(folder, patterns, "partial")
     files.remove(folder / SEEDING)
-    return aside
+    return aside_dir
 
 
 def _put_aside(folder: Path, patterns: list[str], label: str) -> str:
-    aside = folder / time.strftime(f".{label}-%Y%m%d-%H%M%S", time.gmtime())
+    aside_dir = folder / time.strftime(f".{label}-%Y%m%d-%H%M%S", time.gmtime())
     for name in sorted(listing(folder, patterns)):
-        # Else it has gone with its directory.
+        # A missing entry was already moved with its directory.
         if files.status(folder / name):
-            files.make_folder((aside / name).parent, 0o700)
-            files.move(folder / name, aside / name)
-    return str(aside) if files.is_folder(aside) else ""
+            files.make_folder((aside_dir / name).parent, 0o700)
+            files.move(folder / name, aside_dir / name)
+    return str(aside_dir) if files.is_folder(aside_dir) else ""
 
 
 def send(folder: Path, names: Iterable[str]) -> None:
-    """Tell the content of files, but for those that are gone by now."""
+    """Send the content of files as events, skipping files that no longer exist."""
     for name in names:
         if files.is_folder(path := within(folder, name)):
             say(event="directory", name=name)
@@ -108,7 +111,7 @@ def send(folder: Path, names: Iterable[str]) -> None:
 
 
 def receive(folder: Path, events: Iterator[Data]) -> None:
-    """Write what `send` tells, each file whole or not at all. Raises Failed."""
+    """Write the files from the events of `send`, each one atomically. Raises Failed."""
     for event in events:
         path = within(folder, event["name"])
         if event["event"] == "directory":
@@ -120,12 +123,12 @@ def receive(folder: Path, events: Iterator[Data]) -> None:
             if not chunk:
                 raise Failed(f"only a part of {path} arrived")
             file.flush()
-            # Retention and recovery go by when a file arrived at its first host.
+            # Retention and recovery depend on the time at which a file arrived on its first host.
             os.utime(file.fileno(), ns=(event["time_ns"], event["time_ns"]))
 
 
 def within(folder: Path, name: str) -> Path:
-    """Return the path for a name that another host has given. Raises Failed if it leads outside."""
+    """Return the path for a name received from another host. Raises Failed if it lies outside ``folder``."""
     if ".." in (path := folder / name).parts or folder not in path.parents:
         raise Failed(f"{name!r} is not within {folder}")
     return path

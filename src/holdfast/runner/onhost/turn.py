@@ -1,7 +1,7 @@
-"""One request at a time changes a server.
+"""Allow only one request at a time to change a server.
 
-The lock of a killed command ends at once, but its request goes on until it next has something to say. Beside it, the
-next command would run the same step or installation again, and each would overwrite the other's ledger.
+A killed command loses the cluster lock at once, but its request runs on until it next writes an event. Meanwhile the
+next command would repeat the same step or installation, and the two would overwrite each other's ledger.
 """
 
 from collections.abc import Iterator
@@ -25,6 +25,6 @@ def in_turn() -> Iterator[None]:
         except Busy:
             say(event="note", text=f"waiting up to {TIMEOUT_S:.0f} s for the last step of an interrupted run")
             stack.enter_context(locked(LOCK, TIMEOUT_S))
-            # This ends a request whose own operator has gone meanwhile.
+            # Writing an event ends this request if its own operator has disconnected meanwhile.
             say(event="note", text="that step has ended")
         yield

@@ -1,4 +1,4 @@
-"""What runs on a server: whose it is, and whether it runs what is installed."""
+"""Inspect the services on a server: who owns them, and whether they run the installed version."""
 
 import json
 import re
@@ -12,7 +12,7 @@ from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import unit_facts
 
 PROC, PACKAGES = Path("/proc"), Path("/var/lib/dpkg/info")
-# A template is no unit, and neither are the static ones that others start.
+# Templates do not count as units here, and neither do static units that other units start.
 _UNIT_FILE = re.compile(r"/systemd/system/([^/@]+\.(?:service|socket|timer|path))$")
 _INIT_SCRIPT = re.compile(r"^/etc/init\.d/([^/]+)$")
 STARTED = "Id,ActiveState,ExecMainStartTimestamp"
@@ -20,9 +20,9 @@ _BY_ITSELF = ("enabled", "enabled-runtime", "generated")
 
 
 def state_of(packages: Mapping[str, Iterable[str]]) -> Data:
-    """Return what `outdated` finds, and which of these units do not run."""
+    """Return which of the units in ``packages`` are outdated (see `outdated`), and which are not running."""
     names = sorted(packages)
-    # `systemctl show` fetches every property of a unit, whichever are asked for: it takes five times as long.
+    # `systemctl show` fetches every property of a unit, whichever are requested, and takes five times as long.
     states = ask(["systemctl", "is-active", "--", *names]).stdout.split()
     idle = [name for name, state in zip(names, states, strict=False) if state in ("inactive", "failed")]
     facts = unit_facts([name for name in names if packages[name]], STARTED)
@@ -30,77 +30,87 @@ def state_of(packages: Mapping[str, Iterable[str]]) -> Data:
 
 
 def loose_units(ledger: Ledger) -> dict[str, list[str]]:
-    """Return units that would start by themselves and came with packages of the application, by package."""
-    of = {package: units_in(package) for package in ledger["masked"]}
-    names = sorted({name for found in of.values() for name in found} - set(ledger["units"]))
+    """Return, by package, the units that came with the application's packages and would start automatically."""
+    units_by_package = {package: units_in(package) for package in ledger["masked"]}
+    names = sorted(
+        {name for package_units in units_by_package.values() for name in package_units} - set(ledger["units"])
+    )
     facts = unit_facts(names, "Id,UnitFileState,FragmentPath")
     loose = {
         name
-        for name, found in facts.items()
-        # A unit file in /etc is the administrator's own. An alias cannot be masked, and goes with its unit.
-        if found.get("UnitFileState") in _BY_ITSELF
-        and not found.get("FragmentPath", "").startswith("/etc/")
-        and found.get("Id", name) == name
+        for name, properties in facts.items()
+        # A unit file in /etc belongs to the administrator. An alias cannot be masked, and follows its unit.
+        if properties.get("UnitFileState") in _BY_ITSELF
+        and not properties.get("FragmentPath", "").startswith("/etc/")
+        and properties.get("Id", name) == name
     }
-    return {package: sorted(loose & found) for package, found in of.items() if loose & found}
+    return {
+        package: sorted(loose & package_units)
+        for package, package_units in units_by_package.items()
+        if loose & package_units
+    }
 
 
 def units_in(package: str) -> set[str]:
-    """Return the names of the units that a package brings, old init scripts among them."""
+    """Return the names of the units that a package installs, including legacy init scripts."""
     lines = [line for path in file_lists(package) for line in path.read_text().splitlines()]
-    scripts = {f"{found[1]}.service" for line in lines if (found := _INIT_SCRIPT.search(line))}
-    return scripts | {found[1] for line in lines if (found := _UNIT_FILE.search(line))}
+    scripts = {f"{match[1]}.service" for line in lines if (match := _INIT_SCRIPT.search(line))}
+    return scripts | {match[1] for line in lines if (match := _UNIT_FILE.search(line))}
 
 
 def file_lists(package: str) -> list[Path]:
-    """Return dpkg's list of the files of a package; rewritten at each update."""
+    """Return the paths of dpkg's file lists for a package; every update rewrites them."""
     plain = PACKAGES / f"{package}.list"
-    # Only packages that may be installed for several architectures name theirs.
+    # Only multi-arch packages have the architecture in the file name.
     return [plain] if plain.exists() else list(PACKAGES.glob(f"{package}:*.list"))
 
 
 def outdated(packages: Mapping[str, Iterable[str]], facts: Mapping[str, Data]) -> dict[str, str]:
-    """Return units that still run what an update has replaced since they started, each with what that is.
+    """Return the units that still run code replaced by an update, each with the package or file that was replaced.
 
-    ``packages``: names of units, each with the packages whose files it reads only at its start (programs in Python).
-    ``facts``: what systemd says of them.
+    ``packages`` maps each unit to the packages whose files it reads only at startup (Python programs).
+    ``facts`` has the systemd properties of those units.
     """
-    found: dict[str, str] = {}
-    for unit, since in started(facts).items():
-        fresh = (name for name in packages[unit] if any(path.stat().st_mtime > since for path in file_lists(name)))
-        if name := next(fresh, ""):
-            found[unit] = name
+    outdated_units: dict[str, str] = {}
+    for unit, started_s in started(facts).items():
+        updated = (
+            name for name in packages[unit] if any(path.stat().st_mtime > started_s for path in file_lists(name))
+        )
+        if name := next(updated, ""):
+            outdated_units[unit] = name
     seen: set[tuple[str, str]] = set()
     for pid in pids():
         with suppress(OSError):
-            # Processes of a unit that run the same program were split off from the first.
+            # Processes of a unit that run the same program are forks of the first, so one check is enough.
             unit, program = unit_of(pid), str((PROC / pid / "exe").readlink())
-            if unit in packages and unit not in found and (unit, program) not in seen:
+            if unit in packages and unit not in outdated_units and (unit, program) not in seen:
                 seen.add((unit, program))
                 if file := replaced_file(pid):
-                    found[unit] = file
-    return found
+                    outdated_units[unit] = file
+    return outdated_units
 
 
 def started(facts: Mapping[str, Data]) -> dict[str, float]:
-    """Return when the main processes of running units were started (seconds since 1970)."""
-    moments = {name: found.get("ExecMainStartTimestamp", "").removeprefix("@") for name, found in facts.items()}
-    return {name: float(text) for name, text in moments.items() if text and facts[name]["ActiveState"] == "active"}
+    """Return the start time (Unix time) of the main process of each active unit."""
+    timestamps = {
+        name: properties.get("ExecMainStartTimestamp", "").removeprefix("@") for name, properties in facts.items()
+    }
+    return {name: float(text) for name, text in timestamps.items() if text and facts[name]["ActiveState"] == "active"}
 
 
 def pids() -> list[str]:
-    """Return the numbers of all processes, in the order in which they were most likely started."""
+    """Return all PIDs in ascending order, which is most likely the order in which they started."""
     return sorted((path.name for path in PROC.iterdir() if path.name.isdigit()), key=int)
 
 
 def unit_of(pid: str) -> str:
-    """Return the unit that a process belongs to; "" for none. Raises OSError when it has ended."""
-    found = re.search(r"/([^/\n]+\.(?:service|scope))", (PROC / pid / "cgroup").read_text())
-    return found[1] if found else ""
+    """Return the unit that a process belongs to, or "". Raises OSError if the process has exited."""
+    match = re.search(r"/([^/\n]+\.(?:service|scope))", (PROC / pid / "cgroup").read_text())
+    return match[1] if match else ""
 
 
 def replaced_file(pid: str) -> str:
-    """Return the name of a program or library that a process runs and that is no longer on the disk; "" for none."""
+    """Return the name of a program or library that a process has mapped but that was deleted from disk, or ""."""
     lines = (PROC / pid / "maps").read_text(errors="replace").splitlines()
     for fields in (line.split(maxsplit=5) for line in lines if line.endswith(" (deleted)")):
         if len(fields) == 6 and "x" in fields[1] and fields[5].startswith("/usr/"):
@@ -109,55 +119,61 @@ def replaced_file(pid: str) -> str:
 
 
 def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) -> list[Data]:
-    """Return services that run here, are not ours, and are in the way of the design.
+    """Return the running services that Holdfast does not manage and that conflict with the design.
 
-    ``units`` and ``ports``: the names of units and the ports that members want for themselves, each with its member.
+    ``units`` and ``ports`` map the unit names and ports that the design claims to the claiming member.
     """
-    # Some units of ours are started by others: their files tell.
-    ours = {*ledger["units"], *(Path(path).name for path in ledger["files"])}
-    groups = unit_facts([name for name in units if name not in ours], "Id,ConsistsOf")
-    parts = {name: (name, *found.get("ConsistsOf", "").split()) for name, found in groups.items()}
-    wanted = {part: units[name] for name, own in parts.items() for part in own}
-    found: dict[str, Data] = {
-        name: {"member": wanted[name], "pid": facts["MainPID"], "ports": []}
-        for name, facts in unit_facts(sorted(wanted), "Id,MainPID").items()
+    # Some managed units are started by other units, so the ledger lists only their files.
+    managed_units = {*ledger["units"], *(Path(path).name for path in ledger["files"])}
+    groups = unit_facts([name for name in units if name not in managed_units], "Id,ConsistsOf")
+    parts = {name: (name, *properties.get("ConsistsOf", "").split()) for name, properties in groups.items()}
+    member_by_unit = {part: units[name] for name, group_units in parts.items() for part in group_units}
+    conflicts: dict[str, Data] = {
+        name: {"member": member_by_unit[name], "pid": facts["MainPID"], "ports": []}
+        for name, facts in unit_facts(sorted(member_by_unit), "Id,MainPID").items()
         if facts.get("MainPID", "0") != "0"
     }
-    taken = [(port, pid) for port, pid in listeners() if port in ports]
-    sockets = socket_units() if any(pid == "1" for _, pid in taken) else {}
-    for port, pid in taken:
+    used_ports = [(port, pid) for port, pid in listeners() if port in ports]
+    sockets = socket_units() if any(pid == "1" for _, pid in used_ports) else {}
+    for port, pid in used_ports:
         try:
             unit = unit_of(pid) or f"process {pid}"
         except OSError:
-            # It has ended since: nobody has the port.
+            # The process has exited since, so the port is free.
             continue
-        # systemd itself listens for those that it starts when somebody comes.
+        # systemd itself listens for socket-activated services.
         unit = sockets.get(port, unit) if pid == "1" else unit
-        if unit not in ours:
-            found.setdefault(unit, {"member": ports[port], "pid": pid, "ports": []})["ports"].append(port)
-    return [described(name, each) for name, each in sorted(found.items())]
+        if unit not in managed_units:
+            conflicts.setdefault(unit, {"member": ports[port], "pid": pid, "ports": []})["ports"].append(port)
+    return [described(name, conflict) for name, conflict in sorted(conflicts.items())]
 
 
 def listeners() -> list[tuple[str, str]]:
-    """Return the TCP ports that somebody listens on, each with the number of a process."""
+    """Return the listening TCP ports as (port, PID) pairs."""
     lines = ask(["ss", "-Hltnp"]).stdout.splitlines()
-    found = (re.search(r":(\d+)\s+\S+\s+users:.*?pid=(\d+)", line) for line in lines)
-    return sorted({(match[1], match[2]) for match in found if match})
+    matches = (re.search(r":(\d+)\s+\S+\s+users:.*?pid=(\d+)", line) for line in lines)
+    return sorted({(match[1], match[2]) for match in matches if match})
 
 
 def socket_units() -> dict[str, str]:
-    """Return the units by which systemd listens on TCP ports. Raises Failed: else it would look like a stranger."""
-    found = json.loads(must(["systemctl", "list-sockets", "--output=json"]) or "[]")
-    return {each["listen"].rpartition(":")[2]: each["unit"] for each in found}
+    """Return systemd's socket units by port. Raises Failed, since systemd would otherwise look foreign."""
+    sockets = json.loads(must(["systemctl", "list-sockets", "--output=json"]) or "[]")
+    return {entry["listen"].rpartition(":")[2]: entry["unit"] for entry in sockets}
 
 
-def described(unit: str, found: Data) -> Data:
-    """Return what a person needs to recognise a service: its description, its ports, and where its data lies."""
-    folder = words = ""
-    # It may have ended just now.
+def described(unit: str, conflict: Data) -> Data:
+    """Return the details by which an operator can recognise a service: description, ports and data folder."""
+    folder = description = ""
+    # The process may have just exited.
     with suppress(OSError):
-        folder = str((PROC / found["pid"] / "cwd").readlink()).removesuffix("/")
-        words = (PROC / found["pid"] / "comm").read_text().strip()
+        folder = str((PROC / conflict["pid"] / "cwd").readlink()).removesuffix("/")
+        description = (PROC / conflict["pid"] / "comm").read_text().strip()
     if "." in unit:
-        words = unit_facts([unit], "Description").get(unit, {}).get("Description", "")
-    return {"unit": unit, "member": found["member"], "ports": found["ports"], "folder": folder, "words": words}
+        description = unit_facts([unit], "Description").get(unit, {}).get("Description", "")
+    return {
+        "unit": unit,
+        "member": conflict["member"],
+        "ports": conflict["ports"],
+        "folder": folder,
+        "words": description,
+    }

@@ -1,9 +1,9 @@
-"""Unpacking an archive that comes over standard input.
+"""Unpack an archive that arrives on standard input.
 
-Releases share their large files, the pieces: each is kept once beside them, named by its content, and found in each
-release by a hard link.
+Releases share their large files, the pieces. Each piece is stored once beside the releases, named by its content,
+and hard-linked into every release that uses it.
 
-What is in an archive is a stranger's: a build made it, with the install scripts of all that it got.
+An archive's content is untrusted: it comes from a build that ran the install scripts of all its dependencies.
 """
 
 import hashlib
@@ -42,121 +42,132 @@ _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 
 
 def answer(request: Data) -> Data:
-    """Unpack an archive of ``size_bytes`` into the directory ``path``, or one with a single ``piece`` beside it.
+    """Unpack an archive of ``size_bytes`` into the directory ``path``, or store a single ``piece`` beside it.
 
-    ``keep``: how many archives of this application stay. Or say which of the ``pieces`` are ``missing``, or damaged.
-    Raises Failed.
+    ``keep`` is the number of this application's archives to retain. Given ``pieces``, only return those that are
+    absent or damaged, as ``missing``. Raises Failed.
     """
     path = Path(request["path"])
-    pieces = path.parent / PIECES
+    pieces_dir = path.parent / PIECES
     if "pieces" in request:
-        return {"missing": [name for name in request["pieces"] if not is_sound(pieces / name)]}
+        return {"missing": [name for name in request["pieces"] if not is_sound(pieces_dir / name)]}
     make_room()
-    # The home of all releases: who may read it besides root is said by the design, when its user is there.
+    # The root folder of all releases. The design grants access later, once its user exists.
     if not is_folder(path.parent.parent):
         make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
     with received(path.parent, request["size_bytes"]) as file:
         if "piece" in request:
-            put(pieces / request["piece"], file)
+            put(pieces_dir / request["piece"], file)
             return {}
         ledger = read_ledger()
         unpack(ledger, request, file)
         write_ledger(ledger)
-    for piece in pieces.glob("*"):
-        # No release has it any more.
+    for piece in pieces_dir.glob("*"):
+        # No release links to this piece any more.
         if piece.stat().st_nlink == 1:
             remove(piece)
     return {}
 
 
 def is_sound(piece: Path) -> bool:
-    """Return whether a piece is what its name says: what damages a release damages the pieces that it shares."""
+    """Return whether a piece matches its name; damage to a release also damages the pieces that it shares."""
     return is_file(piece) and piece_name(digest_of(piece), piece.stat().st_mode) == piece.name
 
 
 def put(piece: Path, file: IO[bytes]) -> None:
-    """Put a piece in place, whole or not at all. Raises Failed for one that is not what its name says."""
-    whole = hashlib.sha256()
+    """Store a piece atomically. Raises Failed if its content does not match its name."""
+    digest = hashlib.sha256()
     with tarfile.open(fileobj=file) as archive:
-        member = next((each for each in archive if each.isfile()), None)
+        member = next((entry for entry in archive if entry.isfile()), None)
         data = archive.extractfile(member) if member and PIECE.fullmatch(piece.name) else None
         if member is None or data is None:
             raise Failed(f"{piece.name} is no piece of a release")
-        with replacing(piece, 0o755 if piece.name.endswith("x") else 0o644, os.geteuid(), os.getegid()) as fresh:
+        with replacing(
+            piece, 0o755 if piece.name.endswith("x") else 0o644, os.geteuid(), os.getegid()
+        ) as destination:
             while block := data.read(_BLOCK_BYTES):
-                whole.update(block)
-                fresh.write(block)
-            if whole.hexdigest() != piece.name.removesuffix("x"):
+                digest.update(block)
+                destination.write(block)
+            if digest.hexdigest() != piece.name.removesuffix("x"):
                 raise Failed(f"{piece.name} has another content than its name says: rebuild the release")
 
 
 def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
-    """Unpack an archive beside its place, then rename: it is there whole or not at all. A sound one there stays."""
+    """Unpack an archive beside its destination, then rename it into place. An intact existing copy is kept."""
     path = Path(part["path"])
-    pieces = path.parent / PIECES
-    with scratch(path.parent) as fresh:
+    pieces_dir = path.parent / PIECES
+    with scratch(path.parent) as new_dir:
         with tarfile.open(fileobj=file) as archive:
             names = pieces_in(archive)
-            extract_with_bundles(archive, fresh, names, pieces, predecessor(ledger, path))
+            extract_with_bundles(archive, new_dir, names, pieces_dir, predecessor(ledger, path))
         for name, piece in names.items():
-            hard_link(fresh / name, pieces / piece)
-        for each in manifests.lacking_links(fresh, part["beside"]):
-            link(fresh / each.name, str(each))
-        make_folder(fresh, 0o755, os.geteuid(), os.getegid())
-        # Nobody knew whether it is damaged, so nobody has taken its host out of use. The next look will know.
+            hard_link(new_dir / name, pieces_dir / piece)
+        for target in manifests.lacking_links(new_dir, part["beside"]):
+            link(new_dir / target.name, str(target))
+        make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
+        # Keep a live copy that was never checked: its host has not been drained. The next inspection checks it.
         spared = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
-        manifests.keep(path, manifests.manifest_of(fresh))
+        manifests.keep(path, manifests.manifest_of(new_dir))
         if is_new := not spared and bool(manifests.state_of(path, "")):
-            put_in_place(ledger, part, fresh)
-    ledger["archives"] = [*(each for each in ledger["archives"] if each != part["path"]), part["path"]]
+            put_in_place(ledger, part, new_dir)
+    ledger["archives"] = [
+        *(archive_path for archive_path in ledger["archives"] if archive_path != part["path"]),
+        part["path"],
+    ]
     prune_archives(ledger, path.parent.parent, part["keep"])
     if is_new:
-        # Last: a file that gets or loses a name elsewhere looks changed.
+        # Do this last: a file looks changed when a hard link to it is added or removed.
         manifests.note_sound(path)
 
 
-def put_in_place(ledger: Ledger, part: Data, fresh: Path) -> None:
-    """Let a directory take the place of an archive; who runs from there is owed a restart before."""
+def put_in_place(ledger: Ledger, part: Data, new_dir: Path) -> None:
+    """Replace an archive's directory with ``new_dir``, first recording a pending restart if the old one is live."""
     path = Path(part["path"])
     if manifests.is_live(path) and part["unit"]:
         ledger["owed"][part["unit"]] = "restart"
         write_ledger(ledger)
-    # Now, so that the place is empty for a moment only.
-    flush(fresh)
-    with scratch(path.parent) as aside:
+    # Flush first, so that the destination is missing only for a moment.
+    flush(new_dir)
+    with scratch(path.parent) as old_dir:
         if os.path.lexists(path):
-            move(path, aside / path.name)
-        move(fresh, path)
+            move(path, old_dir / path.name)
+        move(new_dir, path)
 
 
 def predecessor(ledger: Ledger, path: Path) -> Path | None:
-    """Return the newest other release beside one, if it came in pieces and is as it came."""
-    others = [each for each in map(Path, ledger["archives"]) if each.parent == path.parent and each != path]
-    return next((each for each in others[-1:] if is_file(each / PIECES) and manifests.damaged(each) == []), None)
+    """Return the newest other release beside ``path``, provided that it arrived in pieces and is undamaged."""
+    others = [
+        release for release in map(Path, ledger["archives"]) if release.parent == path.parent and release != path
+    ]
+    return next(
+        (release for release in others[-1:] if is_file(release / PIECES) and manifests.damaged(release) == []), None
+    )
 
 
 def extract_with_bundles(
-    archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces: Path, former: Path | None = None
+    archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces_dir: Path, former: Path | None = None
 ) -> None:
-    """Unpack an archive, and the bundles among ``names``, which lie in the directory ``pieces``. Raises Failed.
+    """Unpack an archive and the bundles among ``names``, which are stored in ``pieces_dir``. Raises Failed.
 
-    The files of a bundle that the release ``former`` has too are not written again: they get a second name.
+    If the release ``former`` has the same bundle, its files are hard-linked instead of being written again.
     """
-    known = set(json.loads((former / PIECES).read_bytes()).values()) if former else set()
+    former_pieces = set(json.loads((former / PIECES).read_bytes()).values()) if former else set()
     with ExitStack() as stack:
         bundles = {
-            stack.enter_context(tarfile.open(fileobj=stack.enter_context(reading(pieces / piece)))): piece
+            stack.enter_context(tarfile.open(fileobj=stack.enter_context(reading(pieces_dir / piece)))): piece
             for name, piece in names.items()
             if name.startswith(BUNDLES)
         }
-        unpacked = {bundle: former.resolve() for bundle, piece in bundles.items() if former and piece in known}
+        unpacked = {
+            bundle: former.resolve() for bundle, piece in bundles.items() if former and piece in former_pieces
+        }
         extract(archive, folder, *bundles, unpacked=unpacked)
 
 
 def pieces_in(archive: tarfile.TarFile) -> dict[str, str]:
-    """Return the large files of a release, each with its content. Raises Failed for a place that is not in it."""
-    found = next((each for each in archive.getmembers() if Path(each.name) == Path(PIECES)), None)
-    file = archive.extractfile(found) if found and found.isfile() else None
+    """Return a release's piece names by path. Raises Failed for a path outside the release or an invalid name."""
+    index_entry = next((entry for entry in archive.getmembers() if Path(entry.name) == Path(PIECES)), None)
+    file = archive.extractfile(index_entry) if index_entry and index_entry.isfile() else None
     names: dict[str, str] = json.loads(file.read(_NAMES_MAX_BYTES)) if file else {}
     for name, piece in names.items():
         if os.path.normpath(name).startswith(("..", "/")) or not PIECE.fullmatch(piece):
@@ -165,12 +176,12 @@ def pieces_in(archive: tarfile.TarFile) -> dict[str, str]:
 
 
 def prune_archives(ledger: Ledger, home: Path, keep: int) -> None:
-    """Remove all but the newest ``keep`` archives in ``home``; none that is linked to, or that a newer one needs."""
-    own = [path for path in ledger["archives"] if Path(path).is_relative_to(home)]
+    """Remove all but the newest ``keep`` archives in ``home``, sparing any that a link or another archive needs."""
+    archives = [path for path in ledger["archives"] if Path(path).is_relative_to(home)]
     linked = {entry["sha256"] for entry in ledger["files"].values()}
-    inner = [link for path in own for link in Path(path).glob("*") if link.is_symlink()]
-    linked |= {link_mark(str(link.readlink().parent)) for link in inner}
-    for path in own[:-keep]:
+    inner_links = [link for path in archives for link in Path(path).glob("*") if link.is_symlink()]
+    linked |= {link_mark(str(link.readlink().parent)) for link in inner_links}
+    for path in archives[:-keep]:
         if link_mark(path) not in linked:
             remove(Path(path))
             manifests.forget(Path(path))

@@ -1,4 +1,4 @@
-"""How busy a server is: counters. Whoever asks twice knows what happened in between."""
+"""Read a server's cumulative load counters. The difference between two readings gives the load in between."""
 
 import os
 import time
@@ -9,55 +9,55 @@ from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.units import PROC, pids, unit_of
 
 STAT = PROC / "stat"
-# A machine that is a control group has its own counters; elsewhere those of the kernel are the machine's.
+# A machine that is a control group has its own counters; on other machines the kernel's counters apply.
 GROUP, KERNEL = Path("/sys/fs/cgroup"), PROC / "pressure"
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 def answer(_request: Data) -> Data:
-    """Return seconds since the start: those that processors worked, in all and by process, and those waited for."""
-    own = {f"cpu{number}" for number in os.sched_getaffinity(0)}
-    found = {}
+    """Return cumulative seconds: CPU time in total and by process, and time spent waiting for CPU and disk."""
+    usable_cpus = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    processes = {}
     for pid in pids():
-        # It may have ended just now.
+        # The process may have just exited.
         with suppress(OSError):
             name, spent_s = process(pid)
-            found[pid] = {"unit": unit_of(pid), "name": name, "spent_s": spent_s}
-    busy_s, taken_s = processors(STAT.read_text(), own)
+            processes[pid] = {"unit": unit_of(pid), "name": name, "spent_s": spent_s}
+    busy_s, taken_s = processors(STAT.read_text(), usable_cpus)
     return {
         "at_s": time.monotonic(),
-        "processors": len(own),
+        "processors": len(usable_cpus),
         "busy_s": busy_s,
         "taken_s": taken_s,
         "waited_s": waited_s(GROUP / "cpu.pressure", KERNEL / "cpu"),
         "disk_waited_s": waited_s(GROUP / "io.pressure", KERNEL / "io"),
-        "processes": found,
+        "processes": processes,
     }
 
 
-def processors(stat: str, own: set[str]) -> tuple[float, float]:
-    """Return for how long processors were busy, and how long the host below gave them to others (see proc(5))."""
-    busy = taken = 0
+def processors(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
+    """Return the busy time and steal time of the given processors, in seconds (see proc(5))."""
+    busy_ticks = steal_ticks = 0
     for line in stat.splitlines():
         name, *fields = line.split()
-        if name in own:
+        if name in usable_cpus:
             user, nice, system, _idle, _disk, interrupts, soft_interrupts, steal = map(int, fields[:8])
-            busy += user + nice + system + interrupts + soft_interrupts
-            taken += steal
-    return busy / TICKS_PER_S, taken / TICKS_PER_S
+            busy_ticks += user + nice + system + interrupts + soft_interrupts
+            steal_ticks += steal
+    return busy_ticks / TICKS_PER_S, steal_ticks / TICKS_PER_S
 
 
 def process(pid: str) -> tuple[str, float]:
-    """Return the name of a process and the processor time that it has used. Raises OSError when it has ended."""
+    """Return a process's name and the CPU seconds it has used. Raises OSError if it has exited."""
     before, _, after = (PROC / pid / "stat").read_text().rpartition(")")
     fields = after.split()
     return before.partition("(")[2], (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
-def waited_s(*pressures: Path) -> float:
-    """Return for how long anything has waited, by the first file that is there; 0 where the kernel does not count."""
-    for path in pressures:
+def waited_s(*pressure_files: Path) -> float:
+    """Return the total stall time in seconds from the first readable pressure file, or 0 if there is none."""
+    for path in pressure_files:
         with suppress(OSError, ValueError):
-            some = path.read_text().splitlines()[0]
-            return int(some.rpartition("total=")[2]) / 1e6
+            some_line = path.read_text().splitlines()[0]
+            return int(some_line.rpartition("total=")[2]) / 1e6
     return 0.0

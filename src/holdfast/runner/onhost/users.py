@@ -9,49 +9,49 @@ from holdfast.host.errors import Failed
 
 
 def uid(name: str) -> int:
-    """Return a user's number. Raises Failed for an unknown one."""
+    """Return a user's ID. Raises Failed if the user does not exist."""
     with suppress(KeyError):
         return pwd.getpwnam(name).pw_uid
     raise Failed(f"no user {name} on this machine")
 
 
 def gid(name: str) -> int:
-    """Return a group's number. Raises Failed for an unknown one."""
+    """Return a group's ID. Raises Failed if the group does not exist."""
     with suppress(KeyError):
         return grp.getgrnam(name).gr_gid
     raise Failed(f"no group {name} on this machine")
 
 
 @cache
-def user_name(number: int) -> str:
-    """Return a user's name, or the number when it has none."""
+def user_name(user_id: int) -> str:
+    """Return a user's name, or the ID as text if it has no name."""
     with suppress(KeyError):
-        return pwd.getpwuid(number).pw_name
-    return str(number)
+        return pwd.getpwuid(user_id).pw_name
+    return str(user_id)
 
 
 @cache
-def group_name(number: int) -> str:
-    """Return a group's name, or the number when it has none."""
+def group_name(group_id: int) -> str:
+    """Return a group's name, or the ID as text if it has no name."""
     with suppress(KeyError):
-        return grp.getgrgid(number).gr_name
-    return str(number)
+        return grp.getgrgid(group_id).gr_name
+    return str(group_id)
 
 
-def is_free(number: int) -> bool:
-    """Return whether no user has a number."""
+def is_free(user_id: int) -> bool:
+    """Return whether a user ID is unused."""
     with suppress(KeyError):
-        return not pwd.getpwuid(number)
+        return not pwd.getpwuid(user_id)
     return True
 
 
 def members_of(group: str) -> list[str]:
-    """Return the members of a group; none when there is no such group."""
+    """Return the members of a group, or [] if the group does not exist."""
     with suppress(KeyError):
         return grp.getgrnam(group).gr_mem
     return []
 
 
 def lacks_group(user: pwd.struct_passwd) -> bool:
-    """Tell whether a user is without its own group: useradd writes that last, and the power may be cut before."""
-    return not any(user.pw_gid == each.gr_gid or user.pw_name == each.gr_name for each in grp.getgrall())
+    """Return whether a user's own group is missing: useradd writes it last, and a power cut may come first."""
+    return not any(user.pw_gid == group.gr_gid or user.pw_name == group.gr_name for group in grp.getgrall())

@@ -1,7 +1,7 @@
-"""Watching on a server during a drill: roles several times a second, and probes when asked, in one stream.
+"""Watch a server during a drill: stream its roles several times a second, and probe results on request.
 
-Every answer is told with two moments of CLOCK_MONOTONIC, when it was asked for and when it came: a machine that stood
-still in between must not claim that something was so at its awakening.
+Every answer carries two CLOCK_MONOTONIC timestamps, of the question and of the reply. A machine that was frozen in
+between must not claim that the answer was still true when it resumed.
 """
 
 import os
@@ -20,17 +20,17 @@ from holdfast.runner.onhost import observe
 from holdfast.runner.onhost.neighbours import Neighbours, is_here
 from holdfast.runner.onhost.protocol import Data, say
 
-# A command that ended is started again after this time: a server that is down must not cost much, least of all while
-# others elect a new leader.
+# The delay before a command that exited is restarted. Polling a server that is down must be cheap, especially while
+# the others elect a new leader.
 RETRY_S = 0.5
-# The operator's side asks for the time far more often.
+# The operator's side requests the clock far more often than this.
 SILENCE_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _TELLING = threading.Lock()
 
 
 class Asker:
-    """One command that is asked again and again; one question at a time, so a hung server leaves it waiting."""
+    """A long-running command that is polled one question at a time, so none pile up when its server hangs."""
 
     def __init__(self, key: str, argv: list[str], question: str) -> None:
         self.key = key
@@ -44,16 +44,16 @@ class Asker:
 
     @property
     def fd(self) -> int | None:
-        """The file descriptor its answers come from; None while it does not run."""
+        """The file descriptor of the command's stdout, or None while it is not running."""
         return self._process.stdout.fileno() if self._process and self._process.stdout else None
 
     @property
     def pid(self) -> int | None:
-        """The process; None while there is none."""
+        """The command's PID, or None while it is not running."""
         return self._process.pid if self._process else None
 
     def ask(self, now_s: float) -> None:
-        """Ask, unless the last question is not answered yet; start the command when it is time for that."""
+        """Send the question unless the previous one is unanswered; start the command first if a start is due."""
         if self._process is None and now_s >= self._retry_s:
             self._start(now_s)
         if self._process is None or self._process.stdin is None or self._asked_s is not None:
@@ -63,7 +63,7 @@ class Asker:
             self._asked_s = now_s
 
     def hear(self, now_s: float) -> list[Any] | None:
-        """Read what came; return the key, when it was asked and answered, and the answer, if there is a whole one."""
+        """Read available output; return [key, question time, reply time, answer] once a line is complete."""
         fd = self.fd
         data = os.read(fd, 65536) if fd is not None else b""
         if not data:
@@ -77,26 +77,26 @@ class Asker:
         return [self.key, asked_s, now_s, lines[0].decode(errors="replace")]
 
     def stop(self) -> None:
-        """End the command and forget what was asked."""
+        """Stop the command and discard any pending question."""
         self._running.close()
         self._process, self._asked_s, self._text = None, None, b""
 
     def _start(self, now_s: float) -> None:
-        self._retry_s = now_s + RETRY_S  # When it cannot be started at all.
+        self._retry_s = now_s + RETRY_S  # In case the command cannot be started at all.
         with suppress(OSError):
-            # It answers for as long as the drill lasts.
+            # The command runs for the whole drill.
             command = started(self._argv, FOREVER, stdin=PIPE, stderr=DEVNULL, cwd="/")
             self._process = self._running.enter_context(command)
 
 
 class Post:
-    """Everything that is watched on this server, and the operator's side that listens."""
+    """All watches on this server, and the stream that reports them to the operator's side."""
 
     def __init__(self, request: Data) -> None:
         self._request = request
         self._probing: threading.Thread | None = None
         self._period_s = float(request["period_s"])
-        self._askers = [Asker(each["key"], each["argv"], each["question"]) for each in request["watches"]]
+        self._askers = [Asker(watch["key"], watch["argv"], watch["question"]) for watch in request["watches"]]
         self._address = request["address"]
         self._neighbours = Neighbours(self._address) if self._address and not request["routed"] else None
         self._answers: list[list[Any]] = []
@@ -104,10 +104,10 @@ class Post:
         self._heard = b""
 
     def keep(self) -> None:
-        """Watch until standard input ends or is silent for `SILENCE_S`."""
+        """Watch until standard input is closed or has been idle for `SILENCE_S`."""
         mac = self._neighbours.mac if self._neighbours else ""
         tell(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._clock())
-        # Rounds, not seconds: a machine that stood still for a while has not been silent for that long.
+        # Count rounds, not seconds: time during which the machine was frozen is not idle time.
         while self._silent_rounds * self._period_s < SILENCE_S:
             self._silent_rounds += 1
             self._ask(time.monotonic())
@@ -116,28 +116,28 @@ class Post:
             self._tell()
 
     def stop(self) -> None:
-        """End every command."""
-        for each in self._askers:
-            each.stop()
+        """Stop all polled commands."""
+        for poller in self._askers:
+            poller.stop()
 
     def _ask(self, now_s: float) -> None:
-        for each in self._askers:
-            each.ask(now_s)
+        for poller in self._askers:
+            poller.ask(now_s)
         if self._neighbours:
             self._neighbours.ask(now_s)
 
-    def _listen(self, until_s: float) -> bool:
-        """Gather answers for one round; return whether the operator's side is still there."""
-        while (left_s := until_s - time.monotonic()) > 0:
-            sources: dict[int, Any] = {each.fd: each for each in self._askers if each.fd is not None}
+    def _listen(self, deadline_s: float) -> bool:
+        """Collect answers for one round; return whether the operator's side is still connected."""
+        while (remaining_s := deadline_s - time.monotonic()) > 0:
+            sources: dict[int, Any] = {poller.fd: poller for poller in self._askers if poller.fd is not None}
             if self._neighbours and self._neighbours.fd is not None:
                 sources[self._neighbours.fd] = self._neighbours
-            ready = select.select([sys.stdin.fileno(), *sources], [], [], left_s)[0]
+            ready = select.select([sys.stdin.fileno(), *sources], [], [], remaining_s)[0]
             now_s = time.monotonic()
             if sys.stdin.fileno() in ready and not self._hear_operator():
                 return False
-            heard = [sources[fd].hear(now_s) for fd in ready if fd in sources]
-            self._answers += [each for each in heard if each]
+            replies = [sources[fd].hear(now_s) for fd in ready if fd in sources]
+            self._answers += [reply for reply in replies if reply]
         return True
 
     def _hear_operator(self) -> bool:
@@ -154,7 +154,7 @@ class Post:
         return bool(data)
 
     def _probe(self, number: str) -> None:
-        """Run the probes beside everything else, unless those of the last time have not come to an end yet."""
+        """Run the probes in a background thread, unless the previous run is still in progress."""
         if self._probing is None or not self._probing.is_alive():
             self._probing = threading.Thread(target=_probe, args=(self._request, number), daemon=True)
             self._probing.start()
@@ -169,18 +169,18 @@ class Post:
         tell(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=holds)
 
     def _holds(self) -> list[Any]:
-        """Return between which moments this machine was looked at, and whether it had the floating address."""
-        asked_s, here = time.monotonic(), is_here(self._address)
-        return [asked_s, time.monotonic(), here]
+        """Return the start and end time of the check, and whether this machine had the floating address."""
+        asked_s, has_address = time.monotonic(), is_here(self._address)
+        return [asked_s, time.monotonic(), has_address]
 
 
 def answer(request: Data) -> Data:
-    """Watch until the operator's side says that it is over, or is gone."""
-    post = Post(request)
+    """Watch until the operator's side ends the session or disconnects."""
+    session = Post(request)
     try:
-        post.keep()
+        session.keep()
     finally:
-        post.stop()
+        session.stop()
     return {}
 
 
@@ -190,6 +190,6 @@ def _probe(request: Data, number: str) -> None:
 
 
 def tell(**event: Any) -> None:
-    """Write one event; the probes have a thread of their own."""
+    """Send one event under a lock, because the probes run in a separate thread."""
     with _TELLING:
         say(**event)

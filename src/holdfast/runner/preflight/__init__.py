@@ -1,4 +1,4 @@
-"""The preflight: whether servers are fit for a design, before Holdfast changes them for the first time.
+"""The preflight: check that servers are fit for a design before Holdfast first changes them.
 
-`examine.py` asks. `system.py`, `machine.py`, `addresses.py` and `network.py` judge the answers.
+`examine.py` collects the facts. `system.py`, `machine.py`, `addresses.py` and `network.py` evaluate them.
 """

@@ -1,4 +1,4 @@
-"""Judging whether the servers are who the cluster file says they are, and have its addresses. Pure."""
+"""Check that the servers' identities and addresses match the cluster file. All functions are pure."""
 
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface
@@ -11,7 +11,7 @@ from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
 
 Identities = Mapping[str, Identity]
 TRIED_ARCHITECTURE = "amd64"
-# What a clone has of its original: the field, its name, and how it gets its own.
+# The identity fields that a clone shares with its original: field, display name, and how to regenerate the value.
 _CLONED = (
     ("machine_id", "machine-id", "rm /etc/machine-id && systemd-machine-id-setup, and reboot"),
     ("host_key", "SSH host key", "rm /etc/ssh/ssh_host_* && ssh-keygen -A, and accept the new key here"),
@@ -21,98 +21,129 @@ NO_ARP = "have the provider move it (announce), or leave vip out and use a load 
 
 
 def outer_address(spec: Spec, host: Host) -> str:
-    """Return the address at which other hosts reach one before it is set up."""
+    """Return the address at which other hosts reach ``host`` before it is set up."""
     return host.public if spec.wireguard else host.address
 
 
 def clones(identities: Identities) -> Iterator[Obstacle]:
-    """Judge new hosts that are the same machine as another one, or its clone."""
-    for (one, first), (other, second) in combinations(sorted(identities.items()), 2):
+    """Check for hosts that are the same machine, and for new hosts that are clones of another."""
+    for (host, first), (other_host, second) in combinations(sorted(identities.items()), 2):
         if first.instance == second.instance:
             remedy = "correct their addresses in the cluster file: each host needs a server of its own"
-            yield Obstacle(Check.IDENTITY, (one, other), "these are names for one machine", remedy, refuses=True)
+            yield Obstacle(
+                Check.IDENTITY, (host, other_host), "these are names for one machine", remedy, refuses=True
+            )
         elif not (first.vault and second.vault):
             for field, name, remedy in _CLONED:
                 if getattr(first, field) and getattr(first, field) == getattr(second, field):
-                    what = f"they have the same {name}, as clones do"
-                    yield Obstacle(Check.IDENTITY, (one, other), what, f"on all but one: {remedy}", refuses=False)
+                    problem = f"they have the same {name}, as clones do"
+                    yield Obstacle(
+                        Check.IDENTITY, (host, other_host), problem, f"on all but one: {remedy}", refuses=False
+                    )
 
 
 def architectures(identities: Identities) -> Iterator[Obstacle]:
-    """Judge the processors: a release is built once for all hosts, and replicas copy files as they are."""
-    hosts = grouped((each.architecture, host) for host, each in sorted(identities.items()))
+    """Check the CPU architectures: a release is built once for all hosts, and replicas copy files byte for byte."""
+    hosts = grouped((identity.architecture, host) for host, identity in sorted(identities.items()))
     if len(hosts) > 1:
-        what = "their architectures differ: " + "; ".join(
-            f"{kind} on {', '.join(own)}" for kind, own in hosts.items()
+        problem = "their architectures differ: " + "; ".join(
+            f"{architecture} on {', '.join(names)}" for architecture, names in hosts.items()
         )
-        yield Obstacle(Check.ARCHITECTURE, tuple(identities), what, "use servers of one architecture", refuses=True)
+        yield Obstacle(
+            Check.ARCHITECTURE, tuple(identities), problem, "use servers of one architecture", refuses=True
+        )
         return
-    for host, each in identities.items():
-        if each.architecture != TRIED_ARCHITECTURE and not each.vault:
-            what = f"Holdfast has never been tried on {each.architecture}"
-            yield warning(Check.ARCHITECTURE, host, what, f"use {TRIED_ARCHITECTURE}, or run holdfast prove first")
+    for host, identity in identities.items():
+        if identity.architecture != TRIED_ARCHITECTURE and not identity.vault:
+            problem = f"Holdfast has never been tried on {identity.architecture}"
+            yield warning(Check.ARCHITECTURE, host, problem, f"use {TRIED_ARCHITECTURE}, or run holdfast prove first")
 
 
 def own_addresses(spec: Spec, host: Host, identities: Identities, facts: Facts) -> Iterator[Obstacle]:
-    """Judge whether a host has its address, and no other host its public one."""
-    own = identities[host.name]
-    if not spec.wireguard and not own.card_of(host.address):
-        has = [each for card in own.cards for each in card.addresses if not IPv4Interface(each).is_loopback]
-        what = f"no interface has its address {host.address}; it has {', '.join(has) or 'none'}"
+    """Check that a host has its address, and that no other host has its public address."""
+    identity = identities[host.name]
+    if not spec.wireguard and not identity.card_of(host.address):
+        addresses = [
+            address
+            for interface in identity.cards
+            for address in interface.addresses
+            if not IPv4Interface(address).is_loopback
+        ]
+        problem = f"no interface has its address {host.address}; it has {', '.join(addresses) or 'none'}"
         remedy = (
             "bring that interface up, or correct address; one that the provider maps to it (NAT) belongs in public"
         )
-        yield refusal(Check.ADDRESS, host.name, what, remedy)
+        yield refusal(Check.ADDRESS, host.name, problem, remedy)
     elif macs := facts.claimed.get(host.address):
-        what = f"another machine ({macs[0]}) also answers for its address {host.address}"
-        yield warning(Check.ADDRESS, host.name, what, "unless that is a router with proxy ARP, renumber one of them")
-    for name, other in identities.items():
-        if host.public and other.card_of(host.public) and other.instance != own.instance:
-            what = f"its public address {host.public} belongs to {name}"
-            yield refusal(Check.ADDRESS, host.name, what, "correct public in the cluster file")
-    for card in own.cards if spec.wireguard else ():
-        if any(IPv4Interface(each).network.overlaps(spec.network) for each in card.addresses):
-            what = f"the network of {card.name} overlaps {spec.network}, that of the tunnel"
-            yield warning(Check.ADDRESS, host.name, what, "choose another network in the cluster file")
+        problem = f"another machine ({macs[0]}) also answers for its address {host.address}"
+        yield warning(
+            Check.ADDRESS, host.name, problem, "unless that is a router with proxy ARP, renumber one of them"
+        )
+    for name, other_identity in identities.items():
+        if host.public and other_identity.card_of(host.public) and other_identity.instance != identity.instance:
+            problem = f"its public address {host.public} belongs to {name}"
+            yield refusal(Check.ADDRESS, host.name, problem, "correct public in the cluster file")
+    for interface in identity.cards if spec.wireguard else ():
+        if any(IPv4Interface(address).network.overlaps(spec.network) for address in interface.addresses):
+            problem = f"the network of {interface.name} overlaps {spec.network}, that of the tunnel"
+            yield warning(Check.ADDRESS, host.name, problem, "choose another network in the cluster file")
 
 
 def card_towards(identity: Identity, address: str) -> Card | None:
-    """Return the interface on whose link an address lies, so that neighbours there ask for it by ARP."""
-    networks = ((card, IPv4Interface(each).network) for card in identity.cards for each in card.addresses)
-    return next((card for card, own in networks if own.prefixlen < 32 and IPv4Address(address) in own), None)
+    """Return the interface whose subnet contains ``address``, where neighbours resolve the address by ARP."""
+    networks = (
+        (interface, IPv4Interface(cidr).network) for interface in identity.cards for cidr in interface.addresses
+    )
+    return next(
+        (interface for interface, subnet in networks if subnet.prefixlen < 32 and IPv4Address(address) in subnet),
+        None,
+    )
 
 
 def vip_fits(site: Spec, host: str, identity: Identity) -> Iterator[Obstacle]:
-    """Judge whether the floating address can be taken over by an edge host."""
+    """Check that an edge host can take over the floating address."""
     entry = site.entry
-    if entry.vip and entry.interface and entry.interface not in (names := [each.name for each in identity.cards]):
-        what = f"it has no interface {entry.interface} that is up, only {', '.join(names)}"
-        yield refusal(Check.VIP, host, what, "correct interface in the edge layer, or leave it out")
+    if (
+        entry.vip
+        and entry.interface
+        and entry.interface not in (names := [interface.name for interface in identity.cards])
+    ):
+        problem = f"it has no interface {entry.interface} that is up, only {', '.join(names)}"
+        yield refusal(Check.VIP, host, problem, "correct interface in the edge layer, or leave it out")
     elif entry.vip and not entry.moved_by_provider and not card_towards(identity, entry.vip):
-        what = f"the floating address {entry.vip} is in none of its subnets, so no neighbour will ask it by ARP"
-        # An address from elsewhere may be routed to the link, or to the only edge host.
-        hopeless = IPv4Address(entry.vip) in site.network and len(site.hosts_of("edge")) > 1
-        yield (refusal if hopeless else warning)(Check.VIP, host, what, NO_ARP)
+        problem = f"the floating address {entry.vip} is in none of its subnets, so no neighbour will ask it by ARP"
+        # An address outside the cluster's network may be routed to the link, or to the only edge host.
+        cannot_work = IPv4Address(entry.vip) in site.network and len(site.hosts_of("edge")) > 1
+        yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP)
 
 
 def vip_is_free(site: Spec, host: str, identity: Identity, facts: Facts) -> Iterator[Obstacle]:
-    """Judge the floating address of a cluster that does not run yet: nobody may have it."""
+    """Check that the floating address of a cluster that is not running yet is unused."""
     vip, routed = site.entry.vip or "", site.entry.moved_by_provider
-    if card := identity.card_of(vip):
-        what = f"the floating address {vip} is already set on {card.name}"
+    if interface := identity.card_of(vip):
+        problem = f"the floating address {vip} is already set on {interface.name}"
         remedy = "take it out of the server's network settings: Holdfast sets it on one host at a time"
-        yield (warning if routed else refusal)(Check.VIP, host, what, remedy)
+        yield (warning if routed else refusal)(Check.VIP, host, problem, remedy)
     elif not routed and (macs := facts.claimed.get(vip)):
-        what = f"the floating address {vip} is in use by {macs[0]}"
-        yield refusal(Check.VIP, host, what, "choose a free address for vip, outside the range of DHCP")
+        problem = f"the floating address {vip} is in use by {macs[0]}"
+        yield refusal(Check.VIP, host, problem, "choose a free address for vip, outside the range of DHCP")
 
 
 def domains(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
-    """Judge whether the names that were resolved lead to the cluster."""
-    ours = {*(site.entry.vip for site in spec.by_site), *(each.external_address for each in spec.hosts)}
-    # Behind a router of the user's own, the file does not know the public address.
-    knows_them = any(IPv4Address(each).is_global for each in ours if each) and not spec.entry.balanced
+    """Check that the resolved domains point to the cluster."""
+    cluster_addresses = {
+        *(site.entry.vip for site in spec.by_site),
+        *(cluster_host.external_address for cluster_host in spec.hosts),
+    }
+    # Behind the user's own router, the public address is not in the cluster file.
+    has_public_address = (
+        any(IPv4Address(address).is_global for address in cluster_addresses if address) and not spec.entry.balanced
+    )
     for name, addresses in (facts.resolved or {}).items():
-        if name in spec.domains and (not addresses or (knows_them and ours.isdisjoint(addresses))):
-            what = f"{name} points to {', '.join(addresses) or 'nothing'}, not to this cluster"
-            yield warning(Check.DNS, host, what, "set its A record: visitors and the certificate authority need it")
+        if name in spec.domains and (
+            not addresses or (has_public_address and cluster_addresses.isdisjoint(addresses))
+        ):
+            problem = f"{name} points to {', '.join(addresses) or 'nothing'}, not to this cluster"
+            yield warning(
+                Check.DNS, host, problem, "set its A record: visitors and the certificate authority need it"
+            )

@@ -1,4 +1,4 @@
-"""Asking the servers for a preflight: each by itself, and all for their ways to each other."""
+"""Run a preflight: collect the facts of each server, and test the network paths between them."""
 
 import asyncio
 import secrets
@@ -24,59 +24,61 @@ from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, merge
 from holdfast.wire.base import Wire, WireError
 
 T = TypeVar("T")
-# Only a server that hangs takes so long: the limits of its own commands end sooner.
+# Only a hung server takes this long: the timeouts of its own commands expire sooner.
 TIMEOUT_S = 900.0
-# From the operator's computer, which may be far away, or kept out on purpose: that must not cost much time.
+# The operator's computer may be far away or blocked on purpose, so its attempts must not take long.
 VISITS, VISIT_TIMEOUT_S = 2, 1.5
 
 
-async def examine(design: Design, fleet: Fleet, vault: str, first: bool, spared: tuple[str, ...] = ()) -> Preflight:
-    """Examine the hosts that are not set up yet. It changes nothing, and leaves nothing behind.
+async def examine(
+    design: Design, fleet: Fleet, vault: str, is_first_apply: bool, spared: tuple[str, ...] = ()
+) -> Preflight:
+    """Examine the hosts that are not set up yet, without changing them or leaving anything behind.
 
-    ``vault``: the id of the cluster's vault. ``first``: no host that the cluster has had can hold its address.
-    ``spared``: addresses that this computer must not visit.
+    ``vault`` is the ID of the cluster's vault. ``first`` means that no earlier host of the cluster can be holding
+    its floating address. ``spared`` lists addresses that this computer must not connect to.
     """
-    return await _Examination(design, fleet, spared).run(vault, first)
+    return await _Examination(design, fleet, spared).run(vault, is_first_apply)
 
 
 def inspection(design: Design, host: str) -> Inspection:
-    """Return what a new host is asked."""
-    spec, own = design.spec, design.spec.host(host)
+    """Return the request for the facts of a new host."""
+    spec, host_spec = design.spec, design.spec.host(host)
     parts = (part for member in design.on(host) for part in design.parts[member] if isinstance(part, Package))
-    data = (Path(folder) for member in design.on(host) for folder in data_of(design, member))
+    data_folders = (Path(folder) for member in design.on(host) for folder in data_of(design, member))
     return Inspection(
         packages=tuple(sorted({part.name for part in parts if not part.physical_only})),
         paths=tuple(machine.ROOM),
         public=tuple(machine.PUBLIC),
         time_servers=spec.time_servers,
-        addresses=tuple(filter(None, (own.address, spec.at(own.site).entry.vip))),
+        addresses=tuple(filter(None, (host_spec.address, spec.at(host_spec.site).entry.vip))),
         names=tuple(name for name in spec.domains if spec.entry.acme and not is_wildcard(name)),
-        # An engine's whole folder, such as /var/lib/etcd: another cluster had another name in it.
-        data=tuple(sorted({str(Path(*each.parts[:4])) for each in data})),
+        # Check an engine's whole folder, such as /var/lib/etcd: another cluster would use another subfolder.
+        data=tuple(sorted({str(Path(*folder.parts[:4])) for folder in data_folders})),
         **claims(design, host),
     )
 
 
 def judge_hosts(
-    design: Design, identities: Mapping[str, Identity], facts: Mapping[str, Facts], first: bool
+    design: Design, identities: Mapping[str, Identity], facts: Mapping[str, Facts], is_first_apply: bool
 ) -> Iterator[Obstacle]:
-    """Yield what is wrong with new hosts, by what they and the others say of themselves. Pure."""
+    """Yield the problems of new hosts, given their facts and the identities of all hosts. Pure."""
     yield from addresses.clones(identities)
     yield from addresses.architectures(identities)
     for site in design.spec.by_site:
         yield from network.mtus(site, identities)
-        for host in (each for each in site.hosts if each.name in facts):
+        for host in (site_host for site_host in site.hosts if site_host.name in facts):
             name = host.name
             yield from machine.judge(design, name, facts[name])
             yield from addresses.own_addresses(site, host, identities, facts[name])
             yield from addresses.domains(design.spec, name, facts[name])
             yield from addresses.vip_fits(site, name, identities[name]) if name in site.hosts_of("edge") else ()
-            yield from addresses.vip_is_free(site, name, identities[name], facts[name]) if first else ()
+            yield from addresses.vip_is_free(site, name, identities[name], facts[name]) if is_first_apply else ()
 
 
 @dataclass
 class _Examination:
-    """One preflight under way. A host that cannot answer a question is noted, and left out of those that need it."""
+    """A preflight in progress. A host that fails a request gets a warning, and is skipped by dependent checks."""
 
     design: Design
     fleet: Fleet
@@ -84,104 +86,121 @@ class _Examination:
     found: list[Obstacle] = field(default_factory=list)
     token: str = field(default_factory=lambda: secrets.token_hex(8))
 
-    async def run(self, vault: str, first: bool) -> Preflight:
-        for host, why in self.fleet.unreachable.items():
-            self.found.append(refusal(Check.LOGIN, host, why, "check its address, the firewalls, and your SSH key"))
+    async def run(self, vault: str, is_first_apply: bool) -> Preflight:
+        for host, reason in self.fleet.unreachable.items():
+            self.found.append(
+                refusal(Check.LOGIN, host, reason, "check its address, the firewalls, and your SSH key")
+            )
         greetings = await self._each(self.fleet.wires, lambda _, wire: system.greet(wire))
-        unusable = {host: found for host, each in greetings.items() if (found := system.unusable(host, each))}
+        unusable = {
+            host: obstacle for host, greeting in greetings.items() if (obstacle := system.unusable(host, greeting))
+        }
         self.found += unusable.values()
         identities = await self._each(greetings.keys() - unusable, lambda _, wire: _ask(wire, "identity", Identity))
-        new = [host for host, each in identities.items() if not each.vault]
-        for host in (host for host, each in identities.items() if each.vault not in ("", vault)):
+        new_hosts = [host for host, identity in identities.items() if not identity.vault]
+        for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
             remedy = (
                 "if it is yours, holdfast join gets its secrets; else correct the address, or reinstall the server"
             )
             self.found.append(refusal(Check.IDENTITY, host, "it belongs to a cluster with other secrets", remedy))
-        if new:
-            self.found += [each for host in new for each in system.clock_offset(host, greetings[host])]
-            facts = await self._each(new, self._facts)
-            self.found += judge_hosts(self.design, identities, facts, first and len(new) == len(identities))
-            # After the facts: their ports would seem taken, and apt's work would count as delay.
-            await self._try_network(identities, new)
-        set_up = identities.keys() - new
+        if new_hosts:
+            self.found += [obstacle for host in new_hosts for obstacle in system.clock_offset(host, greetings[host])]
+            facts = await self._each(new_hosts, self._facts)
+            self.found += judge_hosts(
+                self.design, identities, facts, is_first_apply and len(new_hosts) == len(identities)
+            )
+            # Run this after the facts: otherwise the test's ports would seem taken, and apt's load would add delay.
+            await self._try_network(identities, new_hosts)
+        set_up = identities.keys() - new_hosts
         examined = {*self.fleet.wires, *self.fleet.unreachable} - set_up
         return Preflight(tuple(sorted(examined)), tuple(sorted(set_up)), merged(self.found))
 
     async def _facts(self, host: str, wire: Wire) -> Facts:
         return await _ask(wire, "facts", Facts, inspection=records.dump(inspection(self.design, host)))
 
-    async def _try_network(self, identities: Mapping[str, Identity], new: list[str]) -> None:
-        """Only new hosts listen: the firewall of the others does not know them yet, and their ports are in use."""
+    async def _try_network(self, identities: Mapping[str, Identity], new_hosts: list[str]) -> None:
+        """Test the paths to new hosts only: on the others, the firewall still blocks them and the ports are taken."""
         spec = self.design.spec
-        placed = [host for host in identities if _has_address(spec, host, identities)]
-        listeners = [host for host in new if host in placed]
-        # The fence against a dead leader stands until its successor at that address is a replica.
-        ways = [
+        addressable = [host for host in identities if _has_address(spec, host, identities)]
+        listeners = [host for host in new_hosts if host in addressable]
+        # Skip fenced ports: a dead leader stays fenced until its successor at that address is a replica.
+        paths = [
             (source, target)
-            for source, target in network.ways(self.design, placed, listeners)
+            for source, target in network.ways(self.design, addressable, listeners)
             if f"{target.address}:{target.port}" not in identities[source].fenced
         ]
         public = network.public_targets(self.design, listeners)
-        wanted = {*public, *(target for _, target in ways)}
-        # Running engines call a host that is being replaced. A failed TLS handshake costs GlusterFS a good brick too.
-        hidden = {each.port for each in wanted} - {each.port for each in public} if identities.keys() - new else ()
-        over = asyncio.Event()
+        all_targets = {*public, *(target for _, target in paths)}
+        # Running engines connect to a host being replaced. A failed TLS handshake costs GlusterFS a good brick too.
+        hidden_ports = (
+            {target.port for target in all_targets} - {target.port for target in public}
+            if identities.keys() - new_hosts
+            else ()
+        )
+        finished = asyncio.Event()
         async with AsyncExitStack() as stack:
             echoes = {
-                host: _Echoes(self._listen(host, wanted, hidden, over, stack))
-                for host in {each.host for each in wanted}
+                host: _Echoes(self._listen(host, all_targets, hidden_ports, finished, stack))
+                for host in {target.host for target in all_targets}
             }
-            stack.callback(over.set)
+            stack.callback(finished.set)
             ready = await self._each(echoes, lambda host, _: echoes[host].ready())
-            listening = {each for each in wanted if [each.protocol, each.port] in ready.get(each.host, ())}
-            vips = _vips_to_try(spec, {host: identities[host] for host in placed})
-            slowness = max(each.slowness for each in identities.values())
+            listening = {
+                target for target in all_targets if [target.protocol, target.port] in ready.get(target.host, ())
+            }
+            vips = _vips_to_try(spec, {host: identities[host] for host in addressable})
+            slowness = max(identity.slowness for identity in identities.values())
 
             async def reach(host: str, wire: Wire) -> Reach:
-                targets = [target for source, target in ways if source == host and target in listening]
-                asked = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
-                return await _ask(wire, "reach", Reach, slowness=slowness, **asked)
+                targets = [target for source, target in paths if source == host and target in listening]
+                request = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
+                return await _ask(wire, "reach", Reach, slowness=slowness, **request)
 
-            visitor = Prober(self.token.encode(), VISIT_TIMEOUT_S * slowness, VISITS)
-            outside = visitor.echoes(
-                [each for each in public if each in listening and each.address not in self.spared]
+            prober = Prober(self.token.encode(), VISIT_TIMEOUT_S * slowness, VISITS)
+            public_probe = prober.echoes(
+                [target for target in public if target in listening and target.address not in self.spared]
             )
-            reaches, visited = await asyncio.gather(self._each(placed, reach), outside)
-            over.set()
-            heard = await self._each(ready, lambda host, _: echoes[host].heard())
-        self.found += judge_network(spec, identities, reaches, visited)
+            reaches, public_echoes = await asyncio.gather(self._each(addressable, reach), public_probe)
+            finished.set()
+            seen_sources = await self._each(ready, lambda host, _: echoes[host].heard())
+        self.found += judge_network(spec, identities, reaches, public_echoes)
         for vip in set(vips.values()):
-            senders = {host: each for host, each in reaches.items() if vips.get(host) == vip}
-            self.found += network.filtered(vip, senders, heard)
+            senders = {host: host_reach for host, host_reach in reaches.items() if vips.get(host) == vip}
+            self.found += network.filtered(vip, senders, seen_sources)
 
     def _listen(
-        self, host: str, wanted: Iterable[Target], hidden: Iterable[int], over: asyncio.Event, stack: AsyncExitStack
+        self,
+        host: str,
+        all_targets: Iterable[Target],
+        hidden_ports: Iterable[int],
+        finished: asyncio.Event,
+        stack: AsyncExitStack,
     ) -> AsyncIterator[Data]:
-        ports = sorted({(each.protocol, each.port) for each in wanted if each.host == host})
-        request = {"host": host, "token": self.token, "ports": ports, "hidden": sorted(hidden)}
-        events = agent.events(self.fleet.wires[host], "echo", request, _until(over))
+        ports = sorted({(target.protocol, target.port) for target in all_targets if target.host == host})
+        request = {"host": host, "token": self.token, "ports": ports, "hidden": sorted(hidden_ports)}
+        events = agent.events(self.fleet.wires[host], "echo", request, _until(finished))
         stack.push_async_exit(aclosing(events))
         return events
 
     async def _each(self, hosts: Iterable[str], work: Callable[[str, Wire], Awaitable[T]]) -> dict[str, T]:
-        async def limited(host: str, wire: Wire) -> T:
+        async def run_with_timeout(host: str, wire: Wire) -> T:
             try:
                 return await asyncio.wait_for(work(host, wire), TIMEOUT_S)
             except TimeoutError:
                 raise WireError(f"no answer within {TIMEOUT_S:g} s") from None
 
         answers, failures = await each_host(
-            Fleet({host: self.fleet.wires[host] for host in sorted(hosts)}, {}), limited
+            Fleet({host: self.fleet.wires[host] for host in sorted(hosts)}, {}), run_with_timeout
         )
-        for host, why in failures.items():
-            what = f"it could not be examined to the end: {why}"
-            self.found.append(warning(Check.UNCHECKED, host, what, "run holdfast preflight again"))
+        for host, reason in failures.items():
+            problem = f"it could not be examined to the end: {reason}"
+            self.found.append(warning(Check.UNCHECKED, host, problem, "run holdfast preflight again"))
         return answers
 
 
 @dataclass(frozen=True, slots=True)
 class _Echoes:
-    """The two events of a host that listens; see `onhost.echo`."""
+    """The two events of a listening host: its open ports, then the source addresses it saw; see `onhost.echo`."""
 
     events: AsyncIterator[Data]
 
@@ -196,45 +215,45 @@ def judge_network(
     spec: Spec,
     identities: Mapping[str, Identity],
     reaches: Mapping[str, Reach],
-    visited: Iterable[tuple[Target, Echo]],
+    public_echoes: Iterable[tuple[Target, Echo]],
 ) -> Iterator[Obstacle]:
-    """Yield what is wrong with the ways between hosts, and from the operator's computer to them. Pure."""
+    """Yield the problems of the paths between hosts, and from the operator's computer to them. Pure."""
     yield from network.closed(reaches)
     yield from network.black_holes(spec, reaches)
     yield from network.losses(reaches)
     yield from network.delays(spec, reaches)
-    yield from network.visitors(identities, visited)
+    yield from network.visitors(identities, public_echoes)
     for source, reach in reaches.items():
         yield from network.wrong_addresses(spec, source, reach)
 
 
 def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:
-    """Whether a host's ways are worth trying: it has its address, and is no second name of another one."""
-    own = identities[host]
-    is_first = host == min(name for name, each in identities.items() if each.instance == own.instance)
-    return is_first and (spec.wireguard or own.card_of(spec.host(host).address) is not None)
+    """Return whether a host's paths are worth testing: it has its address, and is not an alias of another host."""
+    identity = identities[host]
+    is_first = host == min(name for name, other in identities.items() if other.instance == identity.instance)
+    return is_first and (spec.wireguard or identity.card_of(spec.host(host).address) is not None)
 
 
 def _vips_to_try(spec: Spec, identities: Mapping[str, Identity]) -> dict[str, str]:
-    """Return the floating address of each edge host that would send from it on the link of the hosts.
+    """Return the floating address of each edge host that would send from it on the link between the hosts.
 
-    Only where all are new: neighbours drop what claims to come from an address that they hold themselves.
+    The result is empty unless all hosts are new: a neighbour drops packets from an address that it holds itself.
     """
     return {
         host: vip
         for site in spec.by_site
         if (vip := site.entry.vip) and not site.entry.moved_by_provider and not spec.wireguard
-        if not any(each.vault or each.card_of(vip) for each in identities.values())
+        if not any(identity.vault or identity.card_of(vip) for identity in identities.values())
         for host in site.hosts_of("edge")
         if host in identities
         if addresses.card_towards(identities[host], vip) == identities[host].card_of(site.host(host).address)
     }
 
 
-async def _ask(wire: Wire, ask: str, kind: type[T], **request: object) -> T:
-    return records.load(kind, (await agent.ask(wire, ask, request))[ask])
+async def _ask(wire: Wire, module: str, record_type: type[T], **request: object) -> T:
+    return records.load(record_type, (await agent.ask(wire, module, request))[module])
 
 
-async def _until(over: asyncio.Event) -> AsyncIterator[bytes]:
-    await over.wait()
+async def _until(finished: asyncio.Event) -> AsyncIterator[bytes]:
+    await finished.wait()
     yield b"\n"

@@ -1,4 +1,4 @@
-"""What a preflight finds."""
+"""The findings of a preflight."""
 
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, replace
@@ -9,7 +9,7 @@ from holdfast.model.grouping import grouped
 
 
 class Check(StrEnum):
-    """What a finding is about. Programs go by this, never by its text."""
+    """The subject of a finding. Programs rely on this value, never on the finding's text."""
 
     LOGIN = auto()
     SYSTEM = auto()
@@ -38,7 +38,7 @@ class Check(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:
-    """Something that is wrong with some hosts, and what to do. ``refuses``: no apply begins; else it is a warning."""
+    """A problem (``what``) on some hosts, with its remedy. ``refuses`` blocks an apply; otherwise it is a warning."""
 
     check: Check
     hosts: tuple[str, ...]
@@ -47,26 +47,32 @@ class Obstacle:
     refuses: bool
 
 
-def refusal(check: Check, host: str, what: str, remedy: str) -> Obstacle:
-    """Return what is certain to break the apply or the cluster. A time that was measured never is."""
-    return Obstacle(check, (host,), what, remedy, refuses=True)
+def refusal(check: Check, host: str, problem: str, remedy: str) -> Obstacle:
+    """Return an obstacle that is certain to break the apply or the cluster. Never use it for a measured duration."""
+    return Obstacle(check, (host,), problem, remedy, refuses=True)
 
 
-def warning(check: Check, host: str, what: str, remedy: str) -> Obstacle:
-    """Return what may do harm, or may have been meant."""
-    return Obstacle(check, (host,), what, remedy, refuses=False)
+def warning(check: Check, host: str, problem: str, remedy: str) -> Obstacle:
+    """Return an obstacle that may do harm, but may also be intentional."""
+    return Obstacle(check, (host,), problem, remedy, refuses=False)
 
 
 def merged(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
-    """Return each obstacle once, with all hosts that have it; refusals first, and causes before their effects."""
-    same = grouped((replace(each, hosts=()), host) for each in obstacles for host in each.hosts)
-    found = (replace(each, hosts=tuple(sorted(set(hosts)))) for each, hosts in same.items())
-    return tuple(sorted(found, key=lambda each: (not each.refuses, list(Check).index(each.check), each.hosts)))
+    """Merge equal obstacles of different hosts; sort refusals first, and causes before their effects."""
+    hosts_by_obstacle = grouped(
+        (replace(obstacle, hosts=()), host) for obstacle in obstacles for host in obstacle.hosts
+    )
+    combined = (replace(obstacle, hosts=tuple(sorted(set(hosts)))) for obstacle, hosts in hosts_by_obstacle.items())
+    return tuple(
+        sorted(
+            combined, key=lambda obstacle: (not obstacle.refuses, list(Check).index(obstacle.check), obstacle.hosts)
+        )
+    )
 
 
 @dataclass(frozen=True, slots=True)
 class Preflight:
-    """The result. ``examined``: the hosts that are new. ``set_up``: those that were left alone."""
+    """The result of a preflight. ``examined`` lists the new hosts, ``set_up`` those that were skipped."""
 
     examined: tuple[str, ...]
     set_up: tuple[str, ...]
@@ -74,8 +80,8 @@ class Preflight:
 
     @property
     def refuses(self) -> bool:
-        """Whether something has to be mended before an apply."""
-        return any(each.refuses for each in self.obstacles)
+        """Whether an obstacle must be fixed before an apply."""
+        return any(obstacle.refuses for obstacle in self.obstacles)
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as stable JSON data (``schema_version`` 1)."""

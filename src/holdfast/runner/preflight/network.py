@@ -1,4 +1,4 @@
-"""Which ways between hosts a design needs, and judging what came of trying them. Pure."""
+"""List the network paths that a design needs, and evaluate the results of testing them. All functions are pure."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -12,125 +12,140 @@ from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
 
 # Within a site every commit waits for a round trip; between sites only a switch does.
 ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
-# A late answer or two are usual on a busy machine.
+# One or two late replies are normal on a busy machine.
 LOST_WARN = 3
 _FIREWALLS = "in the provider's firewall and on the servers"
 Way = tuple[str, Target]
 
 
 def ways(design: Design, sources: Collection[str], targets: Collection[str]) -> tuple[Way, ...]:
-    """Return who has to reach what, among some hosts. With a tunnel, only its own port can be tried yet."""
+    """Return the required paths from ``sources`` to ``targets``. With a tunnel, only its own port can be tested."""
     spec = design.spec
     flows = (flow for flow in design.flows if flow.target in targets and flow.source in sources)
-    found = {
+    paths = {
         (flow.source, Target(flow.target, outer_address(spec, spec.host(flow.target)), flow.protocol, flow.port))
         for flow in flows
         if not spec.wireguard or flow.outside
     }
     names = sorted(sources)
-    vrrp = {(source, target.host) for source, target in found if target.protocol == "vrrp"}
-    # VRRP has no ports, so a stateful firewall would take the packets of one side for answers to the other's.
-    second = {pair for pair in vrrp if pair[::-1] in vrrp and not _begins(*map(names.index, pair))}
-    return tuple(sorted(way for way in found if way[1].protocol != "vrrp" or (way[0], way[1].host) not in second))
+    vrrp_pairs = {(source, target.host) for source, target in paths if target.protocol == "vrrp"}
+    # Test VRRP one way only: it has no ports, so a stateful firewall would take the reverse packets for replies.
+    reverse_pairs = {pair for pair in vrrp_pairs if pair[::-1] in vrrp_pairs and not _begins(*map(names.index, pair))}
+    return tuple(
+        sorted(path for path in paths if path[1].protocol != "vrrp" or (path[0], path[1].host) not in reverse_pairs)
+    )
 
 
-def _begins(one: int, other: int) -> bool:
-    """Choose one of two, in such a way that each of three or more hosts is asked by some other."""
-    return (one < other) == bool((other - one) % 2)
+def _begins(source_index: int, target_index: int) -> bool:
+    """Return whether the source tests this pair, chosen so that each of three or more hosts is a target."""
+    return (source_index < target_index) == bool((target_index - source_index) % 2)
 
 
 def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]:
-    """Return the ports that are for visitors, on those hosts that the operator should reach as a visitor does."""
+    """Return the public ports of those ``hosts`` that the operator should be able to reach like a visitor."""
     spec = design.spec
     flows = (flow for flow in design.flows if flow.target in hosts and not flow.source and flow.protocol == "tcp")
     offered = ((spec.host(flow.target), flow.port) for flow in flows if flow.port != spec.ssh.port)
-    found = {
+    targets = {
         Target(host.name, host.external_address, "tcp", port)
         for host, port in offered
         if not spec.entry.balanced and (host.public or not (host.ssh or spec.ssh.jump))
     }
-    return tuple(sorted(found))
+    return tuple(sorted(targets))
 
 
 def named(targets: Iterable[Target]) -> str:
-    """Return ports as a firewall's form asks for them: ``TCP 2379, 2380 and UDP 51820``."""
-    ports = grouped((each.protocol.upper(), str(each.port)) for each in sorted(set(targets)))
-    return " and ".join(f"{protocol} {', '.join(own)}" for protocol, own in ports.items())
+    """Format ports for entry into a firewall's form: ``TCP 2379, 2380 and UDP 51820``."""
+    ports = grouped((target.protocol.upper(), str(target.port)) for target in sorted(set(targets)))
+    return " and ".join(f"{protocol} {', '.join(numbers)}" for protocol, numbers in ports.items())
 
 
 def closed(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
-    """Judge the ways on which nothing came back. Sources that fail alike are named together."""
+    """Check for paths that got no reply. Sources with the same failure are reported together."""
     failed = grouped(
         ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
         for source, reach in sorted(reaches.items())
         for target, echo in reach.echoes
         if echo.error
     )
-    alike = grouped(((*key, named(targets)), source) for (source, *key), targets in failed.items())
-    cut = {(source, host) for source, host, *_, is_vrrp in failed if not is_vrrp}
+    sources_by_failure = grouped(((*key, named(targets)), source) for (source, *key), targets in failed.items())
+    blocked = {(source, host) for source, host, *_, is_vrrp in failed if not is_vrrp}
     routed = {(source, route.host) for source, reach in reaches.items() for route in reach.routes}
-    for (host, address, error, is_vrrp, ports), sources in alike.items():
+    for (host, address, error, is_vrrp, ports), sources in sources_by_failure.items():
         if not is_vrrp:
-            what = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
+            problem = f"{', '.join(sources)} cannot reach it at {address} on {ports}: {error}"
             remedy = f"allow that between the hosts, {_FIREWALLS}"
-            hint = "" if all((each, host) in routed for each in sources) else "check subnets and routes, and "
-            yield refusal(Check.REACH, str(host), what, hint + remedy)
-        # Where nothing at all passes, that has been said.
-        elif peers := [each for each in sources if (each, host) not in cut - routed]:
-            what = f"VRRP (IP protocol 112) does not pass between it and {', '.join(peers)}"
+            hint = "" if all((source, host) in routed for source in sources) else "check subnets and routes, and "
+            yield refusal(Check.REACH, str(host), problem, hint + remedy)
+        # A path on which nothing at all passes is already reported by the branch above.
+        elif peers := [source for source in sources if (source, host) not in blocked - routed]:
+            problem = f"VRRP (IP protocol 112) does not pass between it and {', '.join(peers)}"
             remedy = f"allow that protocol {_FIREWALLS}; or leave vip out and use a load balancer"
-            yield refusal(Check.VRRP, str(host), what, remedy)
+            yield refusal(Check.VRRP, str(host), problem, remedy)
 
 
 def wrong_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Obstacle]:
-    """Judge answers from another host than was asked, and packets that arrive under another address."""
-    own = outer_address(spec, spec.host(source))
+    """Check for replies from the wrong host, and for packets that arrive with an unexpected source address."""
+    expected_address = outer_address(spec, spec.host(source))
     for target, echo in reach.echoes:
         if echo.host and echo.host != target.host:
-            what = f"its address {target.address} leads to {echo.host}"
-            yield refusal(Check.ADDRESS, target.host, what, "correct the addresses in the cluster file")
-        elif echo.host and echo.source != own:
-            what = f"its packets arrive from {echo.source}, and the other hosts will expect them from {own}"
-            remedy = f"write that address into the cluster file, or have its routes use {own} (src), without NAT"
-            yield refusal(Check.ADDRESS, source, what, remedy)
+            problem = f"its address {target.address} leads to {echo.host}"
+            yield refusal(Check.ADDRESS, target.host, problem, "correct the addresses in the cluster file")
+        elif echo.host and echo.source != expected_address:
+            problem = (
+                f"its packets arrive from {echo.source}, and the other hosts will expect them from {expected_address}"
+            )
+            remedy = (
+                "write that address into the cluster file, "
+                f"or have its routes use {expected_address} (src), without NAT"
+            )
+            yield refusal(Check.ADDRESS, source, problem, remedy)
 
 
 def black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
-    """Judge the ways on which small packets arrive, and those of full size vanish without a word."""
+    """Check for paths that deliver small packets but silently drop full-size ones."""
     holes = [(source, route) for source, route in _routes(reaches) if route.passes_bytes < route.mtu]
-    for (host, mtu), own in grouped(((route.host, route.mtu), (source, route)) for source, route in holes).items():
-        what = (
-            f"packets of {mtu} bytes from {', '.join(source for source, _ in own)} vanish, so connections would hang"
+    for (host, mtu), host_holes in grouped(
+        ((route.host, route.mtu), (source, route)) for source, route in holes
+    ).items():
+        problem = (
+            f"packets of {mtu} bytes from {', '.join(source for source, _ in host_holes)} vanish, "
+            "so connections would hang"
         )
-        passes = min(route.passes_bytes for _, route in own)
-        remedy = f"set the MTU of the interfaces to that of their network{f': {passes} passes' if passes else ''}"
-        # With loss, large packets may just have had bad luck. A tunnel sends smaller ones than the card could.
-        matters = not spec.wireguard or passes < TUNNEL_PACKET_BYTES
-        certain = matters and any(not route.lost for _, route in own)
-        yield (refusal if certain else warning)(Check.MTU, host, what, remedy)
+        passes_bytes = min(route.passes_bytes for _, route in host_holes)
+        remedy = (
+            "set the MTU of the interfaces to that of their network"
+            f"{f': {passes_bytes} passes' if passes_bytes else ''}"
+        )
+        # On a lossy path, large packets may be lost by chance. A tunnel's packets are smaller than the MTU.
+        matters = not spec.wireguard or passes_bytes < TUNNEL_PACKET_BYTES
+        certain = matters and any(not route.lost for _, route in host_holes)
+        yield (refusal if certain else warning)(Check.MTU, host, problem, remedy)
 
 
 def losses(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
-    """Judge how many tries got no answer between each pair of hosts."""
-    for (one, other), routes in _by_pair(reaches).items():
-        if (lost := sum(each.lost for each in routes)) >= LOST_WARN:
-            what = f"packets get lost: {lost} of {sum(each.sent for each in routes)} tries between {one} and {other}"
+    """Check how many packets were lost between each pair of hosts."""
+    for (host, peer), routes in _by_pair(reaches).items():
+        if (lost := sum(route.lost for route in routes)) >= LOST_WARN:
+            problem = (
+                f"packets get lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
+            )
             remedy = "look at cables, load and rate limits: loss causes needless failovers"
-            yield Obstacle(Check.LOSS, (one, other), what, remedy, refuses=False)
+            yield Obstacle(Check.LOSS, (host, peer), problem, remedy, refuses=False)
 
 
 def delays(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
-    """Judge the round trip of each pair of hosts, by the quicker of its measurements."""
+    """Check the round-trip time between each pair of hosts, using the faster measurement."""
     for pair, routes in _by_pair(reaches).items():
-        took_s = min(each.round_trip_s for each in routes)
-        what = f"a round trip between {' and '.join(pair)} takes {took_s * 1000:.0f} ms"
+        round_trip_s = min(route.round_trip_s for route in routes)
+        problem = f"a round trip between {' and '.join(pair)} takes {round_trip_s * 1000:.0f} ms"
         if len({spec.host(name).site for name in pair}) > 1:
-            if took_s > BETWEEN_SITES_WARN_S:
-                what += ", so the standby will lag"
-                yield Obstacle(Check.DELAY, pair, what, "choose sites that are nearer", refuses=False)
-        elif took_s > ROUND_TRIP_WARN_S:
+            if round_trip_s > BETWEEN_SITES_WARN_S:
+                problem += ", so the standby will lag"
+                yield Obstacle(Check.DELAY, pair, problem, "choose sites that are nearer", refuses=False)
+        elif round_trip_s > ROUND_TRIP_WARN_S:
             remedy = "keep the hosts of a site in one region; distant ones make a second site"
-            yield Obstacle(Check.DELAY, pair, f"{what}, and commits wait for it", remedy, refuses=False)
+            yield Obstacle(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy, refuses=False)
 
 
 def _routes(reaches: Mapping[str, Reach]) -> list[tuple[str, Route]]:
@@ -142,37 +157,48 @@ def _by_pair(reaches: Mapping[str, Reach]) -> dict[tuple[str, ...], list[Route]]
 
 
 def mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Obstacle]:
-    """Judge the MTUs of one site's interfaces. TCP agrees on the smaller one, so trying it does not show this."""
-    cards = (
+    """Check that a site's interfaces share one MTU. TCP negotiates the smaller one, so a test would not show this."""
+    interfaces = (
         (identities[host.name].card_of(host.address), host.name) for host in site.hosts if host.name in identities
     )
-    hosts = grouped((card.mtu, name) for card, name in cards if card)
+    hosts = grouped((interface.mtu, name) for interface, name in interfaces if interface)
     if len(hosts) > 1 and not site.wireguard:
-        what = "their MTUs differ: " + "; ".join(f"{mtu} on {', '.join(own)}" for mtu, own in hosts.items())
-        names = tuple(name for own in hosts.values() for name in own)
-        yield Obstacle(Check.MTU, names, what, "give all the MTU of their network", refuses=False)
+        problem = "their MTUs differ: " + "; ".join(
+            f"{mtu} on {', '.join(host_names)}" for mtu, host_names in hosts.items()
+        )
+        names = tuple(name for host_names in hosts.values() for name in host_names)
+        yield Obstacle(Check.MTU, names, problem, "give all the MTU of their network", refuses=False)
 
 
 def visitors(identities: Mapping[str, Identity], echoes: Iterable[tuple[Target, Echo]]) -> Iterator[Obstacle]:
-    """Judge what the operator's computer found at the public ports. It may be kept out on purpose."""
-    for (host, address), own in grouped(((each.host, each.address), (each, echo)) for each, echo in echoes).items():
-        others = {echo.host for _, echo in own} - {"", host}
-        failed = [each for each, echo in own if echo.error]
+    """Check the public ports as seen from the operator's computer, which may be blocked on purpose."""
+    for (host, address), results in grouped(
+        ((target.host, target.address), (target, echo)) for target, echo in echoes
+    ).items():
+        others = {echo.host for _, echo in results} - {"", host}
+        failed = [target for target, echo in results if echo.error]
         if others:
-            what = f"its address {address} leads to {min(others)}"
-            yield refusal(Check.ADDRESS, host, what, "correct the addresses in the cluster file")
-        elif len(failed) == len(own) and not identities[host].card_of(address):
-            what = f"no interface has the address {address}, and from this computer it does not lead there"
-            yield warning(Check.ADDRESS, host, what, f"correct it, or allow {named(failed)} {_FIREWALLS}")
+            problem = f"its address {address} leads to {min(others)}"
+            yield refusal(Check.ADDRESS, host, problem, "correct the addresses in the cluster file")
+        elif len(failed) == len(results) and not identities[host].card_of(address):
+            problem = f"no interface has the address {address}, and from this computer it does not lead there"
+            yield warning(Check.ADDRESS, host, problem, f"correct it, or allow {named(failed)} {_FIREWALLS}")
         elif failed:
-            what = f"this computer does not reach it on {named(failed)}, so visitors may not either"
-            yield warning(Check.REACH, host, what, f"allow that {_FIREWALLS}")
+            problem = f"this computer does not reach it on {named(failed)}, so visitors may not either"
+            yield warning(Check.REACH, host, problem, f"allow that {_FIREWALLS}")
 
 
-def filtered(vip: str, reaches: Mapping[str, Reach], heard: Mapping[str, Collection[str]]) -> Iterator[Obstacle]:
-    """Judge whether datagrams from the floating address arrived where others did; ``reaches``: of who sent them."""
-    asked = (target for reach in reaches.values() for target, echo in reach.echoes if not echo.error)
-    listening = sorted({target.host for target in asked if target.protocol == "udp" and target.host in heard})
-    if listening and not any(vip in heard[host] for host in listening):
-        what = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
-        yield Obstacle(Check.VIP, tuple(reaches), what, f"allow it for each edge host, {NO_ARP}", refuses=True)
+def filtered(
+    vip: str, reaches: Mapping[str, Reach], seen_sources: Mapping[str, Collection[str]]
+) -> Iterator[Obstacle]:
+    """Check that datagrams from the floating address arrived where ordinary ones did.
+
+    ``reaches`` holds the results of the sending hosts, ``seen_sources`` the source addresses that each listener saw.
+    """
+    reached = (target for reach in reaches.values() for target, echo in reach.echoes if not echo.error)
+    listening = sorted(
+        {target.host for target in reached if target.protocol == "udp" and target.host in seen_sources}
+    )
+    if listening and not any(vip in seen_sources[host] for host in listening):
+        problem = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
+        yield Obstacle(Check.VIP, tuple(reaches), problem, f"allow it for each edge host, {NO_ARP}", refuses=True)

@@ -1,4 +1,4 @@
-"""Whether a server can run Holdfast's requests at all. A shell asks that: its Python may be too old, or missing."""
+"""Check that a server can run Holdfast's requests at all, using a shell because Python may be too old or missing."""
 
 import time
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
 from holdfast.wire.base import Wire, WireError
 
 DEBIAN, SUITE = "13", "trixie"
-# Each with the package that has it.
+# The required programs, each with the package that provides it.
 PROGRAMS = {"python3": "python3", "ip": "iproute2", "apt-get": "apt"}
 SCRIPT = f"""
 echo "now=$(date +%s.%N)"
@@ -25,14 +25,14 @@ echo "python=$(python3 -I -S -c 'import asyncio, json, sys; print(sys.version_in
 """
 TIMEOUT_S = 120.0
 CLOCK_WARN_S = 2.0
-# apt refuses lists from its future, and engines refuse such certificates.
+# apt rejects package lists dated in the future, and engines reject such certificates.
 CLOCK_MAX_S = 3600.0
 _REINSTALL = f"install Debian {DEBIAN} on it: providers offer that when you order or rebuild a server"
 
 
 @dataclass(frozen=True, slots=True)
 class Greeting:
-    """What `SCRIPT` printed, and when by this computer's clock it was started and had ended."""
+    """The output of `SCRIPT`, with the times at which it started and ended by this computer's clock."""
 
     output: Output
     asked_s: float
@@ -40,57 +40,57 @@ class Greeting:
 
     @property
     def values(self) -> dict[str, str]:
-        """What it printed, by key."""
+        """The printed values, by key."""
         return dict(line.split("=", 1) for line in self.output.stdout.splitlines() if "=" in line)
 
 
 async def greet(wire: Wire) -> Greeting:
-    """Ask a server what it is. Raises WireError."""
+    """Run `SCRIPT` on a server to identify its system. Raises WireError."""
     asked_s = time.time()
     return Greeting(await wire.run(("sh", "-c", SCRIPT), timeout_s=TIMEOUT_S), asked_s, time.time())
 
 
 async def explain_failure(host: str, wire: Wire) -> None:
-    """After a request has failed: raise WireError in plain words if no request can work on that server."""
+    """After a failed request, raise WireError with a clear explanation if the server cannot run any request."""
     try:
         greeting = await greet(wire)
     except WireError:
         return
-    # Silence explains nothing that the first failure has not said.
-    if (greeting.output.stdout or greeting.output.stderr) and (found := unusable(host, greeting)):
-        raise WireError(f"{host}: {found.what}; {found.remedy}")
+    # Empty output adds nothing to the original error.
+    if (greeting.output.stdout or greeting.output.stderr) and (obstacle := unusable(host, greeting)):
+        raise WireError(f"{host}: {obstacle.what}; {obstacle.remedy}")
 
 
 def unusable(host: str, greeting: Greeting) -> Obstacle | None:
-    """Return why nothing else can be asked of a server."""
+    """Return the obstacle that prevents all further requests to a server, or None."""
     output, values = greeting.output, greeting.values
     if output.timed_out:
         return warning(Check.UNCHECKED, host, "it is too busy to answer", "run holdfast preflight again")
     if "now" not in values:
-        said = (output.stderr or output.stdout).strip()[-200:]
+        message = (output.stderr or output.stdout).strip()[-200:]
         remedy = "log in as root, or install sudo and allow ssh.user all commands with NOPASSWD"
-        return refusal(Check.LOGIN, host, f"commands cannot be run as root: {said}", remedy)
+        return refusal(Check.LOGIN, host, f"commands cannot be run as root: {message}", remedy)
     if (values.get("id"), values.get("version")) != ("debian", DEBIAN):
-        what = f"it runs {values.get('name') or 'an unknown system'}, and Holdfast needs Debian {DEBIAN}"
-        return refusal(Check.SYSTEM, host, what, _REINSTALL)
+        problem = f"it runs {values.get('name') or 'an unknown system'}, and Holdfast needs Debian {DEBIAN}"
+        return refusal(Check.SYSTEM, host, problem, _REINSTALL)
     if "systemd" not in values:
         return refusal(Check.SYSTEM, host, "it was not started by systemd", _REINSTALL)
     if missing := [package for program, package in PROGRAMS.items() if program not in values]:
         return refusal(Check.SYSTEM, host, f"it lacks {', '.join(missing)}", f"apt-get install {' '.join(missing)}")
     if values.get("python") != "True":
-        what = "its python3 is too old, or lacks the standard library"
-        return refusal(Check.SYSTEM, host, what, "apt-get install python3, and take any other one off root's PATH")
+        problem = "its python3 is too old, or lacks the standard library"
+        return refusal(Check.SYSTEM, host, problem, "apt-get install python3, and take any other one off root's PATH")
     if not output.stdout.startswith("now="):
-        what = f"every command first prints {output.stdout.partition('now=')[0].strip()[:80]!r}"
-        return refusal(Check.LOGIN, host, what, "let ~/.bashrc and ~/.ssh/rc print only in interactive shells")
+        problem = f"every command first prints {output.stdout.partition('now=')[0].strip()[:80]!r}"
+        return refusal(Check.LOGIN, host, problem, "let ~/.bashrc and ~/.ssh/rc print only in interactive shells")
     return None
 
 
 def clock_offset(host: str, greeting: Greeting) -> Iterator[Obstacle]:
-    """Compare a server's clock with this computer's. The time that the question took counts in its favour."""
+    """Compare a server's clock with this computer's, allowing for the duration of the request."""
     now_s = float(greeting.values["now"])
     ahead_s, behind_s = now_s - greeting.answered_s, greeting.asked_s - now_s
-    if (off_s := max(ahead_s, behind_s)) > CLOCK_WARN_S:
-        what = f"its clock is {off_s:.0f} s {'ahead of' if ahead_s > 0 else 'behind'} this computer's"
+    if (offset_s := max(ahead_s, behind_s)) > CLOCK_WARN_S:
+        problem = f"its clock is {offset_s:.0f} s {'ahead of' if ahead_s > 0 else 'behind'} this computer's"
         remedy = "set the one that is wrong: timedatectl set-ntp true, or date --set"
-        yield (refusal if off_s > CLOCK_MAX_S else warning)(Check.CLOCK, host, what, remedy)
+        yield (refusal if offset_s > CLOCK_MAX_S else warning)(Check.CLOCK, host, problem, remedy)
