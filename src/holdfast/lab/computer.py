@@ -1,4 +1,4 @@
-"""This computer: running its commands, locking, and what it lacks for a lab."""
+"""The computer that hosts the lab: running commands, locking, and checking the prerequisites."""
 
 import fcntl
 import os
@@ -16,7 +16,7 @@ LABS = STATE / "labs"
 IMAGES = STATE / "images"
 LOCKS = STATE / "locks"
 
-# Debian package of every program the lab calls.
+# The Debian package of each program that the lab calls.
 PROGRAMS = {
     "systemd-nspawn": "systemd-container",
     "mmdebstrap": "mmdebstrap",
@@ -29,11 +29,11 @@ PROGRAMS = {
     "setsid": "util-linux",
 }
 KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
-# Run a command with a mount table of its own, which ends with it.
+# The prefix that runs a command in a private mount namespace, which ends with the command.
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "private", "--")
 
-# Shell lines for such a mount table: on some computers cgroup v2 is mounted elsewhere, or not at all.
-# A new mount sets options such as nsdelegate for the whole computer, even from there, so it repeats those in force.
+# A shell prelude for such a namespace: on some computers cgroup v2 is mounted elsewhere, or not at all.
+# Even there, a new mount sets options such as nsdelegate system-wide, so the script repeats the current options.
 MOUNT_CGROUPS = """
 set -eu
 if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
@@ -48,16 +48,16 @@ Say = Callable[[str], None]
 
 
 def run(argv: Sequence[str], stdin: str = "") -> str:
-    """Run a host command and return its output. Raises LabError with its complaint when it fails."""
-    done = attempt(argv, stdin)
-    if done.returncode != 0:
-        complaint = (done.stderr or done.stdout).strip() or f"exit code {done.returncode}"
-        raise LabError(f"`{' '.join(argv[:4])}` failed: {complaint}")
-    return done.stdout
+    """Run a host command and return its stdout. Raises LabError with its error output if it fails."""
+    result = attempt(argv, stdin)
+    if result.returncode != 0:
+        error_text = (result.stderr or result.stdout).strip() or f"exit code {result.returncode}"
+        raise LabError(f"`{' '.join(argv[:4])}` failed: {error_text}")
+    return result.stdout
 
 
 def attempt(argv: Sequence[str], stdin: str = "") -> subprocess.CompletedProcess[str]:
-    """Run a host command whose failure is an answer, not an error."""
+    """Run a host command without checking its exit code. Raises LabError if the program is missing."""
     try:
         return subprocess.run(argv, input=stdin, capture_output=True, text=True, env=environment(), check=False)
     except FileNotFoundError:
@@ -65,7 +65,7 @@ def attempt(argv: Sequence[str], stdin: str = "") -> subprocess.CompletedProcess
 
 
 def detach(argv: Sequence[str]) -> None:
-    """Start a process that outlives us and that Ctrl-C on our terminal does not reach."""
+    """Start a process that outlives this one and does not receive Ctrl-C from the terminal."""
     subprocess.run(
         ["setsid", "--fork", *argv],
         stdin=subprocess.DEVNULL,
@@ -78,7 +78,7 @@ def detach(argv: Sequence[str]) -> None:
 
 
 def environment() -> dict[str, str]:
-    """The environment of host commands: sbin is not on every root's PATH, and messages are in English."""
+    """Return the environment for host commands: English messages, and sbin on the PATH, where root may lack it."""
     path = os.environ.get("PATH", "/usr/bin:/bin")
     return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
 
@@ -89,7 +89,7 @@ def module_argv(module: str, *arguments: str) -> tuple[str, ...]:
 
 
 def run_main(main: Callable[[Sequence[str]], str | None]) -> None:
-    """Run such a module: print what ``main`` returns, or exit with its LabError."""
+    """Run the ``main`` of a lab module: print its result, or exit with the message of its LabError."""
     try:
         print(main(sys.argv[1:]) or "", end="")
     except LabError as error:
@@ -97,17 +97,17 @@ def run_main(main: Callable[[Sequence[str]], str | None]) -> None:
 
 
 def program(name: str) -> str | None:
-    """The path of a host program, or None when this computer has none of that name."""
+    """Return the path of a host program, or None if it is not installed."""
     return shutil.which(name, path=environment()["PATH"])
 
 
 def systemd_host() -> bool:
-    """Whether this computer's PID 1 is systemd."""
+    """Return whether this computer's PID 1 is systemd."""
     return Path("/run/systemd/system").is_dir()
 
 
 def lab_obstacle() -> str | None:
-    """Why no lab can be made here, or None when one can."""
+    """Return the reason why this computer cannot run a lab, or None if it can."""
     if os.geteuid() != 0:
         return "a lab needs root: run the same command with sudo"
     missing = sorted({PROGRAMS[name] for name in PROGRAMS if not program(name)})
@@ -122,14 +122,14 @@ def lab_obstacle() -> str | None:
 
 
 def require_lab() -> None:
-    """Raise LabError when no lab can be made here."""
+    """Raise LabError if this computer cannot run a lab."""
     if (obstacle := lab_obstacle()) is not None:
         raise LabError(obstacle)
 
 
 @contextmanager
 def locked(name: str, say: Say) -> Iterator[None]:
-    """Hold the lock `name`; the kernel frees it when this process ends, however it ends."""
+    """Hold the lock `name` during the block. The kernel releases it even if this process is killed."""
     path = LOCKS / name
     descriptor = _take(path, say)
     try:
@@ -140,7 +140,7 @@ def locked(name: str, say: Say) -> Iterator[None]:
 
 
 def held(name: str) -> bool:
-    """Whether a living process holds the lock `name`."""
+    """Return whether a running process holds the lock `name`."""
     try:
         with (LOCKS / name).open() as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -152,7 +152,7 @@ def held(name: str) -> bool:
 
 
 def _take(path: Path, say: Say) -> int:
-    # Closed to others: machines' disks hold secrets, and setuid programs that only the machine may have.
+    # Owner only: the machines' disks hold secrets, and setuid programs that must not be run outside the machine.
     STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(exist_ok=True)
     while True:
@@ -168,7 +168,7 @@ def _take(path: Path, say: Say) -> int:
 
 
 def _still_there(path: Path, descriptor: int) -> bool:
-    """False when the last holder removed the file while we waited for it."""
+    """Return False if the previous holder removed the lock file while this process waited for it."""
     try:
         return path.stat().st_ino == os.fstat(descriptor).st_ino
     except FileNotFoundError:

@@ -1,8 +1,8 @@
-"""A machine's disk: a file system of its own in one file, so that a full disk never fills this computer's.
+"""A machine's disk: a file system in an image file, so that filling it never fills this computer's disk.
 
-It is mounted in the machine's private mount namespace and goes with it; the kernel then gives the loop device back.
-Where that cannot be done the machine lives in a plain directory, its disk cannot be filled, and a power cut
-loses nothing.
+The disk is mounted in the machine's private mount namespace. When that ends, the kernel releases the loop device.
+Where this is unsupported, the machine uses a plain directory: its disk cannot be filled, and a power cut loses
+nothing.
 """
 
 import fcntl
@@ -25,8 +25,8 @@ POLL_S = 0.02
 # From linux/ext4.h: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, which writes neither data nor the journal.
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, struct.pack("I", 2)
 
-# Runs in the machine's mount namespace, before its root is made. Arguments: the machine's directory, then the command
-# to become. A disk that its last start still holds must not be opened twice: wait for that, 10 s at most.
+# Runs in the machine's mount namespace, before its root is mounted. Arguments: the machine's directory, then the
+# command to exec. The image must not be attached twice, so wait up to 10 s for the previous boot to release it.
 MOUNT_DISK = """
 set -eu
 exec >"$1/console.log" 2>&1 </dev/null
@@ -55,56 +55,58 @@ exec "$@"
 
 
 def obstacle() -> str:
-    """Why machines cannot have disks of their own here, "" when they can."""
+    """Return the reason why this computer cannot give machines disk images, or "" if it can."""
     if not program("mkfs.ext4"):
         return "this computer has no `mkfs.ext4` command: apt-get install e2fsprogs"
     if not Path("/dev/loop-control").exists():
         return "this computer has no loop devices"
-    known = "ext4" in Path("/proc/filesystems").read_text().split()
-    return "" if known else "the kernel of this computer does not know ext4"
+    has_ext4 = "ext4" in Path("/proc/filesystems").read_text().split()
+    return "" if has_ext4 else "the kernel of this computer does not know ext4"
 
 
-def make(place: Path, size_gb: int) -> None:
-    """Make an empty disk in a machine's directory, where that can be done. Raises LabError.
+def make(machine_dir: Path, size_gb: int) -> None:
+    """Create an empty disk image in a machine's directory, if supported. Raises LabError.
 
     The file is sparse: it takes only the space that the machine has written.
     """
     if obstacle():
         return
-    (place / MOUNT).mkdir()
-    with (place / IMAGE).open("wb") as file:
+    (machine_dir / MOUNT).mkdir()
+    with (machine_dir / IMAGE).open("wb") as file:
         file.truncate(size_gb * 2**30)
-    # Empty tables are written when they are needed: making a disk takes less than a tenth of a second so.
-    lazy = "lazy_itable_init=1,lazy_journal_init=1,nodiscard"
-    run(["mkfs.ext4", "-q", "-F", "-m", "0", "-E", lazy, str(place / IMAGE)])
+    # With lazy initialization, creating a disk takes less than a tenth of a second.
+    lazy_options = "lazy_itable_init=1,lazy_journal_init=1,nodiscard"
+    run(["mkfs.ext4", "-q", "-F", "-m", "0", "-E", lazy_options, str(machine_dir / IMAGE)])
 
 
-def is_own(place: Path) -> bool:
-    """Whether a machine has a disk of its own."""
-    return (place / IMAGE).exists()
+def is_own(machine_dir: Path) -> bool:
+    """Return whether a machine has a disk image."""
+    return (machine_dir / IMAGE).exists()
 
 
-def layers(place: Path) -> tuple[Path, Path]:
-    """Where what a machine writes is kept, and the directory that the overlay needs beside it."""
-    base = place / MOUNT if is_own(place) else place
+def layers(machine_dir: Path) -> tuple[Path, Path]:
+    """Return the upper and work directories of a machine's overlay. The upper one receives the machine's writes."""
+    base = machine_dir / MOUNT if is_own(machine_dir) else machine_dir
     return base / "upper", base / "work"
 
 
-def plain(place: Path) -> Path:
-    """Where a machine has folders that are no overlay: some engines need a file system as it is."""
-    return layers(place)[0].parent
+def plain(machine_dir: Path) -> Path:
+    """Return the parent of a machine's folders outside the overlay. Some engines need a native file system."""
+    return layers(machine_dir)[0].parent
 
 
-def launcher(place: Path) -> tuple[str, ...]:
-    """The words before a command that needs the machine's disk mounted."""
-    return ("sh", "-c", MOUNT_DISK, "holdfast-lab", str(place)) if is_own(place) else ()
+def launcher(machine_dir: Path) -> tuple[str, ...]:
+    """Return the argv prefix that mounts the machine's disk before running a command."""
+    return ("sh", "-c", MOUNT_DISK, "holdfast-lab", str(machine_dir)) if is_own(machine_dir) else ()
 
 
 @contextmanager
-def opened(place: Path, supervisor: int) -> Iterator[int | None]:
-    """Open a machine's disk where its supervisor has it mounted; None when that has just ended."""
+def opened(machine_dir: Path, supervisor: int) -> Iterator[int | None]:
+    """Open a machine's disk in its supervisor's mount namespace. Yields None if the supervisor has just exited."""
     try:
-        descriptor = os.open(f"/proc/{supervisor}/root{place / MOUNT}", os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+        descriptor = os.open(
+            f"/proc/{supervisor}/root{machine_dir / MOUNT}", os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+        )
     except (FileNotFoundError, ProcessLookupError):
         yield None
         return
@@ -114,65 +116,68 @@ def opened(place: Path, supervisor: int) -> Iterator[int | None]:
         os.close(descriptor)
 
 
-def shut_down(descriptor: int, place: Path) -> None:
-    """Stop the file system of a machine at once: all that it has not written to its disk is lost.
+def shut_down(descriptor: int, machine_dir: Path) -> None:
+    """Shut down a machine's file system immediately, losing all data not yet written to its disk.
 
-    Raises LabError for any file system but the one on that machine's loop device: it could be this computer's own.
+    Raises LabError unless the file system is on that machine's loop device: it could be this computer's own.
     """
-    if not _lies_on_disk(descriptor, place):
-        raise LabError(f"refused to shut down a file system that is not on {place / IMAGE}")
+    if not _lies_on_disk(descriptor, machine_dir):
+        raise LabError(f"refused to shut down a file system that is not on {machine_dir / IMAGE}")
     fcntl.ioctl(descriptor, SHUTDOWN, NO_LOG_FLUSH)
 
 
-def _lies_on_disk(descriptor: int, place: Path) -> bool:
-    """An open file holds its file system, and that its device: the answer stays true until the file is closed."""
-    number = os.fstat(descriptor).st_dev
-    return place.is_relative_to(LABS) and device(place) == f"{os.major(number)}:{os.minor(number)}"
+def _lies_on_disk(descriptor: int, machine_dir: Path) -> bool:
+    """Return whether a file is on the machine's loop device. The open file pins the device, so there is no race."""
+    device_number = os.fstat(descriptor).st_dev
+    return (
+        machine_dir.is_relative_to(LABS)
+        and device(machine_dir) == f"{os.major(device_number)}:{os.minor(device_number)}"
+    )
 
 
-def snapshot(place: Path) -> None:
+def snapshot(machine_dir: Path) -> None:
     """Save the disk of a machine that is off, replacing its previous snapshot. Raises LabError."""
-    _copy_image(place, IMAGE, SNAPSHOT)
+    _copy_image(machine_dir, IMAGE, SNAPSHOT)
 
 
-def revert(place: Path) -> None:
-    """Reset the disk of a machine that is off to its snapshot, which stays. Raises LabError."""
-    _copy_image(place, SNAPSHOT, IMAGE)
+def revert(machine_dir: Path) -> None:
+    """Reset the disk of a machine that is off to its snapshot, keeping the snapshot. Raises LabError."""
+    _copy_image(machine_dir, SNAPSHOT, IMAGE)
 
 
-def _copy_image(place: Path, source: str, target: str) -> None:
-    if not (place / source).exists():
-        raise LabError(f"machine {place.name} has no {source}")
-    if not holds_within(lambda: not device(place), RELEASED_WITHIN_S, POLL_S):
-        raise LabError(f"the disk of machine {place.name} is still in use")
+def _copy_image(machine_dir: Path, source: str, target: str) -> None:
+    if not (machine_dir / source).exists():
+        raise LabError(f"machine {machine_dir.name} has no {source}")
+    if not holds_within(lambda: not device(machine_dir), RELEASED_WITHIN_S, POLL_S):
+        raise LabError(f"the disk of machine {machine_dir.name} is still in use")
     # Not flushed: that would stall the disks of the other machines.
-    draft = place / f"{target}.tmp"
-    run(["cp", "--sparse=always", str(place / source), str(draft)])
-    draft.rename(place / target)
+    temp_image = machine_dir / f"{target}.tmp"
+    run(["cp", "--sparse=always", str(machine_dir / source), str(temp_image)])
+    temp_image.rename(machine_dir / target)
 
 
 def wait_released(lab: str) -> None:
-    """Wait until no disk of a lab is in use. Raises LabError when that does not come about."""
+    """Wait until no disk of a lab is in use. Raises LabError on timeout."""
     if not holds_within(lambda: not in_use(lab), RELEASED_WITHIN_S, POLL_S):
         raise LabError(f"{', '.join(in_use(lab))} is still in use though its machine is off")
 
 
 def in_use(lab: str) -> list[str]:
-    """The disks of a lab that the kernel has open."""
+    """Return the paths of a lab's disk images that are attached to a loop device."""
     return [path for path in _devices() if path.startswith(f"{LABS / lab}/")]
 
 
-def device(place: Path) -> str:
-    """The number of the block device that a machine's disk is now ("7:1"), "" for one that is not in use."""
-    return _devices().get(str(place / IMAGE), "")
+def device(machine_dir: Path) -> str:
+    """Return the device number of a machine's disk, such as "7:1", or "" if the disk is not attached."""
+    return _devices().get(str(machine_dir / IMAGE), "")
 
 
 def _devices() -> dict[str, str]:
-    """Return the number of each loop device in use, by its file."""
-    found = {}
+    """Return the number of each loop device in use, by backing file."""
+    devices = {}
     for path in Path("/sys/block").glob("loop*/loop/backing_file"):
         try:
-            found[path.read_text().strip()] = (path.parents[1] / "dev").read_text().strip()
+            devices[path.read_text().strip()] = (path.parents[1] / "dev").read_text().strip()
         except OSError:
             continue
-    return found
+    return devices

@@ -1,4 +1,4 @@
-"""Frames taken from one cable and put into another after a while. Knows nothing of labs."""
+"""Forward frames between two network interfaces with a delay. Independent of the rest of the lab."""
 
 import errno
 import heapq
@@ -16,39 +16,39 @@ SOL_PACKET = 263
 PACKET_VNET_HDR = 15
 PACKET_IGNORE_OUTGOING = 23
 ETH_P_ALL = 3
-# The longest that a cable gives at once: a train of segments that the kernel left together, and its header.
+# The largest single read: a batch of segments that the kernel has not split, plus its header.
 FRAME_BYTES = 70_000
 BUFFER_BYTES = 8 * 2**20
-# A cable that holds more than this loses what comes, as a real one does.
+# Frames beyond this queue length are dropped, as on a real link.
 HELD_FRAMES = 10_000
-# Frames taken from one cable before the other has its turn.
+# The number of frames read from one interface before the other has its turn.
 AT_ONCE = 64
-# The cable was pulled out, or is gone.
+# The interface is down or was deleted.
 GONE = {errno.ENETDOWN, errno.ENXIO, errno.ENODEV}
 
 
 def tap(link: str) -> socket.socket:
-    """Take what comes in at an interface, each frame with the header that says what the kernel left undone of it.
+    """Open a packet socket for an interface's incoming frames, each with its virtio-net header.
 
-    With that header, checksums and the cutting into segments stay where they were: no offload must be turned off.
+    The header describes pending checksum and segmentation work, so offloading can stay enabled.
     Raises OSError.
     """
-    opened = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+    packet_socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     try:
-        opened.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
-        opened.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
-        opened.bind((link, ETH_P_ALL))
-        opened.setblocking(False)
+        packet_socket.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
+        packet_socket.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
+        packet_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
+        packet_socket.bind((link, ETH_P_ALL))
+        packet_socket.setblocking(False)
     except BaseException:
-        opened.close()
+        packet_socket.close()
         raise
-    return opened
+    return packet_socket
 
 
 @dataclass(slots=True)
 class DelayQueue:
-    """Frames that wait, ordered by when they are due. Times are seconds of the monotonic clock."""
+    """A queue of frames, ordered by due time. Times are seconds of the monotonic clock."""
 
     delay_s: float
     jitter_s: float
@@ -58,30 +58,30 @@ class DelayQueue:
     _dice: random.Random = field(init=False)
 
     def __post_init__(self) -> None:
-        """The dice are thrown the same way every time."""
+        """Seed the random generator, so that the jitter is reproducible."""
         self._dice = random.Random(self.seed)  # noqa: S311
 
     def hold(self, frame: bytes, target: socket.socket, now_s: float) -> None:
-        """Keep a frame until it is due; lose it when too many wait."""
+        """Queue a frame until it is due, or drop it if the queue is full."""
         if len(self._waiting) < HELD_FRAMES:
             due_s = now_s + self.delay_s + self._dice.uniform(-self.jitter_s, self.jitter_s)
             heapq.heappush(self._waiting, (due_s, next(self._count), frame, target))
 
     def due(self, now_s: float) -> list[tuple[bytes, socket.socket]]:
-        """Return the frames whose time has come, in their order."""
-        found = []
+        """Remove and return the frames that are due, in order."""
+        due_frames = []
         while self._waiting and self._waiting[0][0] <= now_s:
             _, _, frame, target = heapq.heappop(self._waiting)
-            found.append((frame, target))
-        return found
+            due_frames.append((frame, target))
+        return due_frames
 
     def wait_s(self, now_s: float) -> float | None:
-        """Return how long until the next frame is due; None when none waits."""
+        """Return the time until the next frame is due, or None if the queue is empty."""
         return max(0.0, self._waiting[0][0] - now_s) if self._waiting else None
 
 
 def carry(taps: tuple[socket.socket, socket.socket], alive: int, queue: DelayQueue) -> None:
-    """Carry frames both ways until a cable is gone, or `alive` (a pipe) is closed at its other end."""
+    """Forward frames both ways until an interface is gone, or the other end of the pipe `alive` is closed."""
     targets = {taps[0]: taps[1], taps[1]: taps[0]}
     watched: list[socket.socket | int] = [*taps, alive]
     with suppress(ConnectionAbortedError):
@@ -97,7 +97,7 @@ def carry(taps: tuple[socket.socket, socket.socket], alive: int, queue: DelayQue
 
 
 def take(source: socket.socket, target: socket.socket, queue: DelayQueue) -> None:
-    """Take the frames that have come. Raises ConnectionAbortedError when the cable is gone."""
+    """Queue a batch of received frames. Raises ConnectionAbortedError if the interface is gone."""
     for _ in range(AT_ONCE):
         try:
             frame = source.recv(FRAME_BYTES)
@@ -109,7 +109,7 @@ def take(source: socket.socket, target: socket.socket, queue: DelayQueue) -> Non
 
 
 def put(frame: bytes, target: socket.socket) -> None:
-    """Put a frame in; one that does not fit is lost. Raises ConnectionAbortedError when the cable is gone."""
+    """Send a frame, or drop it if it does not fit. Raises ConnectionAbortedError if the interface is gone."""
     try:
         target.send(frame)
     except OSError as error:

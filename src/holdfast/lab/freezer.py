@@ -1,6 +1,6 @@
-"""Machines stopped and let go on as a whole, by their control group: `python -m holdfast.lab.freezer VERB LAB HOST`.
+"""Freeze and thaw whole machines through their cgroups: `python -m holdfast.lab.freezer VERB LAB HOST`.
 
-``freeze``, ``thaw``, or ``show``, which prints the kernel's own word for it (``frozen 1``).
+VERB is ``freeze``, ``thaw``, or ``show``, which prints the state as the kernel reports it (``frozen 1``).
 """
 
 from collections.abc import Sequence
@@ -9,8 +9,8 @@ from pathlib import Path
 from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS, attempt, run, run_main, systemd_host
 from holdfast.lab.processes import directory, running
 
-# Arguments: the control group, 1 to freeze or 0 to thaw or nothing to look. Prints what the kernel says of it, once
-# it is so: 5 s at most. A group that is gone has nothing frozen.
+# Arguments: the cgroup, then 1 to freeze, 0 to thaw or "" to query. Waits up to 5 s for the change, then prints the
+# state. Prints nothing if the cgroup is gone.
 FREEZE = f"""{MOUNT_CGROUPS}
 cd "/sys/fs/cgroup/$1" 2>/dev/null || exit 0
 if [ -n "$2" ]; then
@@ -26,26 +26,26 @@ grep frozen cgroup.events
 """
 FROZEN = "frozen 1"
 VALUES = {"freeze": "1", "thaw": "0", "show": ""}
-# nspawn makes these below the group that it was started in.
+# nspawn creates these below the cgroup that it was started in.
 PARTS = ("supervisor", "payload")
 
 
 def obstacle() -> str:
-    """Why machines cannot be frozen here, "" when they can."""
+    """Return the reason why this computer cannot freeze machines, or "" if it can."""
     if "cgroup2" not in Path("/proc/filesystems").read_text().split():
         return "the kernel of this computer has no cgroup v2"
-    tried = attempt([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_CGROUPS])
-    return "" if tried.returncode == 0 else f"cgroup v2 cannot be mounted: {tried.stderr.strip()}"
+    result = attempt([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_CGROUPS])
+    return "" if result.returncode == 0 else f"cgroup v2 cannot be mounted: {result.stderr.strip()}"
 
 
 def freezer(verb: str, lab: str, host: str) -> str:
-    """Freeze, thaw or show a machine; return what the kernel says of it, "" for one that is off. Raises LabError."""
+    """Freeze, thaw or query a machine. Returns its freezer state, or "" if it is off. Raises LabError."""
     group = group_of_machine(lab, host)
     return run([*PRIVATE_MOUNTS, "sh", "-c", FREEZE, "holdfast-lab", group, VALUES[verb]]) if group else ""
 
 
 def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
-    """Let all machines of a lab go on; return a word for each that was frozen. Raises LabError."""
+    """Thaw all frozen machines among ``hosts``, and return a label for each. Raises LabError."""
     frozen = [host for host in hosts if freezer("show", lab, host).strip() == FROZEN]
     for host in frozen:
         freezer("thaw", lab, host)
@@ -53,26 +53,26 @@ def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
 
 
 def group_of_machine(lab: str, host: str) -> str:
-    """The control group of a machine, "" when it has none: a stopped machine under systemd."""
+    """Return a machine's cgroup, or "" if it has none, like a stopped machine under systemd."""
     if not systemd_host():
         return f"holdfast/{lab}/{host}"
-    found = running(lab).get(host)
+    machine = running(lab).get(host)
     try:
-        return group_of(Path(f"/proc/{found.supervisor}/cgroup").read_text()) if found else ""
+        return group_of(Path(f"/proc/{machine.supervisor}/cgroup").read_text()) if machine else ""
     except OSError:
-        # It was stopped between the two looks.
+        # The machine stopped after it was listed.
         return ""
 
 
 def group_of(text: str) -> str:
-    """The group of a whole machine out of /proc/PID/cgroup of its nspawn."""
+    """Return a machine's top-level cgroup, given the contents of /proc/PID/cgroup of its nspawn process."""
     lines = [line.removeprefix("0::/") for line in text.splitlines() if line.startswith("0::/")]
     group = Path(lines[0]) if lines else Path()
     return str(group.parent if group.name in PARTS else group)
 
 
 def main(arguments: Sequence[str]) -> str:
-    """Do what the arguments say. Raises LabError."""
+    """Run the command VERB LAB HOST. Raises LabError."""
     verb, lab, host = arguments
     if not directory(lab, host).is_dir():
         return ""

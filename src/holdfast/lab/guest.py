@@ -1,4 +1,4 @@
-"""What a provider's image brings into a machine: the configuration of its cards, and cloud-init. Pure."""
+"""The files that a provider's image adds to a machine: network configuration and cloud-init. Pure."""
 
 import json
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ PACKAGES = ("cloud-init", "ifupdown", "netplan.io")
 WITH_IFUPDOWN = (Topology.ROUTED, Topology.LAYER2)
 CLOUD_INIT_UNITS = ("cloud-init-main", "cloud-init-local", "cloud-init-network", "cloud-config", "cloud-final")
 SEED = "var/lib/cloud/seed/nocloud"
-# Only the modules that change a server at every boot. Keys, users, cards and disks are the lab's work.
+# Only the modules that change a server at every boot. The lab itself sets up keys, users, interfaces and disks.
 CLOUD_CONFIG = """\
 datasource_list: [NoCloud]
 network: {config: disabled}
@@ -22,57 +22,61 @@ cloud_final_modules: []
 
 
 def files(plan: LabPlan, machine: MachinePlan) -> dict[str, str]:
-    """The text of each file, by its path below the machine's root."""
-    own = cards(plan, machine)
+    """Return the contents of each file, by path relative to the machine's root."""
+    interfaces = cards(plan, machine)
     if plan.topology in WITH_IFUPDOWN:
-        network = {"etc/network/interfaces.d/50-cloud-init": "\n".join(map(stanza, own))}
+        network = {"etc/network/interfaces.d/50-cloud-init": "\n".join(map(stanza, interfaces))}
     else:
-        network = {"etc/netplan/50-cloud-init.yaml": netplan(own)}
+        network = {"etc/netplan/50-cloud-init.yaml": netplan(interfaces)}
     return network | {
         "etc/cloud/cloud.cfg.d/99-lab.cfg": CLOUD_CONFIG,
         f"{SEED}/meta-data": f'instance-id: "{machine.name}"\nlocal-hostname: "{machine.name}"\n',
-        # As user data it outranks every file of the server.
+        # User data takes precedence over all configuration files on the server.
         f"{SEED}/user-data": "#cloud-config\nmanage_etc_hosts: true\n",
     }
 
 
 def links(plan: LabPlan) -> dict[str, str]:
-    """The symbolic links that turn units on or off, by their paths; an image has nearly all of them off."""
-    found = dict(_wanted("cloud-init.target", unit) for unit in CLOUD_INIT_UNITS)
+    """Return the symlinks that enable or mask units, by path. Nearly all units are disabled in an image."""
+    symlinks = dict(_wanted("cloud-init.target", unit) for unit in CLOUD_INIT_UNITS)
     if plan.topology in WITH_IFUPDOWN:
-        found |= dict(_wanted(target, "networking") for target in ("multi-user.target", "network-online.target"))
-        # It would wait two minutes for a card of its own.
-        found["etc/systemd/system/systemd-networkd-wait-online.service"] = "/dev/null"
-    return found
+        symlinks |= dict(_wanted(target, "networking") for target in ("multi-user.target", "network-online.target"))
+        # This unit would wait two minutes for an interface managed by networkd.
+        symlinks["etc/systemd/system/systemd-networkd-wait-online.service"] = "/dev/null"
+    return symlinks
 
 
 def _wanted(target: str, service: str) -> tuple[str, str]:
     return f"etc/systemd/system/{target}.wants/{service}.service", f"/usr/lib/systemd/system/{service}.service"
 
 
-def stanza(card: Card) -> str:
-    """A card as ifupdown wants it."""
-    return f"auto {card.name}\niface {card.name} inet static\n" + "".join(f"    {line}\n" for line in _options(card))
+def stanza(interface: Card) -> str:
+    """Render the ifupdown stanza of an interface."""
+    return f"auto {interface.name}\niface {interface.name} inet static\n" + "".join(
+        f"    {line}\n" for line in _options(interface)
+    )
 
 
-def _options(card: Card) -> Iterator[str]:
-    yield from (f"address {card.addresses[0]}", f"mtu {card.mtu}")
-    if card.gateway and card.leads_to == "default":
-        yield f"gateway {card.gateway}"
-    elif card.gateway:
-        yield f"post-up ip route add {card.gateway} dev {card.name}"
-        yield f"post-up ip route add {card.leads_to} via {card.gateway} dev {card.name}"
+def _options(interface: Card) -> Iterator[str]:
+    yield from (f"address {interface.addresses[0]}", f"mtu {interface.mtu}")
+    if interface.gateway and interface.leads_to == "default":
+        yield f"gateway {interface.gateway}"
+    elif interface.gateway:
+        yield f"post-up ip route add {interface.gateway} dev {interface.name}"
+        yield f"post-up ip route add {interface.leads_to} via {interface.gateway} dev {interface.name}"
 
 
-def netplan(own: tuple[Card, ...]) -> str:
-    """Cards as netplan wants them; JSON is YAML."""
+def netplan(interfaces: tuple[Card, ...]) -> str:
+    """Render the netplan configuration of the interfaces as JSON, which is valid YAML."""
     ethernets = {
-        card.name: {
-            "addresses": card.addresses,
-            "mtu": card.mtu,
+        interface.name: {
+            "addresses": interface.addresses,
+            "mtu": interface.mtu,
             "link-local": [],
-            "routes": [{"to": card.leads_to, "via": card.gateway, "on-link": True}] if card.gateway else [],
+            "routes": [{"to": interface.leads_to, "via": interface.gateway, "on-link": True}]
+            if interface.gateway
+            else [],
         }
-        for card in own
+        for interface in interfaces
     }
     return json.dumps({"network": {"version": 2, "ethernets": ethernets}}, indent=2) + "\n"

@@ -1,4 +1,4 @@
-"""Faults from under the machines of a lab: power, cables, frames, disks, memory. Commands for this computer."""
+"""Build the commands for hypervisor-level faults in a lab: power, links, frames, disks and memory."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -13,7 +13,7 @@ from holdfast.model.probes import Output
 
 
 class LabHypervisor:
-    """This computer as what runs the machines of one lab; see `holdfast.model.fault.Hypervisor`. Does nothing itself.
+    """The `holdfast.model.fault.Hypervisor` of one lab. It builds commands for this computer; the caller runs them.
 
     Methods raise LabError for a machine that is not in the lab.
     """
@@ -23,19 +23,21 @@ class LabHypervisor:
         self._lacks: dict[str, str] = {}
 
     def lacks(self, capability: str) -> str:
-        """Return why this computer cannot do that, "" when it can; tried once for each."""
+        """Return the reason why this computer lacks a capability, or "" if it has it. The result is cached."""
         if capability not in self._lacks:
             self._lacks[capability] = _lacks(self.plan, capability)
         return self._lacks[capability]
 
     def power_off(self, *hosts: str) -> Injection:
-        """Cut the power of machines at the same moment; healing gives it back and waits until they answer SSH."""
+        """Cut the power of machines simultaneously. Healing starts them and waits until they answer SSH."""
         for host in hosts:
             machine_of(self.plan, host)
-        name, who = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
-        shown = Evidence(module_argv("power", "show", name, *hosts), _said("off", f"{who} no process and no cable"))
+        name, subject = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
+        evidence = Evidence(
+            module_argv("power", "show", name, *hosts), _said("off", f"{subject} no process and no cable")
+        )
         heal = module_argv("power_on", plan_text(self.plan), *hosts)
-        return _injection(module_argv("power", "off", name, *hosts), heal, shown)
+        return _injection(module_argv("power", "off", name, *hosts), heal, evidence)
 
     def snapshot(self, host: str) -> Injection:
         """Cut a machine's power, and save its disk; healing starts it again."""
@@ -46,56 +48,56 @@ class LabHypervisor:
         return replace(self.power_off(host), inject=(module_argv("power", "revert", self.plan.name, host),))
 
     def freeze(self, host: str) -> Injection:
-        """Stop a machine as if its virtual machine were paused; healing lets it go on.
+        """Freeze a machine like a paused virtual machine; healing thaws it.
 
-        Its processes are frozen. Its frames are dropped too: the kernel of this computer is also the machine's, and
-        would go on answering for it.
+        Its frames are dropped too: the machine shares this computer's kernel, which would keep answering for the
+        frozen processes.
         """
         name, silence = self.plan.name, partitions.silence(self.plan, host)
-        shown = Evidence(
+        evidence = Evidence(
             module_argv("freezer", "show", name, host), _said(freezer.FROZEN, f"all processes of {host} are frozen")
         )
         return Injection(
             HYPERVISOR,
             (silence.inject, module_argv("freezer", "freeze", name, host)),
             (silence.heal, module_argv("freezer", "thaw", name, host)),
-            (shown,),
+            (evidence,),
         )
 
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
-        """Drop all frames from the first of each pair to the second; "" stands for everybody else and for clients.
+        """Drop all frames from the first host of each pair to the second. "" stands for all other hosts and clients.
 
         SSH between this computer and a machine's own address always passes.
         """
         return _cut(partitions.cut(self.plan, directions))
 
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
-        """Drop that share of all frames to and from hosts, at random."""
+        """Drop a random ``percent`` of all frames to and from ``hosts``."""
         return _cut(partitions.lose(self.plan, hosts, percent))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
-        """Delay every frame to and from a host by ``delay_ms``, more or less up to ``jitter_ms``.
+        """Delay every frame to and from a host by ``delay_ms``, plus or minus up to ``jitter_ms``.
 
-        Of two cards, only the private one is delayed.
+        If the host has two interfaces, only the private one is delayed.
         """
         machine_of(self.plan, host)
-        name, there = self.plan.name, partitions.place_of(self.plan)
-        shown = Evidence((*there, *slow_link.argv("show", name, host)), _delayed)
-        inject = (*there, *slow_link.argv("start", name, host, delay_ms, jitter_ms))
-        return _injection(inject, (*there, *slow_link.argv("stop", name, host)), shown)
+        name, namespace_prefix = self.plan.name, partitions.place_of(self.plan)
+        evidence = Evidence((*namespace_prefix, *slow_link.argv("show", name, host)), _delayed)
+        inject = (*namespace_prefix, *slow_link.argv("start", name, host, delay_ms, jitter_ms))
+        return _injection(inject, (*namespace_prefix, *slow_link.argv("stop", name, host)), evidence)
 
     def slow_disk(self, host: str, writes_per_s: int) -> Injection:
-        """Let few writes a second reach a machine's disk; reading is as quick as before."""
+        """Throttle the writes to a machine's disk. Reads are unaffected."""
         machine_of(self.plan, host)
         name = self.plan.name
-        shown = Evidence(
+        evidence = Evidence(
             module_argv("slow_disk", "show", name, host), lambda output: _slow(output, host), timeout_s=20.0
         )
         slow = module_argv("slow_disk", "slow", name, host, str(writes_per_s))
-        return _injection(slow, module_argv("slow_disk", "free", name, host), shown)
+        return _injection(slow, module_argv("slow_disk", "free", name, host), evidence)
 
     def hang_disk(self, host: str) -> Injection:
-        """Let every write to a machine's disk wait; reading is as quick as before."""
+        """Block all writes to a machine's disk. Reads are unaffected."""
         machine_of(self.plan, host)
         hang, free, hangs = (
             module_argv("slow_disk", verb, self.plan.name, host) for verb in ("hang", "free", "hangs")
@@ -103,22 +105,22 @@ class LabHypervisor:
         return _injection(hang, free, Evidence(hangs, _said("yes", f"no write reaches the disk of {host}")))
 
     def limit_memory(self, host: str) -> Injection:
-        """Leave a machine no more memory than its processes hold."""
+        """Limit a machine to the memory that its processes currently use."""
         machine_of(self.plan, host)
         limit, free, show = (module_argv("memory", verb, self.plan.name, host) for verb in ("limit", "free", "show"))
         return _injection(limit, free, Evidence(show, lambda output: _starved(output, host)))
 
 
-def _injection(inject: tuple[str, ...], heal: tuple[str, ...], shown: Evidence) -> Injection:
-    return Injection(HYPERVISOR, (inject,), (heal,), (shown,))
+def _injection(inject: tuple[str, ...], heal: tuple[str, ...], evidence: Evidence) -> Injection:
+    return Injection(HYPERVISOR, (inject,), (heal,), (evidence,))
 
 
-def _cut(one: Cut) -> Injection:
-    return _injection(one.inject, one.heal, one.evidence)
+def _cut(cut: Cut) -> Injection:
+    return _injection(cut.inject, cut.heal, cut.evidence)
 
 
-def _said(word: str, sentence: str) -> Callable[[Output], str]:
-    return lambda output: sentence if output.exit_code == 0 and output.stdout.strip() == word else ""
+def _said(expected_stdout: str, sentence: str) -> Callable[[Output], str]:
+    return lambda output: sentence if output.exit_code == 0 and output.stdout.strip() == expected_stdout else ""
 
 
 def _delayed(output: Output) -> str:
@@ -139,8 +141,8 @@ def _starved(output: Output, host: str) -> str:
 
 
 def _lacks(plan: LabPlan, capability: str) -> str:
-    if why := lab_obstacle():
-        return why
+    if reason := lab_obstacle():
+        return reason
     if capability == "power":
         return ""
     if capability == "freeze":
@@ -154,20 +156,20 @@ def _lacks(plan: LabPlan, capability: str) -> str:
     if capability == "slow_disk":
         return _lacks_disks(plan) or slow_disk.obstacle()
     if capability == "memory":
-        return next(filter(None, (memory.obstacle(plan.name, each.name) for each in plan.machines)), "")
+        return next(filter(None, (memory.obstacle(plan.name, machine.name) for machine in plan.machines)), "")
     return f"the lab cannot do {capability!r}"
 
 
 def _lacks_disks(plan: LabPlan) -> str:
-    """What a machine without a disk of its own suffered, this computer's would suffer."""
-    if why := disk.obstacle():
-        return why
-    bare = [one.name for one in plan.machines if not disk.is_own(directory(plan.name, one.name))]
-    return f"{bare[0]} has no disk of its own: holdfast lab down, then up" if bare else ""
+    """Require a disk image for every machine. Without one, a disk fault would hit this computer's disk."""
+    if reason := disk.obstacle():
+        return reason
+    diskless = [machine.name for machine in plan.machines if not disk.is_own(directory(plan.name, machine.name))]
+    return f"{diskless[0]} has no disk of its own: holdfast lab down, then up" if diskless else ""
 
 
 def _lacks_nft(plan: LabPlan) -> str:
-    """Let the kernel judge a table with all matches that are used, without putting it in force."""
+    """Have the kernel validate a table with all match types that the lab uses, without applying the table."""
     rules = partitions.lose(plan, (plan.machines[0].name,), 50).rules
-    tried = attempt(Cut(plan.name, "try", rules).tried)
-    return "" if tried.returncode == 0 else f"nft refuses rules for bridges: {tried.stderr.strip().splitlines()[0]}"
+    result = attempt(Cut(plan.name, "try", rules).tried)
+    return "" if result.returncode == 0 else f"nft refuses rules for bridges: {result.stderr.strip().splitlines()[0]}"

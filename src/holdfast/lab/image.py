@@ -1,7 +1,7 @@
-"""Images: the Debian root directories that the machines of a lab start from, each built once.
+"""Build and cache images: the Debian root directories that a lab's machines boot from.
 
-There is one base image. Every other one is an overlay layer on the largest image whose packages it all wants, so it
-costs only the packages that are new.
+There is one base image. Every other image is an overlay layer on the largest image with a subset of its packages, so
+only the additional packages are installed.
 """
 
 import hashlib
@@ -31,12 +31,12 @@ BASE_PACKAGES = (
     "systemd",
     "systemd-sysv",
 )
-# What starts by itself, as shell patterns. All other units are off: apply decides what runs, the package of an
-# application may bring a service that takes another one's port, and some timers would hold apt's lock against apply.
+# The units that stay enabled, as shell patterns. The rest are disabled: apply decides what runs, an application's
+# package may bring a service that takes another's port, and some timers would hold apt's lock during an apply.
 STARTED = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer|lab-writeback.timer"
 HEARTBEAT_S = 5.0
 NOTE = "image.json"
-# What a build prints when a phase begins, and what we say.
+# The line that a build prints at the start of each phase, and the progress message for it.
 PHASES = {
     "I: running apt-get update...": "reading the package lists",
     "I: downloading packages with apt...": "downloading the essential packages",
@@ -48,13 +48,13 @@ PHASES = {
     "I: cleaning package lists and apt cache...": "cleaning up",
 }
 
-# Debian makes a first PostgreSQL cluster at install unless told not to beforehand.
+# Debian creates a PostgreSQL cluster on installation unless this is set beforehand.
 ESSENTIAL_HOOK = """\
 mkdir -p "$1/etc/postgresql-common"
 echo "create_main_cluster = false" >"$1/etc/postgresql-common/createcluster.conf"
 """
 
-# One machine's identity must not be every machine's; the lab gives each its own. They trust whom we trust.
+# Remove the identity, which the lab creates for each machine, and copy this computer's local CA certificates.
 CUSTOMIZE_HOOK = r"""set -eu
 [ ! -d /usr/local/share/ca-certificates ] || cp -r /usr/local/share/ca-certificates "$1/usr/local/share/"
 chroot "$1" update-ca-certificates
@@ -67,8 +67,8 @@ printf 'PasswordAuthentication no\n' >"$1/etc/ssh/sshd_config.d/10-lab.conf"
 chroot "$1" systemctl --quiet enable systemd-networkd.service
 """
 
-# A stock kernel writes dirty pages back after 30 s. That setting is the whole computer's, and not ours to change.
-# Where it is longer, or writeback is off, a timer does that work: else a power cut would lose more than on a server.
+# A stock kernel writes dirty pages back after 30 s. The setting is system-wide, so the lab must not change it.
+# If it is longer, or writeback is off, a timer syncs instead. Otherwise a power cut would lose more than on a server.
 WRITEBACK_HOOK = r"""set -eu
 cat >"$1/usr/lib/systemd/system/lab-writeback.service" <<'END'
 [Unit]
@@ -112,7 +112,7 @@ MMDEBSTRAP = (
     SUITE,
 )
 
-# Arguments: where to mount the new image, overlay options, shell lines to run in it, a last hook, packages.
+# Arguments: the new image's mount point, overlay options, shell commands to run in it, a final hook, packages.
 LAYER = r"""set -eu
 root=$1 options=$2 commands=$3 hook=$4
 shift 4
@@ -137,13 +137,13 @@ rm "$root/usr/sbin/policy-rc.d" "$root/etc/resolv.conf"
 sh -c "$hook" holdfast-lab "$root"
 """
 
-# Images that another version of this module made are not built upon.
+# Part of every image name, so images built with other scripts are never reused.
 METHOD = hashlib.sha256(json.dumps([MMDEBSTRAP, LAYER]).encode()).hexdigest()
 
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What an image has beyond the base: Debian packages, and the results of shell commands."""
+    """The additions of an image to the base: Debian packages, and the results of shell commands."""
 
     packages: frozenset[str] = frozenset()
     commands: frozenset[str] = frozenset()
@@ -159,54 +159,57 @@ BASE = Contents()
 
 
 def contents(plan: LabPlan) -> Contents:
-    """What the machines of a plan need in their image."""
+    """Return the contents that a plan's machines need in their image."""
     return Contents(frozenset(plan.packages) - set(BASE_PACKAGES), frozenset(map(shlex.join, plan.commands)))
 
 
-def parent_of(wanted: Contents, built: Iterable[Contents]) -> Contents:
-    """The image to build upon: the largest that has nothing else, for a spare package would hide a missing one."""
-    fitting = [each for each in built if each.packages <= wanted.packages and each.commands <= wanted.commands]
-    return max(fitting, key=lambda each: (len(each.commands), len(each.packages), each.name), default=BASE)
+def parent_of(target: Contents, built: Iterable[Contents]) -> Contents:
+    """Return the largest built image that is a subset of ``target``. An extra package would hide a missing one."""
+    candidates = [image for image in built if image.packages <= target.packages and image.commands <= target.commands]
+    return max(candidates, key=lambda image: (len(image.commands), len(image.packages), image.name), default=BASE)
 
 
 def layers(name: str) -> list[Path]:
-    """The directories of an image as overlayfs wants them, the base last. One that was removed is still named."""
-    note = IMAGES / name / NOTE
-    parent = json.loads(note.read_text())["parent"] if note.exists() else ""
+    """Return an image's layer directories in overlayfs order, base last. A removed layer is still listed."""
+    metadata_file = IMAGES / name / NOTE
+    parent = json.loads(metadata_file.read_text())["parent"] if metadata_file.exists() else ""
     return [IMAGES / name / "rootfs", *(layers(parent) if parent else ())]
 
 
 def lowerdir(name: str) -> str:
-    """The option of an overlay mount that has an image below it."""
+    """Return the ``lowerdir`` option that mounts an overlay on top of an image."""
     return f"lowerdir={':'.join(map(str, layers(name)))}"
 
 
 def is_built(name: str) -> bool:
-    """Whether all layers of an image are there."""
+    """Return whether all layers of an image exist."""
     return all(layer.is_dir() for layer in layers(name))
 
 
 def ensure(plan: LabPlan, say: Say) -> str:
-    """Build the plan's image unless it is there already; return its name. Raises LabError."""
-    wanted = contents(plan)
-    if not is_built(wanted.name):
+    """Build the plan's image unless it exists, and return its name. Raises LabError."""
+    target = contents(plan)
+    if not is_built(target.name):
         with locked("image", say):
             _remove_drafts()
             if not is_built(BASE.name):
                 _build_base(say)
-            if not is_built(wanted.name):
-                _build_layer(wanted, parent_of(wanted, _built()), say)
-    return wanted.name
+            if not is_built(target.name):
+                _build_layer(target, parent_of(target, _built()), say)
+    return target.name
 
 
 def _built() -> list[Contents]:
-    notes = {path.parent.name: json.loads(path.read_text()) for path in IMAGES.glob(f"*/{NOTE}")}
-    found = {name: Contents(frozenset(note["packages"]), frozenset(note["commands"])) for name, note in notes.items()}
-    return [each for name, each in found.items() if each.name == name and is_built(name)]
+    metadata_by_name = {path.parent.name: json.loads(path.read_text()) for path in IMAGES.glob(f"*/{NOTE}")}
+    images = {
+        name: Contents(frozenset(metadata["packages"]), frozenset(metadata["commands"]))
+        for name, metadata in metadata_by_name.items()
+    }
+    return [image for name, image in images.items() if image.name == name and is_built(name)]
 
 
 def sweep(say: Say) -> None:
-    """Remove what a killed build left; a build that is alive is left alone."""
+    """Remove the drafts of killed builds, unless a build is running."""
     if any(IMAGES.glob("*.tmp")) and not held("image"):
         with locked("image", say):
             _remove_drafts()
@@ -222,49 +225,49 @@ def _build_base(say: Say) -> None:
     _build(BASE, "", [*MMDEBSTRAP, str(_draft(BASE) / "rootfs")], say)
 
 
-def _build_layer(wanted: Contents, parent: Contents, say: Say) -> None:
-    packages, commands = sorted(wanted.packages - parent.packages), sorted(wanted.commands - parent.commands)
-    say(f"building the machine image: {len(packages)} of its {len(wanted.packages)} packages are new (once)")
-    draft = _draft(wanted)
-    for part in ("rootfs", "work", "mount"):
-        (draft / part).mkdir()
-        (draft / part).chmod(0o755)
-    # Without these features a layer is plain files, whatever this computer's defaults are.
-    plain = "index=off,metacopy=off,redirect_dir=off"
-    options = f"{lowerdir(parent.name)},upperdir={draft}/rootfs,workdir={draft}/work,{plain}"
+def _build_layer(target: Contents, parent: Contents, say: Say) -> None:
+    packages, commands = sorted(target.packages - parent.packages), sorted(target.commands - parent.commands)
+    say(f"building the machine image: {len(packages)} of its {len(target.packages)} packages are new (once)")
+    draft = _draft(target)
+    for subdirectory in ("rootfs", "work", "mount"):
+        (draft / subdirectory).mkdir()
+        (draft / subdirectory).chmod(0o755)
+    # With these features off, a layer consists of plain files, regardless of this computer's defaults.
+    plain_options = "index=off,metacopy=off,redirect_dir=off"
+    options = f"{lowerdir(parent.name)},upperdir={draft}/rootfs,workdir={draft}/work,{plain_options}"
     arguments = [str(draft / "mount"), options, "\n".join(commands), DISABLE_HOOK, *packages]
-    _build(wanted, parent.name, ["sh", "-c", LAYER, "holdfast-lab", *arguments], say)
+    _build(target, parent.name, ["sh", "-c", LAYER, "holdfast-lab", *arguments], say)
 
 
-def _draft(wanted: Contents) -> Path:
-    place = IMAGES / f"{wanted.name}.tmp"
-    place.mkdir(parents=True, exist_ok=True)
-    return place
+def _draft(target: Contents) -> Path:
+    draft = IMAGES / f"{target.name}.tmp"
+    draft.mkdir(parents=True, exist_ok=True)
+    return draft
 
 
-def _build(wanted: Contents, parent: str, argv: Sequence[str], say: Say) -> None:
-    started, draft = time.monotonic(), _draft(wanted)
+def _build(target: Contents, parent: str, argv: Sequence[str], say: Say) -> None:
+    started_s, draft = time.monotonic(), _draft(target)
     log = draft / "build.log"
     if _follow([*_alone(), *argv], log, say) != 0:
         raise LabError(f"building the machine image failed (all of it: {log}):\n{complaints(log.read_text())}")
-    note = {"parent": parent, "packages": sorted(wanted.packages), "commands": sorted(wanted.commands)}
-    (draft / NOTE).write_text(json.dumps(note))
-    # What is there has lost a layer below it.
-    shutil.rmtree(IMAGES / wanted.name, ignore_errors=True)
-    # A crash of this computer must not leave an image that looks whole and has empty files.
+    metadata = {"parent": parent, "packages": sorted(target.packages), "commands": sorted(target.commands)}
+    (draft / NOTE).write_text(json.dumps(metadata))
+    # An existing image of this name has lost one of its lower layers.
+    shutil.rmtree(IMAGES / target.name, ignore_errors=True)
+    # A crash of this computer must not leave an image that looks complete but has empty files.
     os.sync()
-    draft.rename(IMAGES / wanted.name)
-    say(f"image built in {time.monotonic() - started:.0f} s")
+    draft.rename(IMAGES / target.name)
+    say(f"image built in {time.monotonic() - started_s:.0f} s")
 
 
 def complaints(log: str) -> str:
-    """The lines of a build log that say what went wrong, or its last ones when none does."""
+    """Return the error lines of a build log, or its last lines if there are none."""
     lines = [line[:200] for line in log.splitlines()]
     return "\n".join([f"  {line}" for line in lines if line.startswith(("E: ", "dpkg: error"))] or lines[-10:])
 
 
 def _alone() -> list[str]:
-    """Run in namespaces of its own that end with us: a killed build leaves no process and no mount."""
+    """Return the argv prefix for namespaces that end with this process, so a build leaves no process or mount."""
     return [
         *("setpriv", "--pdeathsig", "KILL", "--"),
         *("unshare", "--mount", "--pid", "--fork", "--kill-child=KILL", "--mount-proc", "--"),
@@ -272,18 +275,18 @@ def _alone() -> list[str]:
 
 
 def _follow(argv: Sequence[str], log: Path, say: Say) -> int:
-    """Run a build, tell its phases and that it is still alive; return its exit code."""
-    started = time.monotonic()
+    """Run a build and return its exit code. Reports each phase, and a heartbeat while the build is silent."""
+    started_s = time.monotonic()
     phase = "starting"
-    with log.open("w") as record, _spawn(argv) as process:
+    with log.open("w") as log_file, _spawn(argv) as process:
         for line in _lines(process):
             if line:
-                record.write(f"{line}\n")
-                record.flush()
-            changed = PHASES.get(line)
-            phase = changed or phase
-            if changed or not line:
-                say(f"  {time.monotonic() - started:3.0f} s  {phase}")
+                log_file.write(f"{line}\n")
+                log_file.flush()
+            new_phase = PHASES.get(line)
+            phase = new_phase or phase
+            if new_phase or not line:
+                say(f"  {time.monotonic() - started_s:3.0f} s  {phase}")
         return process.wait()
 
 
@@ -299,9 +302,9 @@ def _spawn(argv: Sequence[str]) -> subprocess.Popen[bytes]:
 
 
 def _lines(process: subprocess.Popen[bytes]) -> Iterator[str]:
-    """The lines a command prints as they come, and an empty one whenever it was silent for a while."""
+    """Yield a process's output lines as they arrive, and an empty line after each `HEARTBEAT_S` of silence."""
     assert process.stdout is not None
-    rest = b""
+    partial_line = b""
     with selectors.DefaultSelector() as selector:
         selector.register(process.stdout, selectors.EVENT_READ)
         while True:
@@ -311,7 +314,7 @@ def _lines(process: subprocess.Popen[bytes]) -> Iterator[str]:
             chunk = os.read(process.stdout.fileno(), 65536)
             if not chunk:
                 break
-            *lines, rest = (rest + chunk).split(b"\n")
+            *lines, partial_line = (partial_line + chunk).split(b"\n")
             yield from (text for line in lines if (text := line.decode(errors="replace").strip()))
-    if rest.strip():
-        yield rest.decode(errors="replace").strip()
+    if partial_line.strip():
+        yield partial_line.decode(errors="replace").strip()

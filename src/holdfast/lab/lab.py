@@ -1,4 +1,4 @@
-"""A whole lab: up, down, status, and the power switch of each machine."""
+"""Manage a whole lab: up, down, status, and the power of each machine."""
 
 import json
 import os
@@ -41,7 +41,7 @@ MACHINE_ENVIRONMENT = (
 
 
 class Lab:
-    """One lab on this computer. Every method raises LabError with what failed, why, and what to try."""
+    """One lab on this computer. On failure, every method raises LabError with the cause and a remedy."""
 
     def __init__(self, plan: LabPlan, say: Say) -> None:
         check(plan)
@@ -49,11 +49,11 @@ class Lab:
         self._say = say
 
     def up(self, disk_gb: int = disk.DEFAULT_SIZE_GB) -> None:
-        """Make and start what is missing, and wait until every machine answers SSH.
+        """Create and start any missing machines, and wait until every machine answers SSH.
 
         ``disk_gb``: the disk size of new machines, in GiB. Existing machines keep theirs.
         """
-        started = time.monotonic()
+        started_s = time.monotonic()
         if self.plan.plays_provider:
             topology.check(self.plan)
         with self._locked():
@@ -64,11 +64,11 @@ class Lab:
             self._warn()
             self._create_missing(disk_gb)
             self._start_missing(self.plan.machines)
-        machines, took_s = len(self.plan.machines), time.monotonic() - started
-        self._say(f"lab {self.plan.name} is up: {machines} machines answer SSH ({took_s:.1f} s)")
+        machine_count, took_s = len(self.plan.machines), time.monotonic() - started_s
+        self._say(f"lab {self.plan.name} is up: {machine_count} machines answer SSH ({took_s:.1f} s)")
 
     def down(self) -> None:
-        """Stop and remove everything of this lab; the image stays for the next one."""
+        """Stop and remove the whole lab. Its image is kept for the next lab."""
         name = self.plan.name
         if namespaces.is_current(namespaces.outside(name)):
             raise LabError("this is the lab's outside, which cannot remove itself: leave its shell first")
@@ -85,23 +85,23 @@ class Lab:
         image.sweep(self._say)
 
     def heal(self) -> None:
-        """Undo every fault that was left in force under the machines; a machine that is off stays off."""
+        """Undo all active hypervisor faults. A machine that is off stays off."""
         with self._locked():
             self._heal()
 
     def status(self) -> tuple[MachineState, ...]:
-        """How each machine of the plan is now."""
+        """Return the current state of each machine in the plan."""
         require_lab()
-        made, on = machine.names(self.plan.name), running(self.plan.name)
-        return tuple(self._state(one, made, on) for one in self.plan.machines)
+        created, running_machines = machine.names(self.plan.name), running(self.plan.name)
+        return tuple(self._state(machine_plan, created, running_machines) for machine_plan in self.plan.machines)
 
     def power_off(self, *names: str) -> None:
-        """Cut the power of machines at the same moment: their disks keep only what was written to them."""
+        """Cut the power of machines simultaneously. Data not yet written to their disks is lost."""
         require_lab()
         power.cut(self.plan.name, [self._existing(name).name for name in names])
 
     def power_on(self, *names: str) -> None:
-        """Start machines on the disks they had, and wait until they answer SSH."""
+        """Start machines from their existing disks, and wait until they answer SSH."""
         machines = [self._existing(name) for name in names]
         with self._locked():
             self._ensure_network()
@@ -118,24 +118,26 @@ class Lab:
         disk.revert(directory(self.plan.name, name))
 
     def shell_argv(self, name: str, command: Sequence[str] = ()) -> list[str]:
-        """The command that enters a running machine as root, without SSH."""
-        found = running(self.plan.name).get(self._existing(name).name)
-        if found is None or found.init is None:
+        """Return the command that enters a running machine as root, without SSH."""
+        processes = running(self.plan.name).get(self._existing(name).name)
+        if processes is None or processes.init is None:
             raise LabError(f"machine {name} is off: holdfast lab power on {name}")
-        enter = ["nsenter", f"--target={found.init}", *NAMESPACES, "--root", "--wd"]
-        clean = ["env", "-i", *MACHINE_ENVIRONMENT, f"TERM={os.environ.get('TERM', 'dumb')}"]
-        return [*enter, "--", *clean, *(command or ("bash", "--login"))]
+        nsenter = ["nsenter", f"--target={processes.init}", *NAMESPACES, "--root", "--wd"]
+        clean_env = ["env", "-i", *MACHINE_ENVIRONMENT, f"TERM={os.environ.get('TERM', 'dumb')}"]
+        return [*nsenter, "--", *clean_env, *(command or ("bash", "--login"))]
 
     def outside_argv(self, command: Sequence[str]) -> list[str]:
-        """The command that runs another one where the operator and the customers are; in a plain lab, that one."""
+        """Wrap a command to run in the network of the operator and the customers. A plain lab needs no wrapper."""
         require_lab()
         if not machine.names(self.plan.name):
             raise LabError("there is no lab yet: holdfast lab up")
-        there = namespaces.on_network(namespaces.outside(self.plan.name)) if self.plan.plays_provider else ()
-        return [*there, *command]
+        namespace_prefix = (
+            namespaces.on_network(namespaces.outside(self.plan.name)) if self.plan.plays_provider else ()
+        )
+        return [*namespace_prefix, *command]
 
     def outside(self) -> AbstractContextManager[None]:
-        """Put this thread where the operator and the customers are, see `namespaces.entered`."""
+        """Move this thread into the network of the operator and the customers; see `namespaces.entered`."""
         return namespaces.entered(namespaces.outside(self.plan.name)) if self.plan.plays_provider else nullcontext()
 
     def _ensure_network(self) -> None:
@@ -153,7 +155,7 @@ class Lab:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        """Keep two commands apart, and tell what this computer refused (a full disk, …) as a LabError."""
+        """Hold the lab's lock, and convert an OSError, such as a full disk, to a LabError."""
         require_lab()
         try:
             with locked(f"lab {self.plan.name}", self._say):
@@ -162,69 +164,86 @@ class Lab:
             raise LabError(f"lab {self.plan.name}: {error}") from error
 
     def _record(self) -> None:
-        """Leave a note of what is about to be made before anything is; refuse to change what is there."""
-        note = self._place() / "lab.json"
-        before: dict[str, str] = {}
-        if note.exists() and (made := machine.names(self.plan.name)):
-            # A machine gets its address when it starts; at a provider, when it is made.
-            on = made if self.plan.plays_provider else running(self.plan.name)
-            off = {f"machine {name}" for name in made if name not in on}
-            before = {what: text for what, text in json.loads(note.read_text()).items() if what not in off}
-            refuse_change(self.plan.name, before, layout(self.plan))
+        """Write the layout to the state file before creating anything. Refuses to change an existing layout."""
+        state_file = self._place() / "lab.json"
+        previous_layout: dict[str, str] = {}
+        if state_file.exists() and (created := machine.names(self.plan.name)):
+            # A machine's address is fixed when it starts, or with a provider when it is created.
+            running_machines = created if self.plan.plays_provider else running(self.plan.name)
+            stopped_keys = {f"machine {name}" for name in created if name not in running_machines}
+            previous_layout = {
+                key: value for key, value in json.loads(state_file.read_text()).items() if key not in stopped_keys
+            }
+            refuse_change(self.plan.name, previous_layout, layout(self.plan))
         self._place().mkdir(parents=True, exist_ok=True)
-        draft = note.with_suffix(".tmp")
-        draft.write_text(json.dumps(before | layout(self.plan) | {owner.FOLDER: self.plan.folder}, indent=2) + "\n")
-        draft.rename(note)
+        draft = state_file.with_suffix(".tmp")
+        draft.write_text(
+            json.dumps(previous_layout | layout(self.plan) | {owner.FOLDER: self.plan.folder}, indent=2) + "\n"
+        )
+        draft.rename(state_file)
 
     def _warn(self) -> None:
         if "nameserver" not in network.resolv_conf():
             self._say("this computer's name server is for itself only: machines cannot look up names")
-        if why := disk.obstacle():
-            self._say(f"power cuts in this lab keep what was not flushed, unlike real ones: {why}")
+        if reason := disk.obstacle():
+            self._say(f"power cuts in this lab keep what was not flushed, unlike real ones: {reason}")
 
     def _create_missing(self, disk_gb: int) -> None:
-        missing = [one for one in self.plan.machines if one.name not in machine.names(self.plan.name)]
+        missing = [
+            machine_plan
+            for machine_plan in self.plan.machines
+            if machine_plan.name not in machine.names(self.plan.name)
+        ]
         if missing:
-            name = image.ensure(self.plan, self._say)
+            image_name = image.ensure(self.plan, self._say)
             if not self.plan.authorized_key:
                 raise LabError("new machines need an SSH key that opens them")
-            for one in missing:
-                machine.create(self.plan, one, name, disk_gb)
+            for machine_plan in missing:
+                machine.create(self.plan, machine_plan, image_name, disk_gb)
 
     def _start_missing(self, machines: Sequence[MachinePlan]) -> None:
-        """Start those that are off, then wait until all of them answer SSH."""
-        on = running(self.plan.name)
-        for one in dict.fromkeys(machines):
-            if one.name not in on:
-                self._say(f"starting {one.name} ({one.external_address})")
-                machine.start(self.plan, one)
+        """Start the machines that are off, then wait until all of them answer SSH."""
+        running_machines = running(self.plan.name)
+        for machine_plan in dict.fromkeys(machines):
+            if machine_plan.name not in running_machines:
+                self._say(f"starting {machine_plan.name} ({machine_plan.external_address})")
+                machine.start(self.plan, machine_plan)
         with self.outside():
             self._wait_ready(machines)
 
     def _wait_ready(self, machines: Sequence[MachinePlan]) -> None:
-        started = time.monotonic()
+        started_s = time.monotonic()
         waiting = list(machines)
-        while waiting := [one for one in waiting if not machine.answers_ssh(one.external_address)]:
-            self._check_alive(waiting, time.monotonic() - started)
+        while waiting := [
+            machine_plan for machine_plan in waiting if not machine.answers_ssh(machine_plan.external_address)
+        ]:
+            self._check_alive(waiting, time.monotonic() - started_s)
             time.sleep(POLL_S)
 
     def _check_alive(self, waiting: Sequence[MachinePlan], waited_s: float) -> None:
-        on = running(self.plan.name)
-        dead = [one for one in waiting if one.name not in on]
-        for one in dead or (waiting if waited_s > READY_WITHIN_S else []):
-            address = one.external_address
-            why = "died while starting" if dead else f"does not answer SSH at {address} after {waited_s:.0f} s"
-            tail = machine.console_tail(self.plan.name, one.name)
-            raise LabError(f"machine {one.name} {why}; the end of its console:\n{tail}")
+        running_machines = running(self.plan.name)
+        dead = [machine_plan for machine_plan in waiting if machine_plan.name not in running_machines]
+        for machine_plan in dead or (waiting if waited_s > READY_WITHIN_S else []):
+            address = machine_plan.external_address
+            reason = "died while starting" if dead else f"does not answer SSH at {address} after {waited_s:.0f} s"
+            tail = machine.console_tail(self.plan.name, machine_plan.name)
+            raise LabError(f"machine {machine_plan.name} {reason}; the end of its console:\n{tail}")
 
-    def _state(self, one: MachinePlan, made: Collection[str], on: Mapping[str, Processes]) -> MachineState:
-        if one.name not in made:
-            return MachineState(one.name, one.address, "absent", None)
-        found = on.get(one.name)
-        return MachineState(one.name, one.address, "on" if found else "off", found.init if found else None)
+    def _state(
+        self, machine_plan: MachinePlan, created: Collection[str], running_machines: Mapping[str, Processes]
+    ) -> MachineState:
+        if machine_plan.name not in created:
+            return MachineState(machine_plan.name, machine_plan.address, "absent", None)
+        processes = running_machines.get(machine_plan.name)
+        return MachineState(
+            machine_plan.name,
+            machine_plan.address,
+            "on" if processes else "off",
+            processes.init if processes else None,
+        )
 
     def _existing(self, name: str) -> MachinePlan:
-        planned = {one.name: one for one in self.plan.machines}
+        planned = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}
         if name not in planned:
             raise LabError(f"no machine {name} in this cluster; there are: {', '.join(planned)}")
         if name not in machine.names(self.plan.name):
@@ -238,9 +257,9 @@ def remove_images() -> None:
     with locked("image", lambda _: None):
         names = {path.read_text() for path in LABS.glob("*/machines/*/image")}
         used = {layer.parent.name for name in names for layer in image.layers(name)}
-        for place in IMAGES.glob("*"):
-            if place.name not in used:
-                shutil.rmtree(place)
-    for place in (IMAGES, LABS, LOCKS, STATE):
-        if place.is_dir() and not any(place.iterdir()):
-            place.rmdir()
+        for path in IMAGES.glob("*"):
+            if path.name not in used:
+                shutil.rmtree(path)
+    for path in (IMAGES, LABS, LOCKS, STATE):
+        if path.is_dir() and not any(path.iterdir()):
+            path.rmdir()

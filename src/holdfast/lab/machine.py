@@ -1,4 +1,4 @@
-"""One machine: its disk, its start, its end."""
+"""Create, start and clean up one machine of a lab."""
 
 import resource
 import secrets
@@ -26,15 +26,15 @@ from holdfast.model.memory_budget import LIMIT_FILE
 
 HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
 
-# What is no overlay in a machine, below /var/lib.
+# The directories below a machine's /var/lib that are outside the overlay.
 PLAIN = ("containers", "files")
 
-# Machines share this computer's memory and see all of it. Their engines get the sizes of a server with so much.
+# Machines share this computer's memory and see all of it, so their engines are sized for this amount instead.
 SIZED_AS_MB = 1024
 
-# Runs in a mount namespace of its own, so the machine's mounts end with the machine.
-# Arguments: console log, overlay options, mount point, where `PLAIN` folders are, cgroup or nothing, then the
-# command to become.
+# Runs in a private mount namespace, so the machine's mounts end with the machine.
+# Arguments: console log, overlay options, mount point, parent of the `PLAIN` folders, cgroup or "", then the
+# command to exec.
 LAUNCH = f"""
 set -eu
 exec >"$1" 2>&1 </dev/null
@@ -50,8 +50,8 @@ shift 5
 exec "$@"
 """
 
-# Runs in a network namespace of its own, so the machine's cables end with the machine.
-# Arguments: the provider's namespace, lines for `ip` here and there, then the command to become.
+# Runs in a private network namespace, so the machine's links end with the machine.
+# Arguments: the provider's namespace, `ip` commands for this namespace and for that one, then the command to exec.
 PLUG_IN = """
 set -eu
 echo "$2" | ip -batch -
@@ -60,11 +60,11 @@ shift 3
 exec "$@"
 """
 
-# Without the first option, the machine may configure neither its cards nor their settings.
+# Without the first option, the machine may configure neither its interfaces nor their settings.
 OWN_NETWORK = ("--private-network", "--network-namespace-path=/proc/self/ns/net")
 
-# Arguments: the cgroup to remove with all below it. A process that is ending has lost its command line, by which
-# machines are recognised, a moment before it leaves its cgroup: wait for that, 5 s at most.
+# Argument: the cgroup to remove recursively. An exiting process loses its command line, which identifies its machine,
+# shortly before it leaves its cgroup, so wait up to 5 s for the cgroup to empty.
 REMOVE_CGROUPS = f"""{MOUNT_CGROUPS}
 tries=0
 while [ $tries -lt 250 ] && grep -qs 'populated 1' "/sys/fs/cgroup/$1/cgroup.events"; do
@@ -91,26 +91,26 @@ KeepConfiguration=static
 """
 
 
-# A build in a container wants more open files and processes than this computer may allow anybody.
+# By default, a build in a container requests more open files and processes than this computer may allow.
 CONTAINERS_FILE = """[containers]
 default_ulimits = ["nofile={0}:{0}", "nproc={1}:{1}"]
 """
 
 
 def names(lab: str) -> list[str]:
-    """The machines of `lab` that have a disk."""
+    """Return the names of the machines of `lab` that have a disk."""
     return sorted(path.name for path in (LABS / lab / "machines").glob("*") if not path.name.startswith("."))
 
 
 def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -> None:
-    """Make the machine's disk with its identity: all of it or nothing."""
+    """Atomically create a machine's disk, with its identity."""
     host = machine.name
-    place = directory(plan.name, host)
-    draft = place.with_name(f".{host}.tmp")
+    machine_dir = directory(plan.name, host)
+    draft = machine_dir.with_name(f".{host}.tmp")
     shutil.rmtree(draft, ignore_errors=True)
     upper = draft / "upper"
-    for part in (upper, draft / "work", draft / "root"):
-        _make_directory(part)
+    for subdirectory in (upper, draft / "work", draft / "root"):
+        _make_directory(subdirectory)
     _make_directory(upper / "root", 0o700)
     _make_directory(upper / "root/.ssh", 0o700)
     _write(draft / "image", image_name)
@@ -124,7 +124,7 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     if plan.plays_provider:
         _provision(upper, plan, machine)
     disk.make(draft, disk_gb)
-    draft.rename(place)
+    draft.rename(machine_dir)
 
 
 def _provision(upper: Path, plan: LabPlan, machine: MachinePlan) -> None:
@@ -136,11 +136,11 @@ def _provision(upper: Path, plan: LabPlan, machine: MachinePlan) -> None:
 
 
 def _most() -> list[int]:
-    return [resource.getrlimit(each)[1] for each in (resource.RLIMIT_NOFILE, resource.RLIMIT_NPROC)]
+    return [resource.getrlimit(limit)[1] for limit in (resource.RLIMIT_NOFILE, resource.RLIMIT_NPROC)]
 
 
 def _make_directory(path: Path, mode: int = 0o755) -> None:
-    """The mode is set, not asked for: the caller's umask must not reach into a machine."""
+    """Create a directory and its parents. chmod keeps the caller's umask from affecting the machine."""
     if not path.is_dir():
         _make_directory(path.parent)
         path.mkdir()
@@ -162,20 +162,20 @@ def _host_key() -> tuple[str, str]:
 
 
 def start(plan: LabPlan, machine: MachinePlan) -> None:
-    """Power the machine on; it goes on booting after this returns. Raises LabError."""
-    place = directory(plan.name, machine.name)
-    name = (place / "image").read_text()
-    if not image.is_built(name):
-        raise LabError(f"machine {machine.name}: its image {name} was removed; lab down, then up")
+    """Power a machine on, without waiting for it to boot. Raises LabError."""
+    machine_dir = directory(plan.name, machine.name)
+    image_name = (machine_dir / "image").read_text()
+    if not image.is_built(image_name):
+        raise LabError(f"machine {machine.name}: its image {image_name} was removed; lab down, then up")
     network.remove_cables(plan.name, [machine.name])
     if plan.plays_provider:
         nspawn = [*_cabled(plan, machine), *nspawn_argv(plan.name, machine.name, cabled=True)]
     else:
-        _write(place / "upper/etc/systemd/network/10-host0.network", _network_file(plan, machine))
+        _write(machine_dir / "upper/etc/systemd/network/10-host0.network", _network_file(plan, machine))
         nspawn = nspawn_argv(plan.name, machine.name)
-    _write(place / "upper/etc/resolv.conf", network.resolv_conf())
-    _write(place / f"upper{LIMIT_FILE}", f"{SIZED_AS_MB}\n")
-    command = [*_launcher(plan.name, machine.name, name), *nspawn]
+    _write(machine_dir / "upper/etc/resolv.conf", network.resolv_conf())
+    _write(machine_dir / f"upper{LIMIT_FILE}", f"{SIZED_AS_MB}\n")
+    command = [*_launcher(plan.name, machine.name, image_name), *nspawn]
     if systemd_host():
         run([*_unit_argv(plan.name, machine.name), *command])
     else:
@@ -183,32 +183,63 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
 
 
 def _cabled(plan: LabPlan, machine: MachinePlan) -> list[str]:
-    """The words before a command that needs a network of its own, with the machine's cards."""
-    there, own = namespaces.provider(plan.name), topology.cards(plan, machine)
-    made = (f"link add {one.name} address {one.mac} type veth peer name {one.link} netns {there}" for one in own)
-    plugged = (f"link set {one.link} mtu {one.mtu} master {one.bridge} up" for one in own)
-    return ["unshare", "--net", "--", "sh", "-c", PLUG_IN, "holdfast-lab", there, "\n".join(made), "\n".join(plugged)]
+    """Return the argv prefix that runs a command in a new network namespace with the machine's interfaces."""
+    namespace, interfaces = namespaces.provider(plan.name), topology.cards(plan, machine)
+    create_lines = (
+        f"link add {interface.name} address {interface.mac} type veth peer name {interface.link} netns {namespace}"
+        for interface in interfaces
+    )
+    attach_lines = (
+        f"link set {interface.link} mtu {interface.mtu} master {interface.bridge} up" for interface in interfaces
+    )
+    return [
+        "unshare",
+        "--net",
+        "--",
+        "sh",
+        "-c",
+        PLUG_IN,
+        "holdfast-lab",
+        namespace,
+        "\n".join(create_lines),
+        "\n".join(attach_lines),
+    ]
 
 
 def _network_file(plan: LabPlan, machine: MachinePlan) -> str:
-    own = network_of(plan, machine)
+    subnet = network_of(plan, machine)
     return NETWORK_FILE.format(
-        mtu=network.uplink_mtu(), address=machine.address, prefix=prefix_length(own), gateway=gateway(plan, own)
+        mtu=network.uplink_mtu(), address=machine.address, prefix=prefix_length(subnet), gateway=gateway(plan, subnet)
     )
 
 
 def _launcher(lab: str, host: str, image_name: str) -> list[str]:
-    place = directory(lab, host)
-    upper, work = disk.layers(place)
+    machine_dir = directory(lab, host)
+    upper, work = disk.layers(machine_dir)
     overlay = f"{image.lowerdir(image_name)},upperdir={upper},workdir={work}"
     group = "" if systemd_host() else f"holdfast/{lab}/{host}"
-    arguments = [str(place / "console.log"), overlay, str(place / "root"), str(disk.plain(place)), group]
-    accounted = () if systemd_host() else memory.launcher(lab, host)
-    return [*accounted, *PRIVATE_MOUNTS, *disk.launcher(place), "sh", "-c", LAUNCH, "holdfast-lab", *arguments]
+    arguments = [
+        str(machine_dir / "console.log"),
+        overlay,
+        str(machine_dir / "root"),
+        str(disk.plain(machine_dir)),
+        group,
+    ]
+    cgroup_argv = () if systemd_host() else memory.launcher(lab, host)
+    return [
+        *cgroup_argv,
+        *PRIVATE_MOUNTS,
+        *disk.launcher(machine_dir),
+        "sh",
+        "-c",
+        LAUNCH,
+        "holdfast-lab",
+        *arguments,
+    ]
 
 
 def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
-    """The command that is the machine. ``cabled``: it is started in a network namespace that has its cards."""
+    """Return the command that runs a machine. ``cabled``: its network namespace already has its interfaces."""
     return [
         "systemd-nspawn",
         f"--directory={directory(lab, host) / 'root'}",
@@ -221,11 +252,11 @@ def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
         "--settings=no",
         *(OWN_NETWORK if cabled else (f"--network-bridge={bridge_name(lab)}",)),
         "--capability=CAP_IPC_LOCK",
-        # The kernel makes no overlay over another one, and containers are overlays. Files that servers share have
-        # attributes that an overlay keeps for itself.
+        # Containers use overlays, which the kernel cannot stack on another overlay. Shared files have attributes
+        # that an overlay reserves for itself.
         *(f"--bind={disk.plain(directory(lab, host))}/{name}:/var/lib/{name}" for name in PLAIN),
         *(("--bind=/dev/fuse",) if Path("/dev/fuse").exists() else ()),
-        # They get a keyring and rules for devices.
+        # Containers need a keyring and device rules.
         "--system-call-filter=add_key keyctl bpf",
         "--resolv-conf=off",
         "--timezone=off",
@@ -236,7 +267,7 @@ def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
 
 
 def _unit_argv(lab: str, host: str) -> list[str]:
-    # A name of its own for every start: systemd may still be putting the last start's unit away.
+    # Each start gets a unique name: systemd may still be cleaning up the previous unit.
     unit = f"holdfast-lab-{machine_id(lab, host)}-{secrets.token_hex(4)}"
     return [
         *("systemd-run", "--quiet", "--collect", f"--unit={unit}"),
@@ -254,7 +285,7 @@ def remove_cgroups(lab: str) -> None:
 
 
 def answers_ssh(address: str, timeout_s: float = 0.5) -> bool:
-    """Whether an SSH server greets at `address`."""
+    """Return whether an SSH server sends its banner at `address`."""
     try:
         with socket.create_connection((address, 22), timeout=timeout_s) as connection:
             connection.settimeout(timeout_s)
@@ -264,6 +295,6 @@ def answers_ssh(address: str, timeout_s: float = 0.5) -> bool:
 
 
 def console_tail(lab: str, host: str, lines: int = 10) -> str:
-    """The last lines the machine printed on its console."""
+    """Return the last lines of a machine's console output."""
     log = directory(lab, host) / "console.log"
     return "\n".join(log.read_text(errors="replace").splitlines()[-lines:]) if log.exists() else ""

@@ -1,4 +1,4 @@
-"""The network namespaces of a lab that plays a provider: the provider's own, and the outside."""
+"""The two network namespaces of a lab that simulates a provider: the provider's, and the outside."""
 
 import ctypes
 import os
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from holdfast.lab.plan import LabError, short_hash
 
-# Where `ip netns` keeps them.
+# The directory in which `ip netns` keeps named namespaces.
 NAMED = Path("/run/netns")
 OWN = Path("/proc/thread-self/ns/net")
 # From linux/sched.h; Python 3.11 has no setns.
@@ -16,51 +16,54 @@ CLONE_NEWNET = 0x40000000
 
 
 def provider(lab: str) -> str:
-    """The namespace with the provider's bridges, routes and API. The cables of all machines end there."""
+    """Return the name of the namespace with the provider's bridges, routes and API. All machines link to it."""
     return f"holdfast-provider-{short_hash(lab)}"
 
 
 def outside(lab: str) -> str:
-    """The namespace of the operator and the customers."""
+    """Return the name of the namespace of the operator and the customers."""
     return f"holdfast-outside-{short_hash(lab)}"
 
 
 def exists(name: str) -> bool:
-    """Whether there is such a namespace."""
+    """Return whether a namespace exists."""
     return (NAMED / name).exists()
 
 
 def is_current(name: str) -> bool:
-    """Whether this thread is in it."""
+    """Return whether this thread is in the namespace."""
     return exists(name) and OWN.samefile(NAMED / name)
 
 
 def on_network(name: str) -> tuple[str, ...]:
-    """The words before a command that is to have the network of a namespace, and all else of this computer."""
+    """Return the argv prefix that runs a command in a network namespace, and changes nothing else."""
     return ("nsenter", f"--net={NAMED / name}", "--")
 
 
 def at_provider(lab: str) -> tuple[str, ...]:
-    """The words before a command that works on the provider's devices; it sees them in /sys too."""
+    """Return the argv prefix that runs a command in the provider's namespace, with its devices visible in /sys."""
     return ("ip", "netns", "exec", provider(lab))
 
 
 def at_cables(lab: str) -> tuple[str, ...]:
-    """The words before a command that works on the cables of a lab as it is now; none for a plain one."""
+    """Return the argv prefix for commands on the links of an existing lab. It is empty for a plain lab."""
     return at_provider(lab) if exists(provider(lab)) else ()
 
 
 @contextmanager
 def entered(name: str) -> Iterator[None]:
-    """Put this thread into a namespace. Sockets, threads and processes that it makes stay there. Raises LabError."""
+    """Move this thread into a namespace for the block. Raises LabError.
+
+    Sockets, threads and processes created in the block stay in the namespace.
+    """
     if not exists(name):
         raise LabError("the lab's network is not there: holdfast lab up")
-    with OWN.open() as home, (NAMED / name).open() as wanted:
-        _enter(wanted.fileno())
+    with OWN.open() as original, (NAMED / name).open() as target:
+        _enter(target.fileno())
         try:
             yield
         finally:
-            _enter(home.fileno())
+            _enter(original.fileno())
 
 
 def _enter(descriptor: int) -> None:

@@ -1,4 +1,4 @@
-"""The lab's network: one bridge, and a way out to the package registry."""
+"""The lab's network: one bridge, and outbound access to the package registry."""
 
 import ipaddress
 import json
@@ -24,14 +24,14 @@ from holdfast.lab.plan import (
 )
 
 IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
-# What ip_forward was before the first lab; put back by the last one.
+# The value of ip_forward before the first lab. Removing the last lab restores it.
 IP_FORWARD_BEFORE = STATE / "ip_forward.before"
 DEFAULT_MTU = 1500
 RESOLVERS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 
 
 def ensure(plan: LabPlan, say: Say) -> None:
-    """Make what is missing of the bridge, its address and the way out. Raises LabError on an overlap."""
+    """Set up the bridge, its addresses and outbound NAT, where missing. Raises LabError if networks overlap."""
     with locked("network", say):
         refuse_overlap(plan)
         _ensure_bridge(plan)
@@ -41,7 +41,7 @@ def ensure(plan: LabPlan, say: Say) -> None:
 
 
 def remove(lab: str, say: Say) -> None:
-    """Remove the bridge and the way out of `lab`, whatever is there of them."""
+    """Remove the bridge and the outbound NAT of `lab`, where they exist."""
     with locked("network", say):
         router.remove(lab)
         remove_link(bridge_name(lab))
@@ -52,58 +52,64 @@ def remove(lab: str, say: Say) -> None:
 
 
 def unplug(lab: str, hosts: Sequence[str]) -> None:
-    """Take the cables of machines down, all within a millisecond or so; deleting one takes far longer."""
+    """Set the links of machines down, all within about a millisecond. Deleting a link takes far longer."""
     _with_cables(lab, hosts, "link set {} down\n")
 
 
 def remove_cables(lab: str, hosts: Sequence[str]) -> None:
-    """Delete what is there of the cables of machines."""
+    """Delete the links of machines, where they exist."""
     if namespaces.at_cables(lab):
         _with_cables(lab, hosts, "link delete {}\n")
     for host in hosts:
         remove_link(link_name(lab, host))
 
 
-def _with_cables(lab: str, hosts: Sequence[str], line: str) -> None:
-    there = namespaces.at_cables(lab)
-    ends = [name(lab, host) for host in hosts for name in ((link_name, public_link_name) if there else (link_name,))]
-    attempt([*there, "ip", "-force", "-batch", "-"], "".join(map(line.format, ends)))
+def _with_cables(lab: str, hosts: Sequence[str], command_template: str) -> None:
+    namespace_prefix = namespaces.at_cables(lab)
+    links = [
+        make_name(lab, host)
+        for host in hosts
+        for make_name in ((link_name, public_link_name) if namespace_prefix else (link_name,))
+    ]
+    attempt([*namespace_prefix, "ip", "-force", "-batch", "-"], "".join(map(command_template.format, links)))
 
 
 def remove_link(name: str) -> None:
-    """Delete a network interface if it is there."""
+    """Delete a network interface if it exists."""
     if LINKS.joinpath(name).exists():
         attempt(["ip", "link", "delete", name])
 
 
 def refuse_overlap(plan: LabPlan) -> None:
-    """Raise LabError when an interface of this computer already has addresses of the lab's network."""
-    for name, taken in overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
+    """Raise LabError if an interface of this computer already has an address in the lab's network."""
+    for name, address in overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
         raise LabError(
-            f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {taken} on {_owner(name)}: "
+            f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {address} on {_owner(name)}: "
             "give this cluster's hosts other addresses, or take that one down (there: holdfast lab down; "
             "make clean removes all labs)"
         )
 
 
 def overlaps(plan: LabPlan, interfaces: list[dict[str, Any]]) -> list[tuple[str, str]]:
-    """Interface and address of all that overlaps, out of what `ip -json address` prints."""
-    own = [ipaddress.IPv4Network(network) for network in networks(plan)]
-    found = []
+    """Return each interface and address in the output of `ip -json address` that overlaps the lab's networks."""
+    lab_networks = [ipaddress.IPv4Network(network) for network in networks(plan)]
+    conflicts = []
     for interface in interfaces:
         for address in interface.get("addr_info", []):
-            taken = ipaddress.IPv4Interface(f"{address['local']}/{address['prefixlen']}")
-            if interface["ifname"] != bridge_name(plan.name) and any(map(taken.network.overlaps, own)):
-                found.append((interface["ifname"], str(taken)))
-    return found
+            interface_address = ipaddress.IPv4Interface(f"{address['local']}/{address['prefixlen']}")
+            if interface["ifname"] != bridge_name(plan.name) and any(
+                map(interface_address.network.overlaps, lab_networks)
+            ):
+                conflicts.append((interface["ifname"], str(interface_address)))
+    return conflicts
 
 
 def _owner(interface: str) -> str:
-    for place in LABS.glob("*"):
-        if bridge_name(place.name) == interface:
-            folder = folder_of(place)
-            whose = f", which belongs to {folder}" if folder else ""
-            return f"the network of lab {place.name} (interface {interface}){whose}"
+    for lab_dir in LABS.glob("*"):
+        if bridge_name(lab_dir.name) == interface:
+            folder = folder_of(lab_dir)
+            owner_suffix = f", which belongs to {folder}" if folder else ""
+            return f"the network of lab {lab_dir.name} (interface {interface}){owner_suffix}"
     return f"interface {interface}"
 
 
@@ -117,7 +123,7 @@ def _ensure_bridge(plan: LabPlan) -> None:
 
 
 def uplink_mtu() -> int:
-    """The MTU of the way out in bytes: a larger one in the machines would lose big packets."""
+    """Return the uplink's MTU in bytes. With a larger MTU, the machines would lose big packets."""
     routes = json.loads(run(["ip", "-json", "-4", "route", "show", "default"]))
     mtus = [int(LINKS.joinpath(route["dev"], "mtu").read_text()) for route in routes if "dev" in route]
     return min([DEFAULT_MTU, *mtus])
@@ -132,21 +138,23 @@ def _ensure_way_out(plan: LabPlan) -> None:
 
 
 def nft_rules(plan: LabPlan) -> str:
-    """The lab's table, written so that loading it twice is the same as once.
+    """Return the lab's nft table. Loading it is idempotent.
 
-    Machines reach the outside only for what installing software needs: names, the time, and the web. So they cannot
-    reach a mail server, an SFTP storage or a database of production, whatever their applications are told.
+    Outbound traffic is limited to what installing software needs: DNS, NTP and the web. Machines therefore cannot
+    reach a production mail server, SFTP storage or database, however their applications are configured.
     """
     table = table_name(plan.name)
     between_sites = [f'oifname "{router_name(plan.name)}" accept'] if plan.other_networks else []
-    outward = [f'ip saddr {network} oifname != "{bridge_name(plan.name)}" masquerade' for network in networks(plan)]
+    masquerade_rules = [
+        f'ip saddr {network} oifname != "{bridge_name(plan.name)}" masquerade' for network in networks(plan)
+    ]
     return f"""
 table ip {table}
 delete table ip {table}
 table ip {table} {{
   chain way_out {{
     type nat hook postrouting priority srcnat;
-    {"; ".join(between_sites + outward)}
+    {"; ".join(between_sites + masquerade_rules)}
   }}
   chain downloads_only {{
     type filter hook forward priority filter;
@@ -162,7 +170,7 @@ table ip {table} {{
 
 
 def _open_forwarding(bridge: str) -> None:
-    """Docker and ufw drop what they do not know, between machines too: accept what crosses the lab's bridge."""
+    """Accept traffic on the lab's bridge. Docker and ufw drop forwarded packets by default, even between machines."""
     if not program("iptables") or "-P FORWARD DROP" not in attempt(["iptables", "-S", "FORWARD"]).stdout:
         return
     _close_forwarding(bridge)
@@ -188,12 +196,12 @@ def _restore_forwarding() -> None:
 
 
 def resolv_conf() -> str:
-    """A resolv.conf for machines: this computer's, without resolvers that only it can reach."""
+    """Return a resolv.conf for machines: this computer's, without the resolvers that they cannot reach."""
     candidates = [reachable(path.read_text()) for path in RESOLVERS if path.exists()]
     usable = [lines for lines in candidates if any(line.startswith("nameserver") for line in lines)]
     return "\n".join(usable[0] if usable else []) + "\n"
 
 
 def reachable(text: str) -> list[str]:
-    """The lines of a resolv.conf without the resolvers on the loopback."""
+    """Return the lines of a resolv.conf, omitting loopback resolvers."""
     return [line for line in text.splitlines() if not line.startswith(("nameserver 127.", "nameserver ::1"))]

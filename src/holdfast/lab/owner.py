@@ -1,4 +1,4 @@
-"""Whose a lab is: it belongs to the folder of its cluster file, whatever the cluster is called."""
+"""Lab ownership: a lab belongs to the folder of its cluster file, regardless of the cluster's name."""
 
 import json
 from pathlib import Path
@@ -7,27 +7,27 @@ from holdfast.lab import namespaces
 from holdfast.lab.computer import LABS
 from holdfast.lab.plan import TOPOLOGY, LabError, Topology, short_hash
 
-# The key of a lab's note, `lab.json`, that holds the folder.
+# The key of the owning folder in a lab's state file, `lab.json`.
 FOLDER = "folder"
 
 
 def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
-    """Return the name of a folder's lab: of the one that is there, else of the one that would be made.
+    """Return the name of a folder's existing lab, or else the name that a new lab would get.
 
-    A lab whose folder is gone, because it was moved, belongs to the folder whose key opens its machines.
+    If a lab's folder was moved, the lab belongs to the folder whose SSH key is authorized on its machines.
     """
     try:
-        found = [place.name for place in sorted(LABS.glob("*")) if _belongs(place, folder, authorized_key)]
+        names = [lab_dir.name for lab_dir in sorted(LABS.glob("*")) if _belongs(lab_dir, folder, authorized_key)]
     except PermissionError:
-        # Only root sees labs, and only root has any.
-        found = []
-    return found[0] if found else f"{cluster}-{short_hash(str(folder))}"
+        # Only root can list labs, and only root can own any.
+        names = []
+    return names[0] if names else f"{cluster}-{short_hash(str(folder))}"
 
 
 def reached_from_outside(folder: Path) -> bool:
-    """Return whether a folder's lab plays a provider, so that its machines are reached at their public addresses.
+    """Return whether a folder's lab simulates a provider, so that its machines are reached at public addresses.
 
-    Raises LabError unless this thread is in its outside: from anywhere else they lead to whoever really has them.
+    For such a lab, raises LabError unless this thread is in its outside: elsewhere the addresses reach real hosts.
     """
     lab = lab_name("", folder, "")
     if topology_of(lab) is Topology.PLAIN:
@@ -40,26 +40,26 @@ def reached_from_outside(folder: Path) -> bool:
     return True
 
 
-def folder_of(place: Path) -> str:
-    """Return the folder that a lab's directory belongs to, "" when it is not known."""
-    return _noted(place, FOLDER)
+def folder_of(lab_dir: Path) -> str:
+    """Return the folder that owns a lab, or "" if unknown."""
+    return _noted(lab_dir, FOLDER)
 
 
 def topology_of(lab: str) -> Topology:
-    """Return the topology that a lab was made with; the plain one when there is no such lab."""
+    """Return the topology that a lab was created with, or the plain topology if the lab does not exist."""
     return Topology(_noted(LABS / lab, TOPOLOGY) or Topology.PLAIN)
 
 
-def _noted(place: Path, key: str) -> str:
+def _noted(lab_dir: Path, key: str) -> str:
     try:
-        return str(json.loads((place / "lab.json").read_text()).get(key, ""))
+        return str(json.loads((lab_dir / "lab.json").read_text()).get(key, ""))
     except (FileNotFoundError, PermissionError, ValueError):
         return ""
 
 
-def _belongs(place: Path, folder: Path, authorized_key: str) -> bool:
-    owner = folder_of(place)
+def _belongs(lab_dir: Path, folder: Path, authorized_key: str) -> bool:
+    owner = folder_of(lab_dir)
     if owner and Path(owner).is_dir():
         return owner == str(folder)
-    texts = (path.read_text() for path in place.glob("machines/*/upper/root/.ssh/authorized_keys"))
-    return bool(authorized_key) and any(authorized_key in text.splitlines() for text in texts)
+    key_lists = (path.read_text() for path in lab_dir.glob("machines/*/upper/root/.ssh/authorized_keys"))
+    return bool(authorized_key) and any(authorized_key in text.splitlines() for text in key_lists)

@@ -1,4 +1,4 @@
-"""Frames dropped on the lab's bridge, invisible in the machines: nft text, and what its counters say."""
+"""Drop frames on the lab's bridge, invisibly to the machines: build the nft rules and read their counters."""
 
 import json
 from collections.abc import Iterable, Sequence
@@ -28,21 +28,21 @@ FORWARD, INPUT, OUTPUT = "forward", "input", "output"
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """Rules by chain, in their order: between machines, from a machine to this computer, and back."""
+    """Ordered nft rules by chain: between machines, from a machine to this computer, and back."""
 
     forward: tuple[str, ...] = ()
     input: tuple[str, ...] = ()
     output: tuple[str, ...] = ()
 
-    def __add__(self, more: "Rules") -> "Rules":
-        return Rules(self.forward + more.forward, self.input + more.input, self.output + more.output)
+    def __add__(self, other: "Rules") -> "Rules":
+        return Rules(self.forward + other.forward, self.input + other.input, self.output + other.output)
 
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """One nft table that drops frames; its name follows from the lab and from what it drops.
+    """An nft table that drops frames. Its name is derived from ``lab`` and the description ``what``.
 
-    ``place``: the words before its commands, see `place_of`.
+    ``place``: the argv prefix of its commands; see `place_of`.
     """
 
     lab: str
@@ -52,28 +52,28 @@ class Cut:
 
     @property
     def table(self) -> str:
-        """The name of its table, of the family bridge."""
+        """The name of the table, in the bridge family."""
         return f"{fault_prefix(self.lab)}{short_hash(self.what)}"
 
     @property
     def inject(self) -> tuple[str, ...]:
-        """The command that puts it in force, at once and as a whole."""
+        """The command that installs the table atomically."""
         return (*self.place, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n{self._text()}")
 
     @property
     def tried(self) -> tuple[str, ...]:
-        """The command that lets the kernel judge it, without putting it in force and without a trace."""
-        # A table deleted and made again in one refused transaction is listed for a moment, as if it were in force.
+        """The command that has the kernel validate the table, without any side effect."""
+        # No delete here: a table deleted and recreated in a rejected transaction is briefly listed as active.
         return (*self.place, "nft", "--check", self._text())
 
     @property
     def heal(self) -> tuple[str, ...]:
-        """The command that removes it, whether it is there or not."""
+        """The command that removes the table. It also succeeds if the table does not exist."""
         return (*self.place, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n")
 
     @property
     def evidence(self) -> Evidence:
-        """What shows that frames were really dropped."""
+        """The check that frames were actually dropped."""
         return Evidence((*self.place, "nft", "-j", "list", "table", "bridge", self.table), frames_dropped)
 
     def _text(self) -> str:
@@ -82,29 +82,29 @@ class Cut:
 
 
 def place_of(plan: LabPlan) -> tuple[str, ...]:
-    """The words before a command that works on the bridges of a lab."""
+    """Return the argv prefix for commands on a lab's bridges."""
     return namespaces.at_provider(plan.name) if plan.plays_provider else ()
 
 
 def fault_prefix(lab: str) -> str:
-    """What the names of all fault tables of a lab begin with."""
+    """Return the common name prefix of a lab's fault tables."""
     return f"{lab_table(lab)}_"
 
 
 def remove_all(lab: str) -> list[str]:
-    """Remove all fault tables of a lab; return a word for each. Raises LabError."""
-    there = namespaces.at_cables(lab)
-    # A kernel without tables for bridges has none of ours.
-    found = fault_tables(lab, attempt([*there, "nft", "list", "tables", "bridge"]).stdout)
-    for name in found:
-        run([*there, "nft", "delete", "table", "bridge", name])
-    return [f"dropped frames ({name})" for name in found]
+    """Remove all fault tables of a lab, and return a label for each. Raises LabError."""
+    namespace_prefix = namespaces.at_cables(lab)
+    # This fails on a kernel without bridge tables, which then has no fault tables either.
+    tables = fault_tables(lab, attempt([*namespace_prefix, "nft", "list", "tables", "bridge"]).stdout)
+    for name in tables:
+        run([*namespace_prefix, "nft", "delete", "table", "bridge", name])
+    return [f"dropped frames ({name})" for name in tables]
 
 
-def fault_tables(lab: str, listed: str) -> list[str]:
-    """The fault tables of a lab out of what `nft list tables bridge` prints."""
-    words = [line.split() for line in listed.splitlines()]
-    return [each[2] for each in words if len(each) == 3 and each[2].startswith(fault_prefix(lab))]
+def fault_tables(lab: str, listing: str) -> list[str]:
+    """Return the names of a lab's fault tables in the output of `nft list tables bridge`."""
+    rows = [line.split() for line in listing.splitlines()]
+    return [fields[2] for fields in rows if len(fields) == 3 and fields[2].startswith(fault_prefix(lab))]
 
 
 def _chain(hook: str, rules: Iterable[str]) -> str:
@@ -113,16 +113,16 @@ def _chain(hook: str, rules: Iterable[str]) -> str:
 
 
 def frames_dropped(output: Output) -> str:
-    """Return how many frames a table has dropped, as a sentence; "" for none."""
+    """Return a sentence with the number of frames that a table has dropped, or "" if there were none."""
     if output.exit_code:
         return ""
-    rules = [each["rule"]["expr"] for each in json.loads(output.stdout)["nftables"] if "rule" in each]
-    dropped = sum(part["counter"]["packets"] for rule in rules for part in rule if "counter" in part)
+    rules = [entry["rule"]["expr"] for entry in json.loads(output.stdout)["nftables"] if "rule" in entry]
+    dropped = sum(statement["counter"]["packets"] for rule in rules for statement in rule if "counter" in statement)
     return f"{dropped:,} frames dropped" if dropped else ""
 
 
 def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
-    """Drop frames from the first of each pair to the second. Raises LabError for a machine that is not there."""
+    """Drop frames from the first host of each pair to the second. Raises LabError for an unknown machine."""
     rules = Rules()
     for source, target in sorted(set(directions)):
         rules += _dropped(plan, source, target)
@@ -131,25 +131,25 @@ def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
 
 def _dropped(plan: LabPlan, source: str, target: str) -> Rules:
     if source and target:
-        one, other = machine_of(plan, source), machine_of(plan, target)
-        bridged = Rules(forward=(f"{_from(plan, one)} {_to(plan, other)} counter drop",))
+        sender, receiver = machine_of(plan, source), machine_of(plan, target)
+        bridged = Rules(forward=(f"{_from(plan, sender)} {_to(plan, receiver)} counter drop",))
         if plan.plays_provider:
-            return bridged + _dropped_by_provider(plan, one, other)
-        if network_of(plan, one) != network_of(plan, other):
-            return _dropped_behind_router(plan, one, other)
+            return bridged + _dropped_by_provider(plan, sender, receiver)
+        if network_of(plan, sender) != network_of(plan, receiver):
+            return _dropped_behind_router(plan, sender, receiver)
         return bridged
     return _outward(plan, machine_of(plan, source)) if source else _inward(plan, machine_of(plan, target))
 
 
 def _dropped_behind_router(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """A frame that comes from the router tells its sender only by the address, which may be a floating one."""
-    floating = [each for each in plan.reserved if IPv4Address(each) in IPv4Network(network_of(plan, source))]
+    """Match by source address, which may be floating: nothing else identifies the sender of a routed frame."""
+    floating = [address for address in plan.reserved if IPv4Address(address) in IPv4Network(network_of(plan, source))]
     senders = ", ".join((source.address, *floating))
     return Rules(output=(f"{_to(plan, target)} ip saddr {{ {senders} }} counter drop",))
 
 
 def _dropped_by_provider(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """On its way to the router and from it: either end may use a floating address."""
+    """Drop frames both to and from the provider's router, because either end may use a floating address."""
     return Rules(
         input=(f"{_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
         output=(f"{_to(plan, target)} ip saddr {_addresses(plan, source)} counter drop",),
@@ -157,53 +157,53 @@ def _dropped_by_provider(plan: LabPlan, source: MachinePlan, target: MachinePlan
 
 
 def _outward(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
-    """Drop what machines send: to the others, and to this computer but for SSH."""
+    """Drop the frames that machines send to each other and to this computer, except for the operator's SSH."""
     drop = f"{_from(plan, *machines)} {match}counter drop"
-    return Rules(forward=(drop,), input=(*(rule for each in machines for rule in _ssh_in(plan, each)), drop))
+    return Rules(forward=(drop,), input=(*(rule for machine in machines for rule in _ssh_in(plan, machine)), drop))
 
 
 def _inward(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
     drop = f"{_to(plan, *machines)} {match}counter drop"
-    return Rules(forward=(drop,), output=(*(rule for each in machines for rule in _ssh_out(plan, each)), drop))
+    return Rules(forward=(drop,), output=(*(rule for machine in machines for rule in _ssh_out(plan, machine)), drop))
 
 
 def silence(plan: LabPlan, host: str) -> Cut:
-    """Drop everything that a machine sends and gets, our own SSH included."""
+    """Drop all frames to and from a machine, including the operator's SSH."""
     machine = machine_of(plan, host)
     outward, inward = f"{_from(plan, machine)} counter drop", f"{_to(plan, machine)} counter drop"
     return Cut(plan.name, f"silence {host}", Rules((outward, inward), (outward,), (inward,)), place_of(plan))
 
 
 def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
-    """Drop a share of what machines send and get; of what goes between two of them that share, not twice.
+    """Drop ``percent`` of the frames to and from ``hosts``. Between two of them, the loss applies only once.
 
-    Raises LabError for a share that is none.
+    Raises LabError unless ``percent`` is from 1 to 100.
     """
     if not 0 < percent <= 100:
         raise LabError(f"cannot lose {percent} % of all frames: from 1 to 100")
     machines = [machine_of(plan, host) for host in hosts]
-    share = f"numgen random mod 100 < {percent} "
-    sent, got = _outward(plan, *machines, match=share), _inward(plan, *machines, match=share)
-    from_others = tuple(f"iifname != {_links(plan, *machines)} {rule}" for rule in got.forward)
-    rules = Rules(sent.forward + from_others, sent.input, got.output)
+    random_match = f"numgen random mod 100 < {percent} "
+    sent, received = _outward(plan, *machines, match=random_match), _inward(plan, *machines, match=random_match)
+    from_others = tuple(f"iifname != {_links(plan, *machines)} {rule}" for rule in received.forward)
+    rules = Rules(sent.forward + from_others, sent.input, received.output)
     return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules, place_of(plan))
 
 
 def _ssh_in(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    """Answers to our SSH, and what says where the machine's own address is; never any other address."""
-    origin, (here, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
+    """Accept replies to the operator's SSH, and the ARP that they need, for the machine's own addresses only."""
+    origin, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
     link = _from(plan, machine)
     return (
-        f"{link} ip saddr {origin} ip daddr {here} tcp sport 22 accept",
+        f"{link} ip saddr {origin} ip daddr {operator} tcp sport 22 accept",
         f"{link} arp saddr ip {origin} arp daddr ip {router} accept",
     )
 
 
 def _ssh_out(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    target, (here, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
+    target, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
     link = _to(plan, machine)
     return (
-        f"{link} ip saddr {here} ip daddr {target} tcp dport 22 accept",
+        f"{link} ip saddr {operator} ip daddr {target} tcp dport 22 accept",
         f"{link} arp saddr ip {router} arp daddr ip {target} accept",
     )
 
@@ -213,11 +213,11 @@ def _addresses(plan: LabPlan, machine: MachinePlan) -> str:
 
 
 def _operator_and_router(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    """Where our SSH comes from, and the machine's neighbour that hands it on."""
+    """Return the source address of the operator's SSH, and the machine's next hop towards it."""
     if plan.plays_provider:
         return topology.OUTSIDE, topology.cards(plan, machine)[0].gateway
-    here = gateway(plan, network_of(plan, machine))
-    return here, here
+    operator = gateway(plan, network_of(plan, machine))
+    return operator, operator
 
 
 def _from(plan: LabPlan, *machines: MachinePlan) -> str:
@@ -229,7 +229,7 @@ def _to(plan: LabPlan, *machines: MachinePlan) -> str:
 
 
 def _links(plan: LabPlan, *machines: MachinePlan) -> str:
-    """All plugs that a machine may have in a bridge: its cables, or the end of a slow one (`slow_link`)."""
+    """Return the nft set of all bridge ports that the machines may use, including those of `slow_link`."""
     names = (link_name, delayed_link_name, *((public_link_name,) if plan.plays_provider else ()))
-    ends = (name(plan.name, each.name) for each in machines for name in names)
-    return "{ " + ", ".join(f'"{end}"' for end in ends) + " }"
+    links = (make_name(plan.name, machine.name) for machine in machines for make_name in names)
+    return "{ " + ", ".join(f'"{link}"' for link in links) + " }"

@@ -1,7 +1,7 @@
-"""The power switch of machines as a command of its own, for faults: `python -m holdfast.lab.power VERB LAB HOST...`.
+"""A standalone command with which faults cut the power: `python -m holdfast.lab.power VERB LAB HOST...`.
 
-``off``; ``snapshot`` and ``revert``, which also save or reset the disks; or ``show``, which prints ``off`` when all
-of them are, else ``on``. Loads little: the moment of the cut must not be blurred.
+VERB is ``off``; ``snapshot`` or ``revert``, which also save or reset the disks; or ``show``, which prints ``off`` if
+all the machines are off, else ``on``. The module imports little, to keep the time of the cut precise.
 """
 
 import os
@@ -16,46 +16,50 @@ from holdfast.lab.plan import LabError
 from holdfast.lab.processes import directory, running
 
 GONE_WITHIN_S = 20.0
-# How long nspawn may take to remove its own traces once its PID 1 is dead.
+# How long nspawn may take to clean up after its PID 1 has died.
 TIDY_WITHIN_S = 3.0
 POLL_S = 0.02
 
 
 def cut(lab: str, hosts: Sequence[str]) -> None:
-    """Cut the power of machines at the same moment: they fall silent, lose what they have not flushed, and die.
+    """Cut the power of machines simultaneously: disconnect them, discard their unflushed data, and kill them.
 
     Raises LabError.
     """
-    booted = {directory(lab, host): each for host, each in running(lab).items() if host in hosts and each.init}
+    booted = {
+        directory(lab, host): processes
+        for host, processes in running(lab).items()
+        if host in hosts and processes.init
+    }
     try:
         with ExitStack() as stack:
             disks = {
-                place: stack.enter_context(disk.opened(place, each.supervisor))
-                for place, each in booted.items()
-                if disk.is_own(place)
+                machine_dir: stack.enter_context(disk.opened(machine_dir, processes.supervisor))
+                for machine_dir, processes in booted.items()
+                if disk.is_own(machine_dir)
             }
-            # Cables first: a server without power neither reports errors of its disk nor closes its connections.
+            # Links first: a server without power neither reports disk errors nor closes its connections.
             network.unplug(lab, hosts)
-            for place, descriptor in disks.items():
+            for machine_dir, descriptor in disks.items():
                 if descriptor is not None:
-                    disk.shut_down(descriptor, place)
+                    disk.shut_down(descriptor, machine_dir)
     finally:
         _kill_all(lab, hosts)
         network.remove_cables(lab, hosts)
 
 
 def _kill_all(lab: str, hosts: Sequence[str]) -> None:
-    """PID 1 dies by SIGKILL, and everything in its machine with it."""
-    started = time.monotonic()
-    while left := {host: found for host, found in running(lab).items() if host in hosts}:
-        waited_s = time.monotonic() - started
-        for host, found in left.items():
+    """Send SIGKILL to each machine's PID 1, which also kills all its other processes, and wait for the exit."""
+    started_s = time.monotonic()
+    while remaining := {host: processes for host, processes in running(lab).items() if host in hosts}:
+        waited_s = time.monotonic() - started_s
+        for host, processes in remaining.items():
             if waited_s > GONE_WITHIN_S:
-                raise LabError(f"machine {host} does not die: process {found.supervisor} outlived SIGKILL")
-            if found.init is not None:
-                _kill(found.init)
+                raise LabError(f"machine {host} does not die: process {processes.supervisor} outlived SIGKILL")
+            if processes.init is not None:
+                _kill(processes.init)
             elif waited_s > TIDY_WITHIN_S:
-                _kill(found.supervisor)
+                _kill(processes.supervisor)
         time.sleep(POLL_S)
 
 
@@ -65,7 +69,7 @@ def _kill(pid: int) -> None:
 
 
 def main(arguments: Sequence[str]) -> str:
-    """Move the power or look at it; return what there is to say. Raises LabError."""
+    """Run the command VERB LAB HOST..., and return the resulting power state. Raises LabError."""
     verb, lab, *hosts = arguments
     if verb in ("off", "snapshot", "revert"):
         cut(lab, hosts)

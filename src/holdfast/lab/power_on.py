@@ -1,7 +1,7 @@
-"""Power given back to machines as a command of its own, for faults: `python -m holdfast.lab.power_on PLAN HOST...`.
+"""A standalone command with which faults restore the power: `python -m holdfast.lab.power_on PLAN HOST...`.
 
-PLAN is what `plan_text` returns. A dead man's switch needs no cluster file for it; a machine that was removed
-meanwhile needs no power.
+PLAN is the output of `plan_text`, so a dead man's switch needs no cluster file. Machines that have since been removed
+are skipped.
 """
 
 from collections.abc import Sequence
@@ -13,11 +13,11 @@ from holdfast.lab.plan import plan_of
 
 
 def main(arguments: Sequence[str]) -> None:
-    """Give the power back and wait until the machines answer SSH. Raises LabError."""
-    text, *hosts = arguments
-    plan = plan_of(text)
-    if made := [host for host in hosts if host in machine.names(plan.name)]:
-        Lab(plan, lambda said: None).power_on(*made)
+    """Power the machines on and wait until they answer SSH. Raises LabError."""
+    plan_json, *hosts = arguments
+    plan = plan_of(plan_json)
+    if existing := [host for host in hosts if host in machine.names(plan.name)]:
+        Lab(plan, lambda message: None).power_on(*existing)
 
 
 if __name__ == "__main__":

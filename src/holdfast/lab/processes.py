@@ -1,4 +1,4 @@
-"""Which machines run: read from /proc every time, never remembered."""
+"""Find the running machines. The result is read from /proc every time and never cached."""
 
 import time
 from collections.abc import Sequence
@@ -7,15 +7,15 @@ from pathlib import Path
 
 from holdfast.lab.computer import LABS
 
-# The option of nspawn by which a machine is recognised.
+# The nspawn option that identifies a machine.
 ROOT_OPTION = b"--directory="
-# How often, and how long at most, a process without arguments is looked at again.
+# The polling interval and the timeout for a process whose command line is empty.
 AGAIN_S, TIMEOUT_S = 0.005, 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Processes:
-    """A running machine's nspawn (or what is about to become it), and the PID 1 inside it once there is one."""
+    """The PIDs of a running machine: its nspawn (or the launcher that will exec it), and its init once started."""
 
     supervisor: int
     init: int | None
@@ -23,9 +23,9 @@ class Processes:
 
 @dataclass(frozen=True, slots=True)
 class ProcessStatus:
-    """The lines of /proc/PID/status that matter here; `inner_pid` is 0 outside any PID namespace.
+    """The relevant fields of /proc/PID/status. `inner_pid` is 0 outside any PID namespace.
 
-    `program`: it runs one; the kernel's own processes have none, nor has one that is ending.
+    `program`: the process has a program loaded. That is false for kernel threads and exiting processes.
     """
 
     parent: int
@@ -35,37 +35,37 @@ class ProcessStatus:
 
 
 def directory(lab: str, host: str) -> Path:
-    """Everything of one machine."""
+    """Return the directory that holds all files of a machine."""
     return LABS / lab / "machines" / host
 
 
 def running(lab: str) -> dict[str, Processes]:
-    """The processes of every machine of `lab` that is on, found by the argument that only they carry."""
+    """Return the processes of each running machine of `lab`, identified by their `ROOT_OPTION` argument."""
     table = process_table()
-    groups: dict[str, list[int]] = {}
+    pids_by_host: dict[str, list[int]] = {}
     for pid in table:
         if (host := host_of(arguments(pid), lab)) is not None:
-            groups.setdefault(host, []).append(pid)
-    return {host: _sort_out(pids, table) for host, pids in groups.items()}
+            pids_by_host.setdefault(host, []).append(pid)
+    return {host: _sort_out(pids, table) for host, pids in pids_by_host.items()}
 
 
 def arguments(pid: int) -> list[bytes]:
-    """The arguments of a process, none for one that has gone.
+    """Return the command line of a process. It is empty if the process has exited.
 
-    While it becomes another program a process has none either, on a slow disk for longer: a machine that was just
-    starting would seem to have died. So those of a process with a program are waited for.
+    It is also empty during an exec, for longer on a slow disk, which would make a starting machine look dead. So
+    this waits for the command line of any process that has a program loaded.
     """
-    until = time.monotonic() + TIMEOUT_S
-    while not (text := _read(f"/proc/{pid}/cmdline")) and time.monotonic() < until:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not (cmdline := _read(f"/proc/{pid}/cmdline")) and time.monotonic() < deadline:
         status = parse_status(_read(f"/proc/{pid}/status").decode(errors="replace"))
         if status is None or not status.program:
             break
         time.sleep(AGAIN_S)
-    return text.split(b"\0")
+    return cmdline.split(b"\0")
 
 
 def host_of(argv: Sequence[bytes], lab: str) -> str | None:
-    """The machine of `lab` whose nspawn, or whose launcher, was started with these arguments."""
+    """Return the machine of `lab` whose nspawn or launcher has this command line, or None."""
     for argument in argv:
         root = Path(argument.removeprefix(ROOT_OPTION).decode(errors="replace"))
         if argument.startswith(ROOT_OPTION) and root == directory(lab, root.parent.name) / "root":
@@ -81,7 +81,7 @@ def _sort_out(pids: Sequence[int], table: dict[int, ProcessStatus]) -> Processes
 
 
 def process_table() -> dict[int, ProcessStatus]:
-    """Every process of this computer that is not yet dead."""
+    """Return the status of every process on this computer by PID, except zombies."""
     pids = [int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit()]
     statuses = {pid: parse_status(_read(f"/proc/{pid}/status").decode(errors="replace")) for pid in pids}
     return {pid: status for pid, status in statuses.items() if status is not None and not status.zombie}
@@ -95,10 +95,10 @@ def _read(path: str) -> bytes:
 
 
 def parse_status(text: str) -> ProcessStatus | None:
-    """Read /proc/PID/status; None for a process that has just gone."""
+    """Parse /proc/PID/status. Returns None if the process has just exited."""
     fields = dict(line.split(":\t", 1) for line in text.splitlines() if ":\t" in line)
     if "PPid" not in fields:
         return None
-    inner = fields["NSpid"].split()
-    inner_pid = int(inner[-1]) if len(inner) > 1 else 0
+    namespace_pids = fields["NSpid"].split()
+    inner_pid = int(namespace_pids[-1]) if len(namespace_pids) > 1 else 0
     return ProcessStatus(int(fields["PPid"]), fields["State"].startswith("Z"), inner_pid, "VmSize" in fields)

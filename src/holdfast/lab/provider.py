@@ -1,11 +1,11 @@
-"""The network of a lab that plays a provider.
+"""The network of a lab that simulates a provider.
 
     this computer ── uplink ── provider ── outside
                                 │    │
-                             machines' cards
+                          machines' interfaces
 
 The provider is a network namespace with bridges, routes and an API; the outside is another. This computer only gives
-the provider a way out, as it does a machine of a plain lab. It gets no address or route of the lab.
+the provider outbound access, as it does a machine of a plain lab. It gets no address or route of the lab.
 """
 
 import os
@@ -23,8 +23,8 @@ from holdfast.lab.provider_rules import TO_OUTSIDE, UPLINK
 
 WITHIN_S = 20.0
 POLL_S = 0.05
-# New namespaces inherit some settings from this computer. With proxy_arp, those addresses of a public block that are
-# not in the lab stay within reach: a package mirror may have one.
+# New namespaces inherit some settings from this computer. proxy_arp keeps the addresses of a public block that are
+# not in the lab reachable: a package mirror may use one.
 SETTINGS = """
 set -eu
 cd /proc/sys/net
@@ -36,30 +36,30 @@ echo 0 | tee ipv4/conf/*/rp_filter ipv4/conf/*/send_redirects
 
 
 def ensure(plan: LabPlan, say: Say) -> None:
-    """Make what is missing of the provider, the outside and the way out. Raises LabError."""
-    here, outside = namespaces.provider(plan.name), namespaces.outside(plan.name)
-    for name in (here, outside):
+    """Set up the provider, the outside and the uplink, where missing. Raises LabError."""
+    provider_netns, outside = namespaces.provider(plan.name), namespaces.outside(plan.name)
+    for name in (provider_netns, outside):
         if not namespaces.exists(name):
             run(["ip", "netns", "add", name])
-    # Who is outside cannot see this computer's network, and has not come there before the way out was made.
+    # This computer's network is invisible from the outside namespace. A caller in there implies an existing uplink.
     if not namespaces.is_current(outside):
         _ensure_uplink(plan, say)
     mac = bridge_mac(plan.name)
     bridges = [f"link add {name} address {mac} type bridge" for name in provider_rules.bridges(plan)]
-    _add(here, [*bridges, f"link add {TO_OUTSIDE} type veth peer name eth0 netns {outside}"])
-    there = namespaces.at_provider(plan.name)
-    # The firewall comes before the routes, so nothing leaves that should not.
-    run([*there, "nft", "-f", "-"], provider_rules.firewall(plan))
-    _set(here, provider_rules.routes(plan))
+    _add(provider_netns, [*bridges, f"link add {TO_OUTSIDE} type veth peer name eth0 netns {outside}"])
+    namespace_prefix = namespaces.at_provider(plan.name)
+    # Load the firewall before the routes, so no forbidden packet can leave.
+    run([*namespace_prefix, "nft", "-f", "-"], provider_rules.firewall(plan))
+    _set(provider_netns, provider_rules.routes(plan))
     _set(outside, provider_rules.outside_routes())
-    run([*there, "sh", "-c", SETTINGS])
+    run([*namespace_prefix, "sh", "-c", SETTINGS])
     if plan.other_networks:
         _ensure_site_router(plan)
     _ensure_api(plan)
 
 
 def remove(lab: str) -> None:
-    """Remove the provider with its programs, and the outside, whatever is there. Programs in the outside are left."""
+    """Remove both namespaces, if they exist. Kills the provider's processes, but not those in the outside."""
     if namespaces.exists(namespaces.provider(lab)):
         for pid in run(["ip", "netns", "pids", namespaces.provider(lab)]).split():
             with suppress(ProcessLookupError):
@@ -82,14 +82,21 @@ def _ensure_uplink(plan: LabPlan, say: Say) -> None:
 
 
 def _ensure_site_router(plan: LabPlan) -> None:
-    here, device, there = namespaces.provider(plan.name), router_name(plan.name), namespaces.at_provider(plan.name)
-    _add(here, [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.site_routes(plan)])
+    provider_netns, device, namespace_prefix = (
+        namespaces.provider(plan.name),
+        router_name(plan.name),
+        namespaces.at_provider(plan.name),
+    )
+    _add(
+        provider_netns,
+        [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.site_routes(plan)],
+    )
 
     def is_served() -> bool:
-        return run([*there, "cat", f"/sys/class/net/{device}/carrier"]).strip() == "1"
+        return run([*namespace_prefix, "cat", f"/sys/class/net/{device}/carrier"]).strip() == "1"
 
     if not is_served():
-        detach([*there, *module_argv("router", plan.name)])
+        detach([*namespace_prefix, *module_argv("router", plan.name)])
         if not holds_within(is_served, WITHIN_S, POLL_S):
             raise LabError(f"the router between the sites of lab {plan.name} did not start within {WITHIN_S:g} s")
 
@@ -104,7 +111,7 @@ def _ensure_api(plan: LabPlan) -> None:
 
 
 def _add(namespace: str, lines: Iterable[str]) -> None:
-    """Make what may be there already. What is missing afterwards fails in the next step."""
+    """Run `ip` commands, ignoring errors, since the objects may exist. A real failure shows in the next step."""
     attempt(["ip", "-netns", namespace, "-force", "-batch", "-"], "\n".join([*lines, ""]))
 
 

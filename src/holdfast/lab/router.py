@@ -1,8 +1,8 @@
-"""The long way between the networks of a lab that has several sites.
+"""Simulate the latency between the networks of a lab with several sites.
 
-This computer is the gateway of each network. It routes packets from one to another into a TUN device, and a process
-(`python -m holdfast.lab.router LAB`) hands them back after half a round trip; many kernels have no netem. The process
-ends when the device is removed. This computer's own packets are not delayed: customers are near every site.
+This computer is the gateway of each network. It routes packets between sites into a TUN device, and a process
+(`python -m holdfast.lab.router LAB`) writes them back after half a round trip; many kernels lack netem. The process
+exits when the device is removed. This computer's own packets are not delayed: customers are near every site.
 """
 
 import fcntl
@@ -20,7 +20,7 @@ from holdfast.lab.frames import FRAME_BYTES, HELD_FRAMES
 from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
 
 ROUND_TRIP_S = 0.020
-# For a test that wants another one; it counts when the lab is made.
+# Lets a test override the round-trip time. It is read when the lab is created.
 ROUND_TRIP_VARIABLE = "HOLDFAST_LAB_ROUND_TRIP_S"
 WITHIN_S = 10.0
 POLL_S = 0.01
@@ -31,7 +31,7 @@ TUN_F_CSUM, TUN_F_TSO4 = 0x01, 0x02
 
 
 def ensure(plan: LabPlan) -> None:
-    """Make what is missing of the device, its process and the routes into it. Raises LabError."""
+    """Create the TUN device, its process and its routes, unless they exist. Raises LabError."""
     device, table = router_name(plan.name), _routing_table(plan.name)
     if not (LINKS / device).exists():
         run(["ip", "tuntap", "add", "dev", device, "mode", "tun"])
@@ -54,12 +54,12 @@ def remove(lab: str) -> None:
 
 
 def _routing_table(lab: str) -> str:
-    """A number far above those that people choose."""
+    """Return the number of the lab's routing table, far above the numbers that administrators choose."""
     return str(2**30 + int(short_hash(lab), 16) % 2**30)
 
 
 def _is_served(device: str) -> bool:
-    """A TUN device has a carrier while a process holds it."""
+    """Return whether a TUN device has a carrier, which means that a process holds it open."""
     return (LINKS / device / "carrier").read_text().strip() == "1"
 
 
@@ -72,20 +72,20 @@ def _start(lab: str) -> None:
 def _attach(device: str) -> int:
     descriptor = os.open("/dev/net/tun", os.O_RDWR)
     fcntl.ioctl(descriptor, TUNSETIFF, struct.pack("16sH22x", device.encode(), IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
-    # The kernel then leaves trains of segments together, which makes the copy of a database cheap.
+    # With offloading the kernel passes TCP segments in large batches, which makes copying a database cheap.
     fcntl.ioctl(descriptor, TUNSETOFFLOAD, TUN_F_CSUM | TUN_F_TSO4)
     return descriptor
 
 
 def echo(descriptor: int, delay_s: float) -> None:
     """Write every packet back ``delay_s`` after it was read. Raises OSError when the device is gone."""
-    waiting: deque[tuple[float, bytes]] = deque(maxlen=HELD_FRAMES)
+    queue: deque[tuple[float, bytes]] = deque(maxlen=HELD_FRAMES)
     while True:
-        wait_s = max(0.0, waiting[0][0] - time.monotonic()) if waiting else None
+        wait_s = max(0.0, queue[0][0] - time.monotonic()) if queue else None
         if select.select([descriptor], [], [], wait_s)[0]:
-            waiting.append((time.monotonic() + delay_s, os.read(descriptor, FRAME_BYTES)))
-        while waiting and waiting[0][0] <= time.monotonic():
-            os.write(descriptor, waiting.popleft()[1])
+            queue.append((time.monotonic() + delay_s, os.read(descriptor, FRAME_BYTES)))
+        while queue and queue[0][0] <= time.monotonic():
+            os.write(descriptor, queue.popleft()[1])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The networks of providers that a lab can play: which cards a machine has, and which addresses. Pure."""
+"""The provider networks that a lab can simulate: the interfaces and addresses of each machine. Pure."""
 
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
@@ -23,7 +23,7 @@ from holdfast.lab.plan import (
 # The metadata service of nearly all clouds. In a lab the API has this address too.
 METADATA = "169.254.169.254"
 ENDPOINT = f"http://{METADATA}"
-# The operator and the customers, and their router; from the range for tests of networks (RFC 2544).
+# The address of the operator and the customers, and their gateway; from the benchmarking range (RFC 2544).
 OUTSIDE, OUTSIDE_GATEWAY = "198.18.0.2", "198.18.0.1"
 ROUTED_GATEWAY = "172.31.1.1"
 ANCHORS = IPv4Network("10.19.0.0/16")
@@ -32,10 +32,10 @@ PUBLIC_BRIDGE = "public"
 
 @dataclass(frozen=True, slots=True)
 class Card:
-    """A network card of a machine, and the provider's end of its cable.
+    """A network interface of a machine; ``link`` and ``bridge`` are the provider's end of it.
 
-    ``addresses``: with their prefix lengths, the primary one first. ``leads_to``: the network behind ``gateway``.
-    ``routers``: the provider's own addresses on this link.
+    ``addresses`` have prefix lengths, and the primary one is first. ``leads_to`` is the network behind ``gateway``.
+    ``routers`` are the provider's own addresses on this link.
     """
 
     name: str
@@ -49,54 +49,62 @@ class Card:
 
     @property
     def own(self) -> tuple[str, ...]:
-        """Its addresses without prefix lengths."""
-        return tuple(each.partition("/")[0] for each in self.addresses)
+        """The interface's addresses without prefix lengths."""
+        return tuple(address.partition("/")[0] for address in self.addresses)
 
     @property
     def mac(self) -> str:
-        """The same at every boot: neighbours remember it."""
+        """The MAC address. It is the same at every boot, because neighbours cache it."""
         return mac_address("02:6d", self.link)
 
 
 def cards(plan: LabPlan, machine: MachinePlan) -> tuple[Card, ...]:
-    """The cards of a machine. The first has the default route, the last carries the traffic between hosts."""
-    own, network = (link_name(plan.name, machine.name), bridge_name(plan.name)), network_of(plan, machine)
-    second = (public_link_name(plan.name, machine.name), PUBLIC_BRIDGE)
+    """Return a machine's interfaces. The first has the default route; the last carries the traffic between hosts."""
+    main_link, network = (link_name(plan.name, machine.name), bridge_name(plan.name)), network_of(plan, machine)
+    public_link = (public_link_name(plan.name, machine.name), PUBLIC_BRIDGE)
     private, public = f"{machine.address}/{prefix_length(network)}", machine.public
     match plan.topology:
         case Topology.ROUTED:
-            inner = gateway(plan, network)
+            private_gateway = gateway(plan, network)
             return (
-                Card("eth0", *second, 1500, (f"{public}/32",), ROUTED_GATEWAY, routers=(ROUTED_GATEWAY,)),
-                Card("enp7s0", *own, 1450, (f"{machine.address}/32",), inner, network, routers=(inner,)),
+                Card("eth0", *public_link, 1500, (f"{public}/32",), ROUTED_GATEWAY, routers=(ROUTED_GATEWAY,)),
+                Card(
+                    "enp7s0",
+                    *main_link,
+                    1450,
+                    (f"{machine.address}/32",),
+                    private_gateway,
+                    network,
+                    routers=(private_gateway,),
+                ),
             )
         case Topology.ANCHOR:
-            # As a /32, all that is sent to a neighbour passes the router, which translates anchor addresses.
+            # With a /32, traffic to neighbours passes through the router, which translates anchor addresses.
             addresses = (f"{public}/32", f"{anchor(plan, machine)}/{ANCHORS.prefixlen}")
             routers = (_router(plan, public), _among_anchors(gateway(plan, network)))
             return (
-                Card("eth0", *second, 1500, addresses, routers[0], routers=routers),
-                Card("eth1", *own, 1500, (private,)),
+                Card("eth0", *public_link, 1500, addresses, routers[0], routers=routers),
+                Card("eth1", *main_link, 1500, (private,)),
             )
         case Topology.NAT:
             addresses, router = (
                 (f"{machine.address}/24", f"{anchor(plan, machine)}/24"),
                 _router(plan, machine.address),
             )
-            return (Card("ens5", *own, 1500, addresses, router, routers=(router,)),)
+            return (Card("ens5", *main_link, 1500, addresses, router, routers=(router,)),)
         case Topology.LAYER2:
             router = _router(plan, public)
             return (
-                Card("eth0", *second, 1400, (f"{public}/24",), router, routers=(router,)),
-                Card("eth1", *own, 1400, (private,)),
+                Card("eth0", *public_link, 1400, (f"{public}/24",), router, routers=(router,)),
+                Card("eth1", *main_link, 1400, (private,)),
             )
         case _:
             router = _router(plan, public)
-            return (Card("eth0", *own, 1500, (f"{public}/32",), router, routers=(router,)),)
+            return (Card("eth0", *main_link, 1500, (f"{public}/32",), router, routers=(router,)),)
 
 
 def anchor(plan: LabPlan, machine: MachinePlan) -> str:
-    """The address that a floating one is translated to; "" where its packets arrive as they were sent."""
+    """Return the machine's address to which a floating address is translated, or "" if it is not translated."""
     if plan.topology is Topology.ANCHOR:
         return _among_anchors(machine.address)
     if plan.topology is Topology.NAT:
@@ -106,25 +114,31 @@ def anchor(plan: LabPlan, machine: MachinePlan) -> str:
 
 
 def addresses_of(plan: LabPlan, machine: MachinePlan) -> tuple[str, ...]:
-    """Every address that the provider has given to this machine alone."""
-    return tuple(dict.fromkeys((*(own for card in cards(plan, machine) for own in card.own), machine.public)))
+    """Return all addresses that the provider has assigned exclusively to this machine."""
+    return tuple(
+        dict.fromkeys((*(address for interface in cards(plan, machine) for address in interface.own), machine.public))
+    )
 
 
 def private_networks(plan: LabPlan) -> tuple[str, ...]:
-    """What nobody reaches from the outside."""
+    """Return the networks that are unreachable from the outside."""
     return (*networks(plan), *((str(ANCHORS),) if plan.topology is Topology.ANCHOR else ()))
 
 
 def imitated(plan: LabPlan) -> tuple[str, ...]:
-    """The public addresses that exist in this lab. Somebody else may have them for real, so they never leave it."""
-    routers = (each for machine in plan.machines for card in cards(plan, machine) for each in card.routers)
+    """Return the lab's public addresses. They may have real owners, so packets for them must never leave the lab."""
+    routers = (
+        router for machine in plan.machines for interface in cards(plan, machine) for router in interface.routers
+    )
     return tuple(dict.fromkeys((*(machine.public for machine in plan.machines), *plan.reserved, *routers)))
 
 
 def uplink(plan: LabPlan) -> LabPlan:
-    """The provider's way out, as a plain lab: link-local, for it must not hide any network from this computer."""
-    first = IPv4Address("169.254.1.0") + 4 * (int(short_hash(plan.name), 16) % 8192)
-    return LabPlan(plan.name, f"{first}/30", (MachinePlan("provider", str(first + 2)),), (), "", ())
+    """Return the provider's uplink as a plain lab. It is link-local, so it shadows no network of this computer."""
+    network_address = IPv4Address("169.254.1.0") + 4 * (int(short_hash(plan.name), 16) % 8192)
+    return LabPlan(
+        plan.name, f"{network_address}/30", (MachinePlan("provider", str(network_address + 2)),), (), "", ()
+    )
 
 
 def check(plan: LabPlan) -> None:
@@ -137,10 +151,10 @@ def check(plan: LabPlan) -> None:
             )
     if plan.other_networks and plan.topology is not Topology.PUBLIC:
         raise LabError(f"the network {plan.topology} has one site: play two with --network public")
-    check_unique([each for machine in plan.machines for each in addresses_of(plan, machine)], "address")
+    check_unique([address for machine in plan.machines for address in addresses_of(plan, machine)], "address")
     blocks = {_block(machine.public) for machine in plan.machines}
     for floating in plan.reserved:
-        if any(IPv4Address(floating) in IPv4Network(each) for each in private_networks(plan)):
+        if any(IPv4Address(floating) in IPv4Network(network) for network in private_networks(plan)):
             raise LabError(f"the floating address {floating} is out of reach from the outside: give it a public one")
         if plan.topology is Topology.LAYER2 and blocks != {_block(floating)}:
             raise LabError(f"on layer 2 all public addresses are in one block: move them into {_block(floating)}")

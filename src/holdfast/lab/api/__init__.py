@@ -1,1 +1,1 @@
-"""The imitated APIs and metadata services of providers: slow, limited, and sometimes unwilling."""
+"""Simulated provider APIs and metadata services, with latency, rate limits and occasional errors."""

@@ -1,4 +1,4 @@
-"""What all imitated APIs share: requests and answers, and one project with its addresses, moves and allowance."""
+"""The common core of the simulated APIs: requests, responses, and a project with its address moves and rate limit."""
 
 import time
 from collections.abc import Callable
@@ -14,13 +14,13 @@ from holdfast.lab.topology import addresses_of
 LATENCY_S = 0.2
 MOVE_S = 3.0
 REFUSE_EVERY = 3
-# What other programs have left of the hour's requests; one more is allowed each second, as at Hetzner.
+# The part of the hourly quota that other programs have left. It refills by one request a second, as at Hetzner.
 ALLOWANCE = 60
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request. ``sender``: the address that it came from."""
+    """An HTTP request. ``sender`` is its source address."""
 
     method: str
     path: str
@@ -31,13 +31,13 @@ class Request:
 
     @property
     def route(self) -> tuple[str, ...]:
-        """The method, then the parts of the path."""
+        """The method, followed by the segments of the path."""
         return (self.method, *self.path.strip("/").split("/"))
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """One answer: text as it is, all else as JSON."""
+    """An HTTP response. A string body is sent as text, a dict as JSON."""
 
     status: int
     body: str | dict[str, Any]
@@ -45,7 +45,7 @@ class Answer:
 
 
 class Refusal(Enum):
-    """Why an API says no. Each provider has its own words for these."""
+    """The reason why an API rejects a request. Each provider maps these to its own errors."""
 
     UNAUTHORIZED = auto()
     NOT_FOUND = auto()
@@ -57,7 +57,7 @@ class Refusal(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """An address on its way to a machine, since a moment in seconds since 1970."""
+    """The reassignment of an address to a machine. ``began_s`` is a Unix timestamp."""
 
     number: int
     address: str
@@ -66,12 +66,12 @@ class Move:
 
     @property
     def ends_s(self) -> float:
-        """When the address is there."""
+        """The time at which the move completes."""
         return self.began_s + MOVE_S
 
 
 class Cloud:
-    """A project at a provider. ``lead``: makes the network follow a move. Not for several threads at once."""
+    """A project at a provider. ``lead`` is called to reroute the network after a move. Not thread-safe."""
 
     def __init__(self, plan: LabPlan, lead: Callable[[Move], None], clock: Callable[[], float] = time.time) -> None:
         self.plan = plan
@@ -84,11 +84,11 @@ class Cloud:
 
     @property
     def remaining(self) -> int:
-        """How many requests are allowed just now."""
+        """The number of requests left in the quota."""
         return int(self._allowance)
 
     def admit(self, request: Request) -> Refusal | None:
-        """Count a request against the allowance; return why it is turned away. Every token is good."""
+        """Count a request against the quota, and return its refusal or None. Any non-empty token is valid."""
         if not request.token:
             return Refusal.UNAUTHORIZED
         now_s = self.clock()
@@ -99,7 +99,7 @@ class Cloud:
         return None
 
     def order(self, address: str, machine: MachinePlan | None) -> Move | Refusal:
-        """Begin to move an address; the second order is refused for no reason, and every third after it."""
+        """Start to move an address. The second order and every third after it fail, to simulate a flaky API."""
         if machine is None:
             return Refusal.INVALID
         if self.is_locked(address):
@@ -113,41 +113,43 @@ class Cloud:
         return move
 
     def finish_moves(self) -> None:
-        """Complete the moves whose time has come."""
+        """Complete the moves that are due."""
         while self._pending and self._pending[0].ends_s <= self.clock():
             self._lead(self._pending.pop(0))
 
     def is_done(self, move: Move) -> bool:
-        """Whether the network has followed it."""
+        """Return whether a move has completed."""
         return move not in self._pending
 
     def is_locked(self, address: str) -> bool:
-        """Whether it is on its way."""
+        """Return whether a move of the address is pending."""
         return any(move.address == address for move in self._pending)
 
     def holder(self, address: str) -> MachinePlan | None:
-        """The machine that an address leads to."""
-        done = [move.machine for move in self._moves if move.address == address and self.is_done(move)]
-        return done[-1] if done else None
+        """Return the machine that an address is routed to, if any."""
+        holders = [move.machine for move in self._moves if move.address == address and self.is_done(move)]
+        return holders[-1] if holders else None
 
     def move(self, number: str) -> Move | None:
-        """The move with that number."""
-        return next((each for each in self._moves if str(each.number) == number), None)
+        """Return the move with this number, if any."""
+        return next((move for move in self._moves if str(move.number) == number), None)
 
     def machine(self, number: object) -> MachinePlan | None:
-        """The machine with that id."""
-        return next((each for each in self.plan.machines if id_of(each.name) == number), None)
+        """Return the machine with this ID, if any."""
+        return next((machine for machine in self.plan.machines if id_of(machine.name) == number), None)
 
     def sender(self, request: Request) -> MachinePlan | None:
-        """The machine that a request came from."""
-        return next((each for each in self.plan.machines if request.sender in addresses_of(self.plan, each)), None)
+        """Return the machine that sent a request, if any."""
+        return next(
+            (machine for machine in self.plan.machines if request.sender in addresses_of(self.plan, machine)), None
+        )
 
 
 def id_of(name: str) -> int:
-    """The id of a machine or an address."""
+    """Return the numeric ID of a machine or an address."""
     return int(short_hash(name), 16) % 10**8
 
 
 def timestamp(moment_s: float) -> str:
-    """A moment as both APIs write it."""
+    """Format a Unix timestamp as both providers' APIs do."""
     return f"{datetime.fromtimestamp(moment_s, UTC):%Y-%m-%dT%H:%M:%SZ}"

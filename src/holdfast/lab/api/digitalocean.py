@@ -1,4 +1,4 @@
-"""DigitalOcean: the part of its API that concerns Reserved IPs, and of its metadata service."""
+"""Simulate DigitalOcean's API for Reserved IPs, and part of its metadata service."""
 
 from ipaddress import IPv4Address
 from typing import Any
@@ -22,43 +22,43 @@ def answer(cloud: Cloud, request: Request) -> Answer:
     """Answer a request to the API or to the metadata service."""
     if request.route[:3] == ("GET", "metadata", "v1"):
         return _metadata(cloud, request)
-    found = cloud.admit(request) or _api(cloud, request)
-    if isinstance(found, Refusal):
-        status, code, message = ERRORS[found]
-        found = Answer(status, {"id": code, "message": message})
+    response = cloud.admit(request) or _api(cloud, request)
+    if isinstance(response, Refusal):
+        status, code, message = ERRORS[response]
+        response = Answer(status, {"id": code, "message": message})
     # The reset is when the oldest request no longer counts.
     limit = {"limit": PER_HOUR, "remaining": cloud.remaining, "reset": int(cloud.clock()) + 1}
-    return Answer(found.status, found.body, {f"ratelimit-{name}": str(value) for name, value in limit.items()})
+    return Answer(response.status, response.body, {f"ratelimit-{name}": str(value) for name, value in limit.items()})
 
 
 def _metadata(cloud: Cloud, request: Request) -> Answer:
     machine, key = cloud.sender(request), "/".join(request.route[3:])
     if machine is None:
         return Answer(404, "not found")
-    held = [each for each in cloud.plan.reserved if cloud.holder(each) == machine]
-    known = {
+    held_addresses = [reserved_ip for reserved_ip in cloud.plan.reserved if cloud.holder(reserved_ip) == machine]
+    metadata = {
         "id": str(id_of(machine.name)),
         "hostname": machine.name,
         "interfaces/public/0/ipv4/address": machine.public,
         "interfaces/public/0/anchor_ipv4/address": anchor(cloud.plan, machine),
         "interfaces/private/0/ipv4/address": machine.address,
-        "reserved_ip/ipv4/active": "true" if held else "false",
-    } | ({"reserved_ip/ipv4/ip_address": held[0]} if held else {})
-    return Answer(200, known[key]) if key in known else Answer(404, "not found")
+        "reserved_ip/ipv4/active": "true" if held_addresses else "false",
+    } | ({"reserved_ip/ipv4/ip_address": held_addresses[0]} if held_addresses else {})
+    return Answer(200, metadata[key]) if key in metadata else Answer(404, "not found")
 
 
 def _api(cloud: Cloud, request: Request) -> Answer | Refusal:
     addresses = cloud.plan.reserved
     match request.route:
         case ("GET", "v2", "reserved_ips"):
-            entries = [_reserved_ip(cloud, each) for each in addresses]
+            entries = [_reserved_ip(cloud, reserved_ip) for reserved_ip in addresses]
             return Answer(200, {"reserved_ips": entries, "links": {}, "meta": {"total": len(entries)}})
         case ("GET", "v2", "reserved_ips", address) if address in addresses:
             return Answer(200, {"reserved_ip": _reserved_ip(cloud, address)})
         case ("POST", "v2", "reserved_ips", address, "actions") if address in addresses:
             droplet = request.body.get("droplet_id") if request.body.get("type") == "assign" else None
-            ordered = cloud.order(address, cloud.machine(droplet))
-            return ordered if isinstance(ordered, Refusal) else Answer(201, {"action": _action(cloud, ordered)})
+            result = cloud.order(address, cloud.machine(droplet))
+            return result if isinstance(result, Refusal) else Answer(201, {"action": _action(cloud, result)})
         case ("GET", "v2", *_, "actions", number) if move := cloud.move(number):
             return Answer(200, {"action": _action(cloud, move)})
         case _:

@@ -1,4 +1,4 @@
-"""An API of no real provider: ``GET /addresses/ADDRESS`` names the holder, ``PUT …/HOST`` orders a move."""
+"""The API of a fictional provider: ``GET /addresses/ADDRESS`` returns the holder, ``PUT …/HOST`` orders a move."""
 
 from holdfast.lab.api.cloud import Answer, Cloud, Refusal, Request
 
@@ -14,8 +14,8 @@ STATUS = {
 
 def answer(cloud: Cloud, request: Request) -> Answer:
     """Answer a request to the API."""
-    found = cloud.admit(request) or _api(cloud, request)
-    return Answer(STATUS[found], found.name.lower()) if isinstance(found, Refusal) else found
+    response = cloud.admit(request) or _api(cloud, request)
+    return Answer(STATUS[response], response.name.lower()) if isinstance(response, Refusal) else response
 
 
 def _api(cloud: Cloud, request: Request) -> Answer | Refusal:
@@ -24,10 +24,10 @@ def _api(cloud: Cloud, request: Request) -> Answer | Refusal:
             holder = cloud.holder(address)
             return Answer(200, holder.name if holder else "")
         case ("PUT", "addresses", address, host) if address in cloud.plan.reserved:
-            machine = next((each for each in cloud.plan.machines if each.name == host), None)
+            machine = next((candidate for candidate in cloud.plan.machines if candidate.name == host), None)
             if machine and cloud.holder(address) == machine and not cloud.is_locked(address):
                 return Answer(200, "there")
-            ordered = cloud.order(address, machine)
-            return ordered if isinstance(ordered, Refusal) else Answer(202, "accepted")
+            result = cloud.order(address, machine)
+            return result if isinstance(result, Refusal) else Answer(202, "accepted")
         case _:
             return Refusal.NOT_FOUND

@@ -1,4 +1,4 @@
-"""Hetzner Cloud: the part of its API that concerns Floating IPs, and of its metadata service."""
+"""Simulate Hetzner Cloud's API for Floating IPs, and part of its metadata service."""
 
 from typing import Any
 
@@ -20,41 +20,41 @@ def answer(cloud: Cloud, request: Request) -> Answer:
     """Answer a request to the API or to the metadata service."""
     if request.route[:4] == ("GET", "hetzner", "v1", "metadata"):
         return _metadata(cloud, request)
-    found = cloud.admit(request) or _api(cloud, request)
-    if isinstance(found, Refusal):
-        status, code, message = ERRORS[found]
-        found = Answer(status, {"error": {"code": code, "message": message, "details": None}})
-    # The reset is when the whole allowance is back, not when the next request is allowed.
+    response = cloud.admit(request) or _api(cloud, request)
+    if isinstance(response, Refusal):
+        status, code, message = ERRORS[response]
+        response = Answer(status, {"error": {"code": code, "message": message, "details": None}})
+    # The reset is when the whole quota is restored, not when the next request is allowed.
     limit = {
         "Limit": PER_HOUR,
         "Remaining": cloud.remaining,
         "Reset": int(cloud.clock()) + PER_HOUR - cloud.remaining,
     }
-    return Answer(found.status, found.body, {f"RateLimit-{name}": str(value) for name, value in limit.items()})
+    return Answer(response.status, response.body, {f"RateLimit-{name}": str(value) for name, value in limit.items()})
 
 
 def _metadata(cloud: Cloud, request: Request) -> Answer:
     machine, key = cloud.sender(request), "/".join(request.route[4:])
     if machine is None:
         return Answer(404, "not found")
-    known = {"hostname": machine.name, "instance-id": str(id_of(machine.name)), "public-ipv4": machine.public}
-    known[""] = "".join(f"{name}: {value}\n" for name, value in known.items())
-    return Answer(200, known[key]) if key in known else Answer(404, "not found")
+    metadata = {"hostname": machine.name, "instance-id": str(id_of(machine.name)), "public-ipv4": machine.public}
+    metadata[""] = "".join(f"{name}: {value}\n" for name, value in metadata.items())
+    return Answer(200, metadata[key]) if key in metadata else Answer(404, "not found")
 
 
 def _api(cloud: Cloud, request: Request) -> Answer | Refusal:
-    addresses = {str(id_of(each)): each for each in cloud.plan.reserved}
+    addresses = {str(id_of(address)): address for address in cloud.plan.reserved}
     match request.route:
         case ("GET", "v1", "floating_ips"):
-            return _page("floating_ips", [_floating_ip(cloud, each) for each in addresses.values()])
+            return _page("floating_ips", [_floating_ip(cloud, address) for address in addresses.values()])
         case ("GET", "v1", "floating_ips", number) if number in addresses:
             return Answer(200, {"floating_ip": _floating_ip(cloud, addresses[number])})
         case ("POST", "v1", "floating_ips", number, "actions", "assign") if number in addresses:
-            ordered = cloud.order(addresses[number], cloud.machine(request.body.get("server")))
-            return ordered if isinstance(ordered, Refusal) else Answer(201, {"action": _action(cloud, ordered)})
+            result = cloud.order(addresses[number], cloud.machine(request.body.get("server")))
+            return result if isinstance(result, Refusal) else Answer(201, {"action": _action(cloud, result)})
         case ("GET", "v1", "actions"):
             moves = filter(None, map(cloud.move, request.query.get("id", ())))
-            return _page("actions", [_action(cloud, each) for each in moves])
+            return _page("actions", [_action(cloud, move) for move in moves])
         case ("GET", "v1", *_, "actions", number) if move := cloud.move(number):
             return Answer(200, {"action": _action(cloud, move)})
         case _:
@@ -62,8 +62,8 @@ def _api(cloud: Cloud, request: Request) -> Answer | Refusal:
 
 
 def _page(name: str, entries: list[dict[str, Any]]) -> Answer:
-    pages = {"page": 1, "per_page": 25, "previous_page": None, "next_page": None, "last_page": 1}
-    return Answer(200, {name: entries, "meta": {"pagination": pages | {"total_entries": len(entries)}}})
+    pagination = {"page": 1, "per_page": 25, "previous_page": None, "next_page": None, "last_page": 1}
+    return Answer(200, {name: entries, "meta": {"pagination": pagination | {"total_entries": len(entries)}}})
 
 
 def _floating_ip(cloud: Cloud, address: str) -> dict[str, Any]:

@@ -1,6 +1,6 @@
-"""The provider's API as a program in the provider's namespace: `python -m holdfast.lab.api.server LAB`.
+"""The simulated API's server, run in the provider's namespace: `python -m holdfast.lab.api.server LAB`.
 
-It ends with the lab. Each request and each move is a line in the lab's `api.log`, without the token.
+The server stops with the lab. It logs each request and each move to the lab's `api.log`, without the token.
 """
 
 import json
@@ -36,7 +36,7 @@ DIALECTS: dict[Topology, Callable[[Cloud, Request], Answer]] = {
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """A request and its status, or a move and `MOVED`. ``at_s``: when it came, by the monotonic clock."""
+    """A logged request with its status, or a move with the outcome `MOVED`. ``at_s`` is on the monotonic clock."""
 
     at_s: float
     host: str
@@ -45,19 +45,19 @@ class Event:
 
 
 def events(lab: str) -> list[Event]:
-    """What the API of a lab has seen and done."""
+    """Return the requests and moves in a lab's API log."""
     log = LABS / lab / LOG
     return [Event(**json.loads(line)) for line in log.read_text().splitlines()] if log.exists() else []
 
 
 def listens() -> bool:
-    """Whether the API of this namespace takes connections."""
+    """Return whether the API in the current network namespace accepts connections."""
     with socket.socket() as probe:
         return probe.connect_ex((METADATA, 80)) == 0
 
 
 class Server(ThreadingMixIn, TCPServer):
-    """The API of one lab. (HTTPServer would wait for a name server to tell it its own name.)"""
+    """The API server of one lab. Not an HTTPServer, which would block on a DNS lookup of its own name."""
 
     allow_reuse_address = daemon_threads = True
 
@@ -67,21 +67,21 @@ class Server(ThreadingMixIn, TCPServer):
         self._cloud = Cloud(self._plan(), self._lead)
 
     def answer(self, request: Request) -> Answer:
-        """Answer a request, slowly."""
-        came_s = time.monotonic()
-        # The metadata service is near, and wants no token.
+        """Answer a request after the simulated latency."""
+        received_s = time.monotonic()
+        # Requests without a token go to the metadata service, which is local and fast.
         time.sleep(LATENCY_S if request.token else 0)
         with self._lock:
             # Machines may have been added.
             plan = self._cloud.plan = self._plan()
             dialect, sender = DIALECTS.get(plan.topology), self._cloud.sender(request)
             answer = dialect(self._cloud, request) if dialect else Answer(404, "this network has no API")
-            who = sender.name if sender else request.sender
-            self._note(Event(came_s, who, f"{request.method} {request.path}", str(answer.status)))
+            sender_name = sender.name if sender else request.sender
+            self._note(Event(received_s, sender_name, f"{request.method} {request.path}", str(answer.status)))
         return answer
 
     def service_actions(self) -> None:
-        """Let addresses arrive; called between requests, and every `POLL_S`."""
+        """Complete the moves that are due. Called between requests, and every `POLL_S`."""
         with self._lock:
             self._cloud.finish_moves()
 
@@ -109,9 +109,13 @@ class Handler(BaseHTTPRequestHandler):
         token = token if scheme == "Bearer" else ""
         request = Request(self.command, url.path, self.client_address[0], token, parse_qs(url.query), body)
         answer = self.server.answer(request)
-        kind, text = ("text/plain", answer.body) if isinstance(answer.body, str) else (JSON, json.dumps(answer.body))
+        content_type, text = (
+            ("text/plain", answer.body) if isinstance(answer.body, str) else (JSON, json.dumps(answer.body))
+        )
         self.send_response(answer.status)
-        for name, value in (answer.headers | {"Content-Type": kind, "Content-Length": str(len(text))}).items():
+        for name, value in (
+            answer.headers | {"Content-Type": content_type, "Content-Length": str(len(text))}
+        ).items():
             self.send_header(name, value)
         self.end_headers()
         self.wfile.write(text.encode())
@@ -121,10 +125,10 @@ class Handler(BaseHTTPRequestHandler):
 
 def _object(body: bytes) -> dict[str, Any]:
     try:
-        found = json.loads(body)
+        parsed = json.loads(body)
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return parsed if isinstance(parsed, dict) else {}
 
 
 if __name__ == "__main__":
