@@ -1,1 +1,1 @@
-"""Clients that load a cluster while it is broken, and the counting of what they saw."""
+"""Drills: inject faults into a cluster under client load, and check the results that the clients recorded."""

@@ -1,4 +1,4 @@
-"""One drill: prepare (a healthy cluster, clients at work), inject the faults, recover, and read everything back."""
+"""Run one drill: start clients on a healthy cluster, inject the faults, recover, and read the data back."""
 
 import asyncio
 import random
@@ -22,32 +22,32 @@ from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.drills.statistics import kept_up, steady, successes
 from holdfast.model.fault import HYPERVISOR, Injection, Targets
 
-# The ways in on which nothing may be lost, and those that count where there is none of them.
+# Write paths that must lose nothing, followed by the paths that are watched instead if there are none.
 WRITE_PATHS, CACHE_PATHS, READ_PATHS = ("write order", "sql write"), ("cache write",), ("read page",)
-# Clients are well when their successes come without a longer pause than this, and in a calm take no longer either.
+# The longest pause between successes that counts as normal; during the warm-up, also the longest latency.
 PAUSE_MAX_S = 1.0
-# Calm before the first fault, and after the cluster is whole again.
+# How long the clients run before the first fault, and after the cluster has recovered.
 CALM_S, AFTER_S = 6.0, 4.0
 # How long a cluster may take to become ready for a drill.
 READY_TIMEOUT_S = 120.0
-# So long after a fault nobody is asked for evidence of it.
+# The delay between injecting a fault and collecting its evidence.
 QUIET_S = 2.0
-# So much later than the planned healing the dead man's switch undoes a fault.
+# The dead man's switch undoes a fault this long after its planned healing.
 UNDO_TIMER_MARGIN_S = 60.0
-# How long maintenance that was cut off may take to end before it is undone.
+# How long interrupted maintenance may take to end before it is undone.
 MAINTENANCE_TIMEOUT_S = 30.0
 POLL_S = 0.25
 
 
 class DrillError(Exception):
-    """A drill cannot begin or cannot be judged; the message says why. Nothing is left in force."""
+    """A drill cannot start or cannot be judged. No fault remains active."""
 
 
 @dataclass(frozen=True, slots=True)
 class DrillRun:
-    """What was done and seen in a drill, on its clock: the raw material of its judgement.
+    """The raw data of a drill, from which its verdict is derived. Times are on the drill's clock.
 
-    ``gone_s``: when the operator gave a site up, if that happened.
+    ``whole_after_s``: the time from healing to recovery. ``gone_s``: when the operator abandoned a site, if at all.
     """
 
     scenario: Scenario
@@ -67,13 +67,13 @@ class DrillRun:
 
 
 async def run_drill(environment: Environment, scenario: Scenario, seed: int, *, shop_only: bool = False) -> DrillRun:
-    """Run a scenario. Whatever happens, everything is healed before this returns.
+    """Run a scenario. All faults are healed before this returns, even after an error.
 
-    ``shop_only``: customers of the shop come, and no other clients. Raises DrillError when the cluster is not fit for
-    it or the scenario cannot be run here.
+    ``shop_only`` runs no clients but the shop's customers. Raises DrillError if the cluster is not ready or the
+    scenario cannot run in this environment.
     """
-    if why := obstacle(scenario, environment):
-        raise DrillError(f"{scenario.name}: {why}")
+    if reason := obstacle(scenario, environment):
+        raise DrillError(f"{scenario.name}: {reason}")
     drill = _Drill(environment, scenario, seed, shop_only)
     async with drill.monitor:
         try:
@@ -86,7 +86,7 @@ async def run_drill(environment: Environment, scenario: Scenario, seed: int, *, 
 
 
 class _Drill:
-    """A drill while it goes on. All times are seconds since its beginning."""
+    """A running drill. All times are seconds since its start."""
 
     def __init__(self, environment: Environment, scenario: Scenario, seed: int, shop_only: bool) -> None:
         self._begun_s = time.monotonic()
@@ -97,8 +97,8 @@ class _Drill:
             design, connect, hidden=environment.hidden, hypervisor=bool(environment.hypervisor), clock=self.clock
         )
         self.injector = Injector(connect, clock=self.clock)
-        wanted = environment.maintenance.get(scenario.during)
-        self.maintenance = MaintenanceRun(scenario.during, wanted, self.monitor.extend_pause)
+        operation = environment.maintenance.get(scenario.during)
+        self.maintenance = MaintenanceRun(scenario.during, operation, self.monitor.extend_pause)
         self.draw = random.Random(seed).choice  # noqa: S311
         self.faults: list[InjectedFault] = []
         self.diagnoses: list[str] = []
@@ -109,12 +109,12 @@ class _Drill:
         self.stop, self.stopped = asyncio.Event(), ""
 
     def clock(self) -> float:
-        """Return the seconds since the beginning."""
+        """Return the seconds since the start of the drill."""
         return time.monotonic() - self._begun_s
 
     @cached_property
     def loads(self) -> Loads:
-        """The clients. They are made when it is known which site is in charge."""
+        """The clients. Created lazily, because they depend on which site is in charge."""
         environment, scenario = self.environment, self.scenario
         design = environment.design if scenario.both_sites else environment.design.at(self.site)
         return Loads(
@@ -131,7 +131,7 @@ class _Drill:
         )
 
     def _is_good(self, status: Status, since_s: float) -> bool:
-        """Customers do not depend on a standby site, but a drill of both sites does."""
+        """Return whether the cluster is healthy enough. Only a drill of both sites depends on the standby site."""
         return status.health == HEALTHY if self.scenario.both_sites else status.good_after(self.clock() - since_s)
 
     # Prepare
@@ -147,7 +147,7 @@ class _Drill:
         await self._watch(CALM_S, "all is well")
         await self._until_served()
         await self.monitor.pause()
-        # Faults are aimed by the last status, whose probes may have timed out under the clients' load.
+        # Targets are resolved from the latest status, whose probes may have timed out under the clients' load.
         await self._until_healthy()
         self.monitor.extend_pause()
 
@@ -161,16 +161,16 @@ class _Drill:
         self.site = status.term.site if status.term else ""
 
     async def _until_served(self) -> None:
-        """Wait until clients are served in time: gaps of a cluster that is too slow for them are not the fault's."""
+        """Wait until clients are served in time, so that gaps caused by overload are not blamed on the fault."""
         begun_s, window_s = self.clock(), CALM_S / 2
-        while late := [
+        while slow_paths := [
             path
             for path, history in self._seen(*WRITE_PATHS, *READ_PATHS).items()
             if not kept_up(history, self.clock(), window_s, PAUSE_MAX_S)
         ]:
             if self.clock() - begun_s > READY_TIMEOUT_S:
-                why = f"clients are not served in time although nothing is broken ({', '.join(late)})"
-                raise DrillError(f"{why}: too slow for this load. For heavy pages, lower drills.pages_per_second")
+                reason = f"clients are not served in time although nothing is broken ({', '.join(slow_paths)})"
+                raise DrillError(f"{reason}: too slow for this load. For heavy pages, lower drills.pages_per_second")
             await self._watch(POLL_S, "waiting until clients are served in time")
 
     # Inject
@@ -193,9 +193,9 @@ class _Drill:
         finally:
             for task in (guard, *tasks):
                 task.cancel()
-        # To ask for evidence of a fault is no part of it.
-        over_s = max((each.to_s for each in self.faults), default=self.clock())
-        self.healed_s = self.clock() if self.scenario.during else over_s
+        # Time spent collecting evidence does not count as part of the fault.
+        last_undone_s = max((fault.to_s for fault in self.faults), default=self.clock())
+        self.healed_s = self.clock() if self.scenario.during else last_undone_s
 
     async def _inject_planned(self, number: int, planned: PlannedFault, status: Status | None) -> None:
         """Wait until a fault is due, inject it, and undo it when its time is over."""
@@ -205,89 +205,92 @@ class _Drill:
             begun_s = self.clock()
         await self._until(begun_s + planned.at_s)
         if not self.stop.is_set():
-            now = self.monitor.status if planned.at_s > 0 and not self.scenario.same_hosts else status
-            self.faults.append(await self._injected(number, planned, now))
+            target_status = self.monitor.status if planned.at_s > 0 and not self.scenario.same_hosts else status
+            self.faults.append(await self._injected(number, planned, target_status))
 
     async def _injected(self, number: int, planned: PlannedFault, status: Status | None) -> InjectedFault:
-        """Inject a fault into the hosts that its word means now, ask for its evidence, and undo it.
+        """Inject a fault into the hosts that its target resolves to now, collect its evidence, and undo it.
 
         Raises DrillError, TargetError, InjectionError.
         """
         design, fault = self.environment.design, self.environment.faults[planned.fault]
-        word = planned.target or fault.target
-        hosts = await self._aim(word, status)
-        named, everyone = ", ".join(hosts), tuple(host.name for host in design.spec.hosts)
-        injections = fault.injections(Targets(hosts, everyone), self.environment.hypervisor)
+        target = planned.target or fault.target
+        hosts = await self._aim(target, status)
+        host_list, all_hosts = ", ".join(hosts), tuple(host.name for host in design.spec.hosts)
+        injections = fault.injections(Targets(hosts, all_hosts), self.environment.hypervisor)
         if not injections:
-            raise DrillError(f"{fault.name} finds nothing to break on {named}")
-        self.diagnoses.append(fault.diagnosis.format(hosts=named))
-        # A fault that is over at once is not held.
+            raise DrillError(f"{fault.name} finds nothing to break on {host_list}")
+        self.diagnoses.append(fault.diagnosis.format(hosts=host_list))
+        # An instantaneous fault, such as a kill, has no hold time.
         hold_s = fault.hold_s if planned.hold_s is None else planned.hold_s
-        hold_s = 0.0 if all(each.once for each in injections) else hold_s
-        title, asked_s = fault.title.format(hosts=named), self.clock()
-        self.say(f"{asked_s:6.1f} s  {title}")
-        by_id = {f"{self.seed}-{number}-{index}-{fault.name}"[:100]: each for index, each in enumerate(injections)}
+        hold_s = 0.0 if all(injection.once for injection in injections) else hold_s
+        title, requested_s = fault.title.format(hosts=host_list), self.clock()
+        self.say(f"{requested_s:6.1f} s  {title}")
+        by_id = {f"{self.seed}-{number}-{i}-{fault.name}"[:100]: injection for i, injection in enumerate(injections)}
         undo_after_s = hold_s + UNDO_TIMER_MARGIN_S + (self.environment.stop_s if self.scenario.loses_site else 0.0)
-        took_s = await asyncio.gather(*(self.injector.inject(each, id, undo_after_s) for id, each in by_id.items()))
+        took_s = await asyncio.gather(*(self.injector.inject(item, id, undo_after_s) for id, item in by_id.items()))
         to_s = self.clock()
-        # On a busy computer the undoing takes seconds to be armed, and nothing is broken before.
-        from_s = max(asked_s, to_s - max(took_s))
+        # On a busy computer, arming the undo timer takes seconds, and the fault only starts after that.
+        from_s = max(requested_s, to_s - max(took_s))
         held_from_s = await self._give_site_up() if self.scenario.loses_site else from_s
         evidence = await self._evidence(injections, held_from_s, hold_s)
-        by_switch = await asyncio.gather(*(self.injector.heal(each, id) for id, each in by_id.items()))
+        by_switch = await asyncio.gather(*(self.injector.heal(injection, id) for id, injection in by_id.items()))
         if hold_s:
             self.lasting, to_s = True, self.clock()
             self.say(f"{to_s:6.1f} s  healed: {title}")
-        return InjectedFault(fault.name, title, word, hosts, from_s, to_s, evidence, any(by_switch))
+        return InjectedFault(fault.name, title, target, hosts, from_s, to_s, evidence, any(by_switch))
 
-    async def _aim(self, word: str, status: Status | None) -> tuple[str, ...]:
-        """Return the hosts that a word means. A role that a timeout hides is waited for. Raises TargetError."""
-        own, begun_s = self.environment.design.at(self.site), self.clock()
+    async def _aim(self, target: str, status: Status | None) -> tuple[str, ...]:
+        """Resolve a target to hosts, retrying while a probe's timeout may hide a role. Raises TargetError."""
+        site_design, begun_s = self.environment.design.at(self.site), self.clock()
         while True:
             assert status is not None
             try:
-                return resolve(word, own, judge(own, dict(status.members)), self.draw)
+                return resolve(target, site_design, judge(site_design, dict(status.members)), self.draw)
             except TargetError:
-                if not any(each.timed_out for _, each in status.members) or self.clock() - begun_s > READY_TIMEOUT_S:
+                if (
+                    not any(reading.timed_out for _, reading in status.members)
+                    or self.clock() - begun_s > READY_TIMEOUT_S
+                ):
                     raise
             await asyncio.sleep(POLL_S)
             status = self.monitor.status
 
     async def _give_site_up(self) -> float:
-        """Let the other site take over; return when the operator's command has ended."""
+        """Fail over to the other site, and return the time at which the operator's command ended."""
         self.gone_s = self.clock()
         await self.maintenance.start()
         self.say(f"{self.clock():6.1f} s  {self.maintenance.result.text}")
         return self.clock()
 
     async def _evidence(self, injections: tuple[Injection, ...], from_s: float, hold_s: float) -> tuple[str, ...]:
-        """Return the evidence of a fault, when its time is over."""
-        # Those who hold an election now need the processors; a journal tells the same a little later.
+        """Wait until the fault's hold time is over, and return the evidence that it had an effect."""
+        # Leave the processors to the election for now; the journal still has the evidence later.
         await self._until(from_s + (min(QUIET_S, hold_s / 2) if hold_s else QUIET_S))
         until_s = from_s + max(hold_s, QUIET_S + 3.0)
         evidence = await self.injector.wait_for_evidence(injections, until_s, self.stop)
         if hold_s:
             await self._until(from_s + hold_s)
-            # Asked once more at the end: counters tell most then.
+            # Collect again at the end, when the counters are highest.
             evidence = await self.injector.wait_for_evidence(injections, 0.0, self.stop) or evidence
         return evidence
 
     async def _until(self, moment_s: float) -> None:
-        """Wait for a moment; not any longer when the drill is stopped."""
-        while (left_s := moment_s - self.clock()) > 0 and not self.stop.is_set():
-            await asyncio.sleep(min(POLL_S, left_s))
+        """Wait until ``moment_s``, or until the drill is stopped."""
+        while (remaining_s := moment_s - self.clock()) > 0 and not self.stop.is_set():
+            await asyncio.sleep(min(POLL_S, remaining_s))
 
     async def _guard(self) -> None:
-        """The stop condition: too long without any acknowledged write; without any read where nobody writes."""
+        """Stop the drill after ``stop_s`` without an acknowledged write, or without a read if no client writes."""
         begun_s, timeout_s = self.clock(), self.environment.stop_s
         while True:
             await self._watch(POLL_S, "in force")
-            # A cache that goes on does not make up for a shop that takes no orders.
-            written = self._seen(*WRITE_PATHS) or self._seen(*CACHE_PATHS)
-            counted = written or self._seen(*READ_PATHS)
-            if counted and self.clock() - max([begun_s, *map(_last_s, counted.values())]) > timeout_s:
-                what = "write was acknowledged" if written else "page could be read"
-                self.stopped = f"stopped: no {what} for {timeout_s:g} s"
+            # A working cache does not make up for a shop that takes no orders.
+            writes = self._seen(*WRITE_PATHS) or self._seen(*CACHE_PATHS)
+            watched = writes or self._seen(*READ_PATHS)
+            if watched and self.clock() - max([begun_s, *map(_last_s, watched.values())]) > timeout_s:
+                event = "write was acknowledged" if writes else "page could be read"
+                self.stopped = f"stopped: no {event} for {timeout_s:g} s"
                 self.say(self.stopped)
                 self.stop.set()
                 return
@@ -295,21 +298,21 @@ class _Drill:
     # Recover
 
     async def recover(self) -> None:
-        """Wait until cluster and clients are well, let the clients go, and undo the maintenance."""
+        """Wait until the cluster and the clients have recovered, stop the clients, and undo the maintenance."""
         self.whole_after_s = await self._until_whole()
         await self._watch(AFTER_S, "after that")
         await self.loads.stop()
         await self._undo_maintenance()
 
     async def _until_whole(self) -> float | None:
-        """Return how long after healing the cluster is healthy and clients are well; None when it takes too long."""
+        """Return the seconds from healing until the cluster is healthy and clients are served; None on timeout."""
         timeout_s = self.scenario.settle_s + READY_TIMEOUT_S
-        before, fresh = self.monitor.status, 0
+        previous, status_updates = self.monitor.status, 0
         while self.clock() - self.healed_s < timeout_s:
-            if (status := self.monitor.status) is not before:
-                before, fresh = status, fresh + 1
-            # The first status after healing may have been asked before it.
-            if fresh >= 2 and status is not None and self._is_good(status, self.healed_s) and self._steady():
+            if (status := self.monitor.status) is not previous:
+                previous, status_updates = status, status_updates + 1
+            # The probes of the first status after healing may have run before it.
+            if status_updates >= 2 and status is not None and self._is_good(status, self.healed_s) and self._steady():
                 return self.clock() - self.healed_s
             await self._watch(POLL_S, f"coming back: {what_is_wrong(status)}")
         self.say(f"not recovered after {timeout_s:.0f} s: {what_is_wrong(self.monitor.status)}")
@@ -334,7 +337,7 @@ class _Drill:
     # Read back
 
     async def read_back(self) -> DrillRun:
-        """Read what is there in the end, remove what the clients made, and return all that was seen."""
+        """Read the final data, remove the clients' data, and return everything that the drill recorded."""
         self.environment.live("reading everything back")
         unread = await self.loads.read_back()
         try:
@@ -342,7 +345,7 @@ class _Drill:
         except LoadError as error:
             # The next drill removes it.
             self.say(f"what the clients made is still there: {error}")
-        seen = await self.monitor.gather(self.fault_s, self.healed_s if self.lasting else None)
+        observations = await self.monitor.gather(self.fault_s, self.healed_s if self.lasting else None)
         return DrillRun(
             scenario=self.scenario,
             seed=self.seed,
@@ -356,12 +359,12 @@ class _Drill:
             maintenance=self.maintenance.result,
             unread=unread,
             loads=self.loads,
-            seen=seen,
+            seen=observations,
             gone_s=self.gone_s,
         )
 
     async def clean_up(self) -> None:
-        """Undo everything that may be in force, and send the clients away."""
+        """Undo all active faults and the maintenance, and close the clients."""
         if self.injector.in_force:
             self.say("healing")
         try:
@@ -371,26 +374,26 @@ class _Drill:
             await self.injector.close()
             await self.loads.close()
 
-    # What clients see
+    # Client histories
 
     def _seen(self, *paths: str) -> dict[str, History]:
-        """Return what was seen on those of some paths that there are, for every application."""
-        return {name: each for name, each in self.loads.histories.items() if without_application(name) in paths}
+        """Return the histories of the given paths, for every application; paths without one are omitted."""
+        return {name: history for name, history in self.loads.histories.items() if without_application(name) in paths}
 
-    async def _watch(self, for_s: float, what: str) -> None:
-        """Let time pass, and say what goes on."""
+    async def _watch(self, duration_s: float, activity: str) -> None:
+        """Wait for ``duration_s`` while showing ``activity`` and the clients' progress in the status line."""
         begun_s = self.clock()
-        while (left_s := begun_s + for_s - self.clock()) > 0:
-            known, now_s = self.loads.histories, self.clock()
+        while (remaining_s := begun_s + duration_s - self.clock()) > 0:
+            histories, now_s = self.loads.histories, self.clock()
             since_s = self.loads.begun_s
             served = self._seen(*WRITE_PATHS, *READ_PATHS)
             quiet_s = {path: now_s - max(_last_s(history), since_s) for path, history in served.items()}
-            missing = [f"; no {path} for {each:.0f} s" for path, each in quiet_s.items() if each > PAUSE_MAX_S]
-            done = sum(map(len, known.values()))
-            self.environment.live(f"{now_s:6.1f} s  {what} ({done} requests{''.join(missing)})")
-            await asyncio.sleep(min(POLL_S, left_s))
+            gaps = [f"; no {path} for {gap_s:.0f} s" for path, gap_s in quiet_s.items() if gap_s > PAUSE_MAX_S]
+            request_count = sum(map(len, histories.values()))
+            self.environment.live(f"{now_s:6.1f} s  {activity} ({request_count} requests{''.join(gaps)})")
+            await asyncio.sleep(min(POLL_S, remaining_s))
 
 
 def _last_s(history: History) -> float:
-    """Return when the last request was acknowledged, 0 for never. A history is in the order of its ends."""
-    return next((each.ended_s for each in reversed(history) if each.ok), 0.0)
+    """Return when the last request was acknowledged, or 0 if none was. Histories are sorted by end time."""
+    return next((request.ended_s for request in reversed(history) if request.ok), 0.0)

@@ -1,4 +1,4 @@
-"""Where drills are run: the cluster, the ways to it, and what lies under its machines."""
+"""The environment of a drill: the cluster, the connections to it, and the hypervisor of its machines."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -13,12 +13,12 @@ from holdfast.runner.fleet import Connect
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """The cluster and what it takes to break it. ``hypervisor``: what runs its machines, None when that is not ours.
+    """A cluster and the means to inject faults. ``hypervisor`` is None unless Holdfast controls the machines.
 
-    ``connect`` opens a wire to a place. ``values``: the vault's, ``hidden``: secret → name for journals.
-    ``maintenance``: what an operator can do meanwhile, by name. ``say``: a sentence that stays; ``live``: one that
-    the next replaces. ``stop_s``: the stop condition; when no order and no SQL write was acknowledged for so long,
-    the faults are healed at once.
+    ``connect`` opens a connection to a host. ``values``: the vault's secrets; ``hidden`` maps each secret to the
+    name that replaces it in journals. ``maintenance``: operations that can run during a drill, by name. ``say``
+    prints a permanent line, ``live`` a status line that the next one replaces. ``stop_s``: all faults are healed at
+    once if no order and no SQL write has been acknowledged for this long.
     """
 
     design: Design
@@ -35,14 +35,14 @@ class Environment:
 
 
 def obstacle(scenario: Scenario, environment: Environment) -> str:
-    """Return why a scenario cannot be run here, "" when it can."""
+    """Return the reason why a scenario cannot run in this environment, or "" if it can."""
     for planned in scenario.faults:
         fault = environment.faults[planned.fault]
         if fault.needs and environment.hypervisor is None:
             return f"{fault.name} needs control of the hypervisor ({', '.join(fault.needs)}): only a lab has it"
         for need in fault.needs:
-            if environment.hypervisor and (why := environment.hypervisor.lacks(need)):
-                return why
+            if environment.hypervisor and (reason := environment.hypervisor.lacks(need)):
+                return reason
     if scenario.during and scenario.during not in environment.maintenance:
         return f"nothing here can do a {scenario.during} meanwhile"
     return ""

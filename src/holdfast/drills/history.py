@@ -15,7 +15,7 @@ class Kind(StrEnum):
 class Outcome(StrEnum):
     """How a request ended.
 
-    ``ok``: acknowledged. ``fail``: certainly without effect. ``indeterminate``: nobody knows whether it had one.
+    ``ok``: acknowledged. ``fail``: certainly without effect. ``indeterminate``: it may or may not have had an effect.
     """
 
     OK = "ok"
@@ -27,10 +27,10 @@ class Outcome(StrEnum):
 class Request:
     """One request of a client; times are seconds of one monotonic clock.
 
-    ``intended_s``: when it should have begun (a late client must not make the service look better).
-    ``tries``: how often it was sent; who repeats it under the same ``key`` wants the same once.
-    ``order``: the number the shop gave it. ``host``: who answered. ``reason``: why it did not succeed at first.
-    ``session``: whose it was. ``timeline``: that of the leader who acknowledged it, where that was told.
+    ``intended_s``: the scheduled start, so that a late client does not make the service look better.
+    ``tries``: how often it was sent; retries use the same ``key`` and must take effect only once.
+    ``order``: the shop's order number. ``host``: the host that answered. ``reason``: why the first try failed.
+    ``session``: the client session. ``timeline``: the timeline of the acknowledging leader, if reported.
     """
 
     kind: Kind
@@ -54,7 +54,7 @@ class Request:
 
     @property
     def failed_tries(self) -> int:
-        """How many of its tries got no good answer."""
+        """The number of tries that did not succeed."""
         return self.tries - 1 if self.ok else self.tries
 
 
@@ -62,15 +62,15 @@ History = tuple[Request, ...]
 
 
 def of_application(path: str, application: str) -> str:
-    """Return the name of a path to one of several applications: ``read page of news``; "" stands for the only one."""
+    """Qualify a path with its application, as in ``read page of news``. Pass "" if there is only one application."""
     return f"{path} of {application}" if application else path
 
 
 def without_application(path: str) -> str:
-    """Return what clients do on a path, whatever application it leads to: ``read page``."""
+    """Strip the application from a path: ``read page of news`` becomes ``read page``."""
     return path.partition(" of ")[0]
 
 
 def of_kind(history: Iterable[Request], kind: Kind) -> History:
     """Return the requests of one kind."""
-    return tuple(each for each in history if each.kind is kind)
+    return tuple(request for request in history if request.kind is kind)

@@ -1,4 +1,4 @@
-"""From what a drill saw to its record: what was promised, what was measured, what that shows. Pure."""
+"""Turn a drill's raw data into its record: each promise, its measurement and its verdict. Pure."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -28,12 +28,12 @@ from holdfast.drills.record import (
 )
 from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
 
-# A cache that replicates without waiting may lose what it acknowledged when its primary was failing already: one that
-# is alone refuses writes after 3 s (a lag of 1 in whole seconds, looked at once a second), and half a second for
-# clients and clocks.
+# A cache with asynchronous replication may lose writes that its primary acknowledged while already failing. An
+# isolated primary refuses writes after 3 s (a lag of 1 in whole seconds, checked once a second); half a second more
+# allows for clients and clocks.
 CACHE_BOUND_S = 3.5
-# A time that nobody wrote into the cluster's file is ours, measured on a quiet computer. A busy one may take twice as
-# long. What somebody wrote is judged as it is written.
+# Holdfast's own time limits were measured on an idle computer; a busy one may take twice as long. Limits from the
+# cluster file are applied exactly.
 BUSY_COMPUTER_FACTOR = 2.0
 H = TypeVar("H")
 
@@ -48,9 +48,9 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
     )
     pause_s, promised_s = drill.scenario.pause_s, promised.rto_s
     rto_s = min(pause_s or promised_s, promised_s)
-    room = BUSY_COMPUTER_FACTOR if rto_s < promised_s else 1.0
+    slack_factor = BUSY_COMPUTER_FACTOR if rto_s < promised_s else 1.0
     promises = (
-        *recovers_in_time(paths, rto_s, drill.healed_s if drill.scenario.gives_up else None, room),
+        *recovers_in_time(paths, rto_s, drill.healed_s if drill.scenario.gives_up else None, slack_factor),
         *(no_request_fails(drill.loads.histories) if pause_s else ()),
         *writing_stops(drill, paths),
         *(
@@ -64,18 +64,18 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         *maintenance_ends(drill.scenario, drill.maintenance),
         *runs_to_its_end(drill.stopped),
     )
-    whole = recovers_by_itself(drill)
-    verdict = worst([safety, *(each.verdict for each in promises), whole.verdict])
+    recovery = recovers_by_itself(drill)
+    verdict = worst([safety, *(promise.verdict for promise in promises), recovery.verdict])
     return DrillRecord(
         name=drill.scenario.name,
         title=drill.scenario.title,
         verdict=verdict,
-        reason=reason if verdict is safety else first_broken((*promises, whole)),
+        reason=reason if verdict is safety else first_broken((*promises, recovery)),
         begun=begun,
         seed=drill.seed,
         length_s=drill.length_s,
         faults=drill.faults,
-        promises=(*promises, whole),
+        promises=(*promises, recovery),
         checks=checks,
         paths=paths,
         moments=moments_of(drill),
@@ -92,67 +92,69 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
 
 
 def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
-    """Return what every checker says of every history, and the readings that could not be had."""
-    loads, failures_s = drill.loads, tuple((each.from_s, each.to_s) for each in drill.faults)
+    """Return the results of all checkers, and an unknown result for each source that could not be read back."""
+    loads, failures_s = drill.loads, tuple((fault.from_s, fault.to_s) for fault in drill.faults)
     ledgers = _ledgers(drill)
     if drill.gone_s is not None:
-        ledgers = {name: without_tail(each, drill.gone_s) for name, each in ledgers.items()}
+        ledgers = {name: without_tail(ledger, drill.gone_s) for name, ledger in ledgers.items()}
     checked = (
-        *(result for name, each in ledgers.items() for result in _checked(name, each, check_ledger)),
+        *(result for name, ledger in ledgers.items() for result in _checked(name, ledger, check_ledger)),
         *_checked("registers", loads.registers.history if loads.registers else None, check_register),
         *_checked("bank", loads.bank.history if loads.bank else None, check_bank),
         *_checked("cache", loads.cache.history(CACHE_BOUND_S, failures_s) if loads.cache else None, check_cache),
         *_checked("files", loads.files.history if loads.files else None, check_files),
     )
     unread = tuple(
-        CheckResult(f"read back {member}", Verdict.UNKNOWN, f"{member} could not be read back: {why}")
-        for member, why in drill.unread.items()
+        CheckResult(f"read back {member}", Verdict.UNKNOWN, f"{member} could not be read back: {reason}")
+        for member, reason in drill.unread.items()
     )
     return (*checked, *unread)
 
 
 def _ledgers(drill: DrillRun) -> dict[str, LedgerHistory]:
-    found = {of_application("orders", name): each.history for name, each in drill.loads.customers.items()}
-    found["sql"] = drill.loads.ledger.history if drill.loads.ledger else None
-    return {name: each for name, each in found.items() if each}
+    histories = {of_application("orders", name): load.history for name, load in drill.loads.customers.items()}
+    histories["sql"] = drill.loads.ledger.history if drill.loads.ledger else None
+    return {name: history for name, history in histories.items() if history}
 
 
 def _checked(name: str, history: H | None, check: Callable[[H], tuple[CheckResult, ...]]) -> tuple[CheckResult, ...]:
     if history is None:
         return ()
     try:
-        found = check(history)
+        results = check(history)
     except ValueError as error:
-        # A history that cannot be: our own measuring is at fault, so nothing is known.
+        # A malformed history is a bug in the drill's measurements, so the verdict is unknown.
         return (CheckResult(f"{name}: checker", Verdict.UNKNOWN, f"the history makes no sense: {error}"),)
-    return tuple(replace(each, rule=f"{name}: {each.rule}") for each in found)
+    return tuple(replace(result, rule=f"{name}: {result.rule}") for result in results)
 
 
 def safety_of(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verdict, str]:
-    """Judge whether anything acknowledged was lost or contradicted, and whether it was really tried."""
+    """Judge whether any acknowledged write was lost or contradicted, and whether the drill really tested that."""
     histories = drill.loads.histories.values()
-    writes = [each for history in histories for each in history if each.kind is Kind.WRITE]
-    reads = sum(each.ok for history in histories for each in history if each.kind is Kind.READ)
-    during = sum(drill.fault_s <= each.started_s <= drill.healed_s + 1.0 for each in writes)
-    confirmed, present = all(each.confirmed for each in drill.faults), drill.loads.present
+    writes = [request for history in histories for request in history if request.kind is Kind.WRITE]
+    reads = sum(request.ok for history in histories for request in history if request.kind is Kind.READ)
+    writes_during_fault = sum(drill.fault_s <= request.started_s <= drill.healed_s + 1.0 for request in writes)
+    confirmed, present = all(fault.confirmed for fault in drill.faults), drill.loads.present
     if not present:
         return without_writes(reads, confirmed, anybody=bool(drill.loads.all))
-    # A cache may lose something, so it counts only where it is all that there is.
-    kept = [keys for path, keys in present.items() if without_application(path) in WRITE_PATHS] or [*present.values()]
+    # A cache may lose writes, so its final read counts only if there is no other write path.
+    final_keys = [keys for path, keys in present.items() if without_application(path) in WRITE_PATHS] or [
+        *present.values()
+    ]
     return overall(
         checks,
-        acknowledged=sum(each.ok for each in writes),
+        acknowledged=sum(write.ok for write in writes),
         reads=reads,
-        attempted_during_fault=during,
+        attempted_during_fault=writes_during_fault,
         confirmed=confirmed,
-        final_read=None not in kept,
+        final_read=None not in final_keys,
     )
 
 
 def without_writes(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verdict, str]:
-    """Judge the safety of a cluster in which no client can write: there is nothing to lose, only to be served.
+    """Judge the safety of a cluster in which no client can write, so that only successful reads matter.
 
-    ``anybody``: whether clients have a way in at all.
+    ``anybody`` is whether any client can reach the cluster at all.
     """
     data = "no database and no cache with a primary"
     if not anybody:
@@ -167,150 +169,150 @@ def without_writes(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verdi
 def recovers_in_time(
     paths: Sequence[PathNumbers], rto_s: float, writes_from_s: float | None = None, room: float = 1.0
 ) -> tuple[Promise, ...]:
-    """Compare the longest gaps of what clients do at the edge with the promised time to recover.
+    """Compare the longest gaps in the clients' service with the promised recovery time.
 
-    ``writes_from_s``: when the time for writes begins to count, for a drill in which they must stop until then.
-    ``room``: how many times as long it may take on a busy computer.
+    ``writes_from_s`` is when the recovery time of writes starts, for a drill in which they must stop until then.
+    ``room`` is the factor by which the limit is extended on a busy computer.
     """
-    reads = [(each, "reads", each.longest_gap_s) for each in _served(paths, READ_PATHS)]
-    writes = [(each, "writes", each.longest_gap_s) for each in _served(paths, WRITE_PATHS)]
+    reads = [(path, "reads", path.longest_gap_s) for path in _served(paths, READ_PATHS)]
+    writes = [(path, "writes", path.longest_gap_s) for path in _served(paths, WRITE_PATHS)]
     if writes_from_s is not None:
-        writes = [(each, "after the healing writes", _gap_to_s(each) - writes_from_s) for each, *_ in writes]
-    return tuple(_back(path, what, max(0.0, took_s), rto_s, room) for path, what, took_s in (*writes, *reads))
+        writes = [(path, "after the healing writes", _gap_to_s(path) - writes_from_s) for path, *_ in writes]
+    return tuple(_back(path, label, max(0.0, outage_s), rto_s, room) for path, label, outage_s in (*writes, *reads))
 
 
 def _served(paths: Sequence[PathNumbers], names: Sequence[str]) -> tuple[PathNumbers, ...]:
-    """Return the paths with the first of some names on which clients were served, one for each application."""
-    known = [(without_application(each.name), each) for each in paths if each.acknowledged]
-    first = next((name for name in names if name in dict(known)), "")
-    return tuple(each for name, each in known if name == first)
+    """Return, for each application, the path with the first of ``names`` that has acknowledged requests."""
+    served = [(without_application(path.name), path) for path in paths if path.acknowledged]
+    first_name = next((name for name in names if name in dict(served)), "")
+    return tuple(path for name, path in served if name == first_name)
 
 
 def _gap_to_s(path: PathNumbers) -> float:
     return path.gap_from_s + path.longest_gap_s
 
 
-def _back(path: PathNumbers, what: str, took_s: float, rto_s: float, room: float) -> Promise:
-    back = path.recovered_s is not None
-    measured = f"{took_s:.2f} s" + ("" if back else ", and not back in the end")
-    verdict = Verdict.KEPT if took_s <= rto_s * room and back else Verdict.BROKEN
-    whose = path.name.removeprefix(without_application(path.name))
-    target = f"{rto_s:g} s" + (f", on a busy computer {rto_s * room:g} s" if room > 1 else "")
-    return Promise(f"{what}{whose} are back within the promised time", target, measured, verdict)
+def _back(path: PathNumbers, label: str, outage_s: float, rto_s: float, slack_factor: float) -> Promise:
+    recovered = path.recovered_s is not None
+    measured = f"{outage_s:.2f} s" + ("" if recovered else ", and not back in the end")
+    verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and recovered else Verdict.BROKEN
+    suffix = path.name.removeprefix(without_application(path.name))
+    target = f"{rto_s:g} s" + (f", on a busy computer {rto_s * slack_factor:g} s" if slack_factor > 1 else "")
+    return Promise(f"{label}{suffix} are back within the promised time", target, measured, verdict)
 
 
 def writing_stops(drill: DrillRun, paths: Sequence[PathNumbers]) -> tuple[Promise, ...]:
     """Return whether writing had stopped by the time the first fault was undone, in a drill that demands it."""
-    if not drill.scenario.gives_up or not (written := _served(paths, WRITE_PATHS)):
+    if not drill.scenario.gives_up or not (write_paths := _served(paths, WRITE_PATHS)):
         return ()
-    write, undone_s = written[0], min((each.to_s for each in drill.faults), default=drill.healed_s)
-    stopped = write.gap_from_s < undone_s < _gap_to_s(write)
-    found = f"the last write was acknowledged {write.gap_from_s - drill.fault_s:.2f} s after the first fault"
+    write_path, undone_s = write_paths[0], min((fault.to_s for fault in drill.faults), default=drill.healed_s)
+    stopped = write_path.gap_from_s < undone_s < _gap_to_s(write_path)
+    measured = f"the last write was acknowledged {write_path.gap_from_s - drill.fault_s:.2f} s after the first fault"
     verdict = Verdict.KEPT if stopped else Verdict.BROKEN
-    return (Promise("without a quorum writing stops", "before the first fault is undone", found, verdict),)
+    return (Promise("without a quorum writing stops", "before the first fault is undone", measured, verdict),)
 
 
 def no_request_fails(requests: Mapping[str, History]) -> tuple[Promise, ...]:
-    """Count the requests at the edge that got no good answer; one that a customer repeated has failed too."""
-    failed, made = _edge_tries(requests)
-    verdict = Verdict.BROKEN if failed else Verdict.KEPT if made else Verdict.UNKNOWN
-    return (Promise("no request fails", "0 failed", f"{failed} failed of {made}", verdict),)
+    """Judge that no request at the edge failed. A try that a customer had to repeat counts as failed."""
+    failed, total = _edge_tries(requests)
+    verdict = Verdict.BROKEN if failed else Verdict.KEPT if total else Verdict.UNKNOWN
+    return (Promise("no request fails", "0 failed", f"{failed} failed of {total}", verdict),)
 
 
 def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
     """Return how many requests at the edge failed, and how many were made."""
-    wanted = (WRITE_PATHS[0], *READ_PATHS)
-    front = [history for path, history in requests.items() if without_application(path) in wanted]
-    failed = sum(each.failed_tries for history in front for each in history)
-    return failed, sum(each.tries for history in front for each in history)
+    edge_paths = (WRITE_PATHS[0], *READ_PATHS)
+    histories = [history for path, history in requests.items() if without_application(path) in edge_paths]
+    failed = sum(request.failed_tries for history in histories for request in history)
+    return failed, sum(request.tries for history in histories for request in history)
 
 
 def loses_nothing(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promise, ...]:
-    """Count what was acknowledged and is gone, on all ways that promise to lose nothing, if there are any."""
-    own = [each for each in paths if without_application(each.name) in WRITE_PATHS]
-    counted = [each for each in own if each.lost is not None]
-    lost, acknowledged = sum(each.lost or 0 for each in counted), sum(each.acknowledged for each in counted)
+    """Judge that no acknowledged write is missing on the paths that must lose nothing, if there are any."""
+    write_paths = [path for path in paths if without_application(path.name) in WRITE_PATHS]
+    counted = [path for path in write_paths if path.lost is not None]
+    lost, acknowledged = sum(path.lost or 0 for path in counted), sum(path.acknowledged for path in counted)
     verdict = Verdict.BROKEN if lost else safety if counted else Verdict.UNKNOWN
     promise = Promise("nothing acknowledged is lost", "0 lost", f"{lost} lost of {acknowledged}", verdict)
-    return (promise,) if own else ()
+    return (promise,) if write_paths else ()
 
 
 def loses_little(
     ledgers: Collection[LedgerHistory], gone_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
-    """Compare what a lost site took with it with the promised recovery point. Any other loss breaks ``safety``."""
+    """Compare the writes lost with a site to the promised recovery point. Any other loss breaks ``safety``."""
     if not ledgers:
         return ()
-    lost = sum(write.ok for each in ledgers for write in lost_tail(each, gone_s))
-    acknowledged = sum(write.ok for each in ledgers for write in each.writes)
-    point_s = max(recovery_point_s(each, gone_s) for each in ledgers)
+    lost = sum(write.ok for ledger in ledgers for write in lost_tail(ledger, gone_s))
+    acknowledged = sum(write.ok for ledger in ledgers for write in ledger.writes)
+    loss_window_s = max(recovery_point_s(ledger, gone_s) for ledger in ledgers)
     measured, verdict = (
-        f"{point_s:.2f} s, {lost} lost of {acknowledged}",
-        Verdict.BROKEN if point_s > rpo_s else safety,
+        f"{loss_window_s:.2f} s, {lost} lost of {acknowledged}",
+        Verdict.BROKEN if loss_window_s > rpo_s else safety,
     )
     return (Promise("only the site's last writes are lost", f"{rpo_s:g} s", measured, verdict),)
 
 
 def one_leader_at_a_time(drill: DrillRun) -> tuple[Promise, ...]:
-    """Return what was seen of roles that only one host may have at a time."""
-    seen = drill.seen.violations
-    longest_s = max(((each.until_s or drill.length_s) - each.at_s for each in seen), default=0.0)
-    found = f"{longest_s:.2f} s at most, {len(seen)} times: {seen[0].text}" if seen else "0 s"
-    verdict = Verdict.BROKEN if seen else Verdict.KEPT
-    return (Promise("one host at a time has each leading role", "0 s with two", found, verdict),)
+    """Judge that no two hosts held the same leading role at the same time."""
+    violations = drill.seen.violations
+    longest_s = max(((violation.until_s or drill.length_s) - violation.at_s for violation in violations), default=0.0)
+    measured = f"{longest_s:.2f} s at most, {len(violations)} times: {violations[0].text}" if violations else "0 s"
+    verdict = Verdict.BROKEN if violations else Verdict.KEPT
+    return (Promise("one host at a time has each leading role", "0 s with two", measured, verdict),)
 
 
 def served_by_two(
     overlaps: Sequence[Moment], paths: Sequence[PathNumbers], requests: Mapping[str, History]
 ) -> tuple[Promise, ...]:
-    """Tell what it cost customers that two hosts held the floating address, where no host could know better."""
+    """Report the effect on customers while two hosts, cut off from each other, both held the floating address."""
     if not overlaps:
         return ()
-    length_s = sum((each.until_s or each.at_s) - each.at_s for each in overlaps)
-    gap_s = max((each.longest_gap_s for each in _served(paths, READ_PATHS)), default=0.0)
-    failed, made = _edge_tries(requests)
-    found = f"{length_s:.1f} s with two; {failed} of {made} requests failed, {gap_s:.1f} s without a page at most"
+    length_s = sum((overlap.until_s or overlap.at_s) - overlap.at_s for overlap in overlaps)
+    gap_s = max((path.longest_gap_s for path in _served(paths, READ_PATHS)), default=0.0)
+    failed, total = _edge_tries(requests)
+    measured = f"{length_s:.1f} s with two; {failed} of {total} requests failed, {gap_s:.1f} s without a page at most"
     sentence = "customers are served while two hosts that are cut off from each other hold the floating address"
-    return (Promise(sentence, "in the promised time", found, Verdict.KEPT),)
+    return (Promise(sentence, "in the promised time", measured, Verdict.KEPT),)
 
 
 def maintenance_ends(scenario: Scenario, maintenance: MaintenanceResult) -> tuple[Promise, ...]:
-    """Return whether what went on meanwhile came to its end and left nothing behind.
+    """Judge whether the drill's maintenance operation completed and left nothing behind.
 
-    Alone it must come to its end. Under a fault it may fail, but only after it had begun: else nothing was tried.
+    Without a fault it must complete. Under a fault it may fail, but only after it began, or nothing was tested.
     """
-    name, found = scenario.during, []
+    name, promises = scenario.during, []
     if scenario.loses_site or (name and not scenario.faults):
         verdict = Verdict.BROKEN if maintenance.failed else Verdict.KEPT
-        found.append(Promise(f"the {name} comes to its end", "done", maintenance.text, verdict))
+        promises.append(Promise(f"the {name} comes to its end", "done", maintenance.text, verdict))
     elif maintenance.failed and not maintenance.begun:
-        found.append(
+        promises.append(
             Promise(f"the {name} is under way when the fault strikes", "begun", maintenance.text, Verdict.UNKNOWN)
         )
     if maintenance.left:
-        found.append(Promise(f"nothing of the {name} is left", "nothing", maintenance.left, Verdict.BROKEN))
-    return tuple(found)
+        promises.append(Promise(f"nothing of the {name} is left", "nothing", maintenance.left, Verdict.BROKEN))
+    return tuple(promises)
 
 
 def runs_to_its_end(stopped: str) -> tuple[Promise, ...]:
-    """Return that a drill was stopped, and why, if it was: what would have come later is not known."""
+    """Return an unknown verdict with the reason ``stopped`` if the drill was stopped early."""
     return (Promise("the drill is played to its end", "to its end", stopped, Verdict.UNKNOWN),) if stopped else ()
 
 
 def _sql_writes(drill: DrillRun) -> History:
     """Return the acknowledged writes of the ledger."""
-    written = drill.loads.ledger.history.writes if drill.loads.ledger else ()
-    return tuple(each for each in written if each.outcome is Outcome.OK)
+    writes = drill.loads.ledger.history.writes if drill.loads.ledger else ()
+    return tuple(write for write in writes if write.outcome is Outcome.OK)
 
 
 def leader_stays(writes: History, fault_s: float) -> tuple[Promise, ...]:
-    """Return whether the same database led all the time, by the timelines, or else the servers, that took the writes.
+    """Judge that the database never failed over, by the timelines (or else the hosts) that acknowledged writes.
 
-    Where several servers write, those count as one that did so before ``fault_s``.
+    In a multi-primary database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
     """
     sentence, target = "nobody else takes the lead of the database", "0 failovers"
-    leaders = {each.timeline or each.host for each in writes}
-    peers = {each.host for each in writes if each.timeline is None and each.ended_s < fault_s}
+    leaders = {write.timeline or write.host for write in writes}
+    peers = {write.host for write in writes if write.timeline is None and write.ended_s < fault_s}
     failovers = len(leaders) - max(1, len(peers))
     verdict = Verdict.UNKNOWN if not leaders else Verdict.BROKEN if failovers else Verdict.KEPT
     return (Promise(sentence, target, f"{failovers} failovers" if leaders else "not told", verdict),)
@@ -326,30 +328,34 @@ def recovers_by_itself(drill: DrillRun) -> Promise:
 
 
 def first_broken(promises: Iterable[Promise]) -> str:
-    """Return the sentence for the first promise that is not kept."""
-    unkept = (each for wanted in (Verdict.BROKEN, Verdict.UNKNOWN) for each in promises if each.verdict is wanted)
-    return next((f"{each.sentence}: {each.measured} (target {each.target})." for each in unkept), "")
+    """Describe the first broken promise, or else the first unknown one; "" if all were kept."""
+    unkept = (
+        promise for verdict in (Verdict.BROKEN, Verdict.UNKNOWN) for promise in promises if promise.verdict is verdict
+    )
+    return next((f"{promise.sentence}: {promise.measured} (target {promise.target})." for promise in unkept), "")
 
 
 def moments_of(drill: DrillRun) -> tuple[Moment, ...]:
-    """Return everything that was seen happening, sorted."""
+    """Return all observed events, sorted by time."""
     maintenance = (Moment(drill.fault_s, "maintenance", drill.maintenance.text),) if drill.maintenance.text else ()
-    return tuple(sorted((*drill.seen.moments, *drill.seen.violations, *maintenance), key=lambda each: each.at_s))
+    return tuple(sorted((*drill.seen.moments, *drill.seen.violations, *maintenance), key=lambda moment: moment.at_s))
 
 
 def points_of(drill: DrillRun) -> tuple[LatencyPoint, ...]:
     """Return every request as a point of the latency plot."""
     return tuple(
-        LatencyPoint(path, round(each.intended_s, 4), round(each.ended_s - each.intended_s, 5), each.outcome.value)
+        LatencyPoint(
+            path, round(request.intended_s, 4), round(request.ended_s - request.intended_s, 5), request.outcome.value
+        )
         for path, history in drill.loads.histories.items()
-        for each in history
+        for request in history
     )
 
 
 def old_side_acked_s(drill: DrillRun) -> float | None:
-    """Return how long after the fault the old leader still acknowledged writes; None when nobody else took over."""
-    writes = [each for each in _sql_writes(drill) if each.timeline is not None]
-    timelines = {each.timeline or 0 for each in writes}
+    """Return how long after the fault the old leader still acknowledged writes; None if there was no failover."""
+    writes = [write for write in _sql_writes(drill) if write.timeline is not None]
+    timelines = {write.timeline or 0 for write in writes}
     if len(timelines) < 2:
         return None
-    return max(0.0, max(each.ended_s for each in writes if (each.timeline or 0) < max(timelines)) - drill.fault_s)
+    return max(0.0, max(write.ended_s for write in writes if (write.timeline or 0) < max(timelines)) - drill.fault_s)

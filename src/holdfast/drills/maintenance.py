@@ -1,4 +1,4 @@
-"""What an operator does while a drill goes on: a switchover, a release, an apply; and how it is undone."""
+"""Maintenance that an operator performs during a drill (a switchover, a release, an apply), and how to undo it."""
 
 import asyncio
 import time
@@ -10,12 +10,12 @@ UnderWay = Callable[[], None]
 
 @dataclass(frozen=True, slots=True)
 class Maintenance:
-    """Something that an operator does to a running cluster.
+    """An operation that an operator performs on a running cluster.
 
-    ``do``: does it, and calls what it is given as soon as it changes something (again is no matter); what it returns,
-    if anything, says what came of it; it raises what kept it from its end.
-    ``undo``: makes the cluster what it was before, whether ``do`` came to its end, failed or was cut off; None: there
-    is nothing to undo.
+    ``do`` performs the operation and raises if it cannot finish. It calls its argument as soon as it changes
+    anything; repeated calls are harmless. If it returns a string, that describes the outcome.
+    ``undo`` restores the cluster's previous state, whether ``do`` finished, failed or was cancelled. It is None if
+    there is nothing to undo.
     """
 
     do: Callable[[UnderWay], Awaitable[object]]
@@ -24,10 +24,10 @@ class Maintenance:
 
 @dataclass(frozen=True, slots=True)
 class MaintenanceResult:
-    """What became of it, in words.
+    """The outcome of a maintenance operation, described in ``text``.
 
-    ``failed``: it did not come to its end; ``begun``: it had begun to change something. ``left``: what it left behind
-    although it was undone, "" for nothing.
+    ``failed``: the operation did not finish. ``begun``: it had started to make changes. ``left``: why the undo
+    failed, or "" if it did not.
     """
 
     text: str = ""
@@ -37,9 +37,9 @@ class MaintenanceResult:
 
 
 class MaintenanceRun:
-    """A maintenance while it goes on; without one there is nothing to do and nothing to undo.
+    """A maintenance operation in progress. Does nothing if ``maintenance`` is None.
 
-    ``under_way`` is set when it changes something for the first time (``on_change`` is called then), and at its end.
+    ``under_way`` is set at the operation's first change, which also calls ``on_change``, or else when it ends.
     """
 
     def __init__(self, name: str, maintenance: Maintenance | None, on_change: Callable[[], None]) -> None:
@@ -51,7 +51,7 @@ class MaintenanceRun:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> "asyncio.Task[None]":
-        """Begin; the task ends with it."""
+        """Start the operation and return the task that runs it."""
         self._task = asyncio.create_task(self._do())
         return self._task
 
@@ -60,13 +60,13 @@ class MaintenanceRun:
             return
         begun_s = time.monotonic()
         try:
-            words = await self._maintenance.do(self._changes)
+            outcome = await self._maintenance.do(self._changes)
         except Exception as error:
-            # It may well fail under a fault: that is an outcome, told in the record.
+            # Failure is expected under a fault, so it is recorded as an outcome.
             text = f"the {self._name} failed after {time.monotonic() - begun_s:.1f} s: {error}"
             self.result = MaintenanceResult(text, failed=True, begun=self.under_way.is_set())
         else:
-            detail = f": {words}" if isinstance(words, str) else ""
+            detail = f": {outcome}" if isinstance(outcome, str) else ""
             self.result = MaintenanceResult(f"the {self._name} took {time.monotonic() - begun_s:.1f} s{detail}")
         finally:
             self.under_way.set()
@@ -77,9 +77,9 @@ class MaintenanceRun:
         self.under_way.set()
 
     async def undo(self, timeout_s: float) -> None:
-        """Undo what was begun, once; what cannot be undone is told in the result.
+        """Undo a started operation, at most once. A failure is reported in ``result.left``.
 
-        ``timeout_s``: how long one that was cut off may take to end, so that it gives its locks back first.
+        ``timeout_s``: how long to wait first for a cancelled operation to end and release its locks.
         """
         maintenance, self._maintenance = self._maintenance, None
         if maintenance is None or maintenance.undo is None or self._task is None:

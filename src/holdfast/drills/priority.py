@@ -1,20 +1,20 @@
-"""Clients go first on this computer: a starved client sees gaps that the cluster never had."""
+"""Give the drill's clients CPU priority: a starved client would measure gaps that the cluster never had."""
 
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-# One of them weighs about nine ordinary threads.
+# A thread with this niceness has about nine times the weight of an ordinary one.
 NICE = -10
-# Where the kernel shares time between sessions first (sched(7), autogroup), a thread's own niceness is not enough.
+# If the kernel divides CPU time among sessions first (autogroup in sched(7)), the thread's niceness is not enough.
 AUTOGROUP = Path("/proc/self/autogroup")
 
 
 def go_first(autogroup: Path = AUTOGROUP) -> bool:
-    """Prefer the calling thread, not what it starts, and its session; return whether this computer allows it.
+    """Raise the priority of the calling thread and its session. Returns False if that is not permitted.
 
-    In a lab the clients share processors with all servers that they measure.
+    Children do not inherit the thread's priority. In a lab, the clients share CPUs with the servers they measure.
     """
     try:
         os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
@@ -28,17 +28,17 @@ def go_first(autogroup: Path = AUTOGROUP) -> bool:
 
 @contextmanager
 def going_first(autogroup: Path = AUTOGROUP) -> Iterator[bool]:
-    """Go first while the block runs; the session, which is also the shell's, is as before afterwards."""
-    before = _niceness(autogroup)
+    """Raise the priority for the block, then restore the niceness of the session, which the shell shares."""
+    previous_niceness = _niceness(autogroup)
     try:
         yield go_first(autogroup)
     finally:
         with suppress(OSError):
-            autogroup.write_text(before)
+            autogroup.write_text(previous_niceness)
 
 
 def _niceness(autogroup: Path) -> str:
-    """Return the last word of ``/autogroup-25 nice 0``."""
+    """Return the session's niceness: the last field of a line such as ``/autogroup-25 nice 0``."""
     try:
         return autogroup.read_text().split()[-1]
     except (OSError, IndexError):

@@ -1,4 +1,4 @@
-"""The record of a drill: everything that was seen, as one frozen value that reports are drawn from."""
+"""The record of a drill: all observations in one frozen value, from which reports are rendered."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class Verdict(StrEnum):
-    """What a drill shows of a promise. ``unknown``: too little was seen to say anything."""
+    """Whether a promise held in a drill. ``unknown``: there is too little evidence to decide."""
 
     KEPT = "kept"
     BROKEN = "broken"
@@ -17,17 +17,17 @@ WORST_FIRST = (Verdict.BROKEN, Verdict.UNKNOWN, Verdict.KEPT)
 
 
 def worst(verdicts: Iterable[Verdict]) -> Verdict:
-    """Return the worst of verdicts: broken, then unknown, then kept; unknown when there are none."""
-    found = set(verdicts)
-    return next((each for each in WORST_FIRST if each in found), Verdict.UNKNOWN)
+    """Return the worst verdict (broken, then unknown, then kept), or unknown if there are none."""
+    present = set(verdicts)
+    return next((verdict for verdict in WORST_FIRST if verdict in present), Verdict.UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True)
 class InjectedFault:
     """One fault as it was injected; times are seconds of the drill's clock.
 
-    ``target``: the word; ``hosts``: what it meant at that moment. ``evidence``: sentences that show that it worked.
-    ``by_switch``: it was undone by its dead man's switch, not by the drill.
+    ``target``: the target name, which resolved to ``hosts`` at that moment. ``evidence``: sentences showing that the
+    fault took effect. ``by_switch``: it was undone by its dead man's switch, not by the drill.
     """
 
     fault: str
@@ -41,16 +41,16 @@ class InjectedFault:
 
     @property
     def confirmed(self) -> bool:
-        """Whether there is evidence that it worked."""
+        """Whether there is evidence that the fault took effect."""
         return bool(self.evidence)
 
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """Something that was seen happening.
+    """An event observed during a drill.
 
-    ``kind``: ``role``, ``alarm``, ``violation``, ``milestone`` or ``maintenance``. ``host``: where. ``until_s``: when
-    it was over, None for what has no duration (or went on to the end).
+    ``kind``: ``role``, ``alarm``, ``violation``, ``milestone`` or ``maintenance``. ``until_s``: when the event ended,
+    or None if it has no duration or lasted to the end of the drill.
     """
 
     at_s: float
@@ -62,12 +62,12 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class PathNumbers:
-    """One way in (``read page``, ``write order``, ``sql write``, ``cache write``, …) in numbers.
+    """The statistics of one request path (``read page``, ``write order``, ``sql write``, ``cache write``, …).
 
-    ``took_effect``: indeterminate requests that are there in the end. ``gap_from_s``: when the longest gap
+    ``took_effect``: indeterminate writes that were present in the end. ``gap_from_s``: when the longest gap
     between successes began. Latencies are those of acknowledged requests, from the intended start.
-    ``recovered_s``: from the first fault to the first success after the longest gap; None when there was no fault
-    or no success afterwards. ``lost`` is None where nothing could be read back.
+    ``recovered_s``: from the first fault to the first success after the longest gap; None if there was no fault
+    or no success afterwards. ``lost`` is None if nothing could be read back.
     """
 
     name: str
@@ -86,7 +86,7 @@ class PathNumbers:
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """What a checker found: the rule, the verdict, counts in words, and examples (keys, times) of violations."""
+    """The result of checking one rule. ``text`` has the counts, ``examples`` the keys or times of violations."""
 
     rule: str
     verdict: Verdict
@@ -106,7 +106,7 @@ class Promise:
 
 @dataclass(frozen=True, slots=True)
 class LatencyPoint:
-    """One request in the latency plot: when it was intended, how long it took, and how it ended."""
+    """One request in the latency plot: its intended start, its duration and its outcome."""
 
     path: str
     at_s: float
@@ -116,12 +116,12 @@ class LatencyPoint:
 
 @dataclass(frozen=True, slots=True)
 class DrillRecord:
-    """One drill from its first to its last second.
+    """The complete record of one drill.
 
-    ``phases_s``: seconds from the (first) fault to ``detect``, ``elect``, ``promote`` and ``route``, from the
-    engines' own journals. ``old_side_acked_s``: how long after the fault the old leader still acknowledged
-    writes, None when that was not watched. ``whole_after_s``: from healing to a healthy cluster, None when it did
-    not become healthy. ``by_hand``: what had to be done by hand, "" for nothing.
+    ``phases_s``: seconds from the first fault to ``detect``, ``elect``, ``promote`` and ``route``, according to the
+    engines' journals. ``old_side_acked_s``: how long after the fault the old leader still acknowledged
+    writes, or None if not measured. ``whole_after_s``: from the heal to a healthy cluster, or None if the cluster
+    did not become healthy. ``by_hand``: the manual intervention that was needed, or "" for none.
     """
 
     name: str
@@ -157,9 +157,9 @@ class Unsupported:
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """A whole run of ``prove``: what was proved with what, and all its drills.
+    """A complete run of ``prove``: the tested cluster, the software versions, and all drills.
 
-    ``engines``: engine → version as installed. ``topology_svg``: the picture of the design.
+    ``engines``: the installed version of each engine. ``topology_svg``: the diagram of the design.
     """
 
     cluster: str

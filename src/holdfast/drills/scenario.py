@@ -3,7 +3,7 @@
 import random
 from dataclasses import dataclass
 
-# What may go on meanwhile.
+# The kinds of maintenance that can run during a drill.
 SWITCHOVER = "switchover"
 RELEASE = "release"
 BAD_RELEASE = "bad release"
@@ -16,9 +16,9 @@ SITE_FAILOVER = "site failover"
 class PlannedFault:
     """One fault of a scenario.
 
-    ``target``: a word (`targets.resolve`), "" for the fault's own. ``at_s``: seconds after the beginning, or after
-    the maintenance that goes on meanwhile has begun to change something. ``hold_s``: how long it stays in force, None
-    for the fault's own time.
+    ``target``: a target name for `targets.resolve`, or "" for the fault's default. ``at_s``: seconds after the start,
+    or after the first change made by the scenario's maintenance. ``hold_s``: how long the fault stays in force, or
+    None for its default.
     """
 
     fault: str
@@ -29,19 +29,19 @@ class PlannedFault:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A drill before it is run: one or more faults, and perhaps maintenance that they meet.
+    """The definition of a drill: its faults, and optional maintenance that runs at the same time.
 
-    ``codes``: where it stands in the catalogue of faults. ``during``: what an operator does meanwhile (the whole
-    disturbance, when there is no fault): ``switchover``, ``release``, ``bad release`` (a version that does not
-    start) or ``apply``; "" for nothing. ``settle_s``: how long the load goes on after the last heal before the
-    cluster must be healthy. ``promise``: what must hold. ``fast``: it belongs to the suite of ten minutes.
-    ``gives_up``: nobody may lead while the faults last, so writing must stop, and the promised time counts from the
-    healing.
-    ``stays``: nobody else may take the lead of the database.
-    ``pause_s``: of maintenance alone, the longest pause that clients may feel, where it is shorter than the promised
-    time to recover; and then no request at the edge may fail. 0: as promised for faults.
-    ``both_sites``: it needs two sites, and has clients at both. Words for hosts always mean the site in charge.
-    ``same_hosts``: words for hosts keep the meaning that they had at the beginning, even if roles move.
+    ``codes``: its entries in the fault catalogue. ``during``: the maintenance, such as ``switchover``, ``release``,
+    ``bad release`` (a version that does not start) or ``apply``; "" for none. Without faults it is the only
+    disturbance. ``settle_s``: how long the load continues after the last heal before the cluster must be healthy.
+    ``promise``: the condition that must hold. ``fast``: the drill belongs to the ten-minute suite.
+    ``gives_up``: no member may lead while the faults last, so writes must stop, and the promised recovery time counts
+    from the heal.
+    ``stays``: the database leader must not change.
+    ``pause_s``: for maintenance without faults, the longest pause allowed for clients, if shorter than the promised
+    recovery time. No request at the edge may fail in that case. With 0, the promise for faults applies.
+    ``both_sites``: the drill needs two sites and has clients at both. Targets always refer to the site in charge.
+    ``same_hosts``: targets keep referring to the same hosts as at the start, even if roles move.
     ``changes_files``: a client also changes and reads files in the shared folder, if there is one.
     """
 
@@ -62,10 +62,10 @@ class Scenario:
 
     @property
     def loses_site(self) -> bool:
-        """Whether the operator answers its one fault by giving the site up, together with its last writes."""
+        """Whether the operator responds to the fault by abandoning the site, together with its last writes."""
         return self.during == SITE_FAILOVER
 
 
 def other_seed(seed: int, name: str) -> int:
-    """Return the seed of one drill of a suite: the same for the same suite seed and name."""
+    """Derive the seed of one drill deterministically from the suite's seed and the drill's name."""
     return random.Random(f"{seed}/{name}").randrange(1_000_000)  # noqa: S311

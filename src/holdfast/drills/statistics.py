@@ -1,4 +1,4 @@
-"""What a history shows, in numbers. Pure; rounds to the worse side, never to the better."""
+"""Statistics of a request history. Pure; always rounds towards the worse result."""
 
 import math
 from collections import Counter
@@ -10,58 +10,60 @@ from holdfast.drills.history import History, Kind, Outcome, Request, of_kind
 from holdfast.drills.record import PathNumbers
 
 DIGITS = 3
-# A gap that is no longer interrupts nobody.
+# Gaps up to this length do not count as interruptions.
 UNINTERRUPTED_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A time without any success, in seconds of the history's clock."""
+    """A period without a successful request, in seconds of the history's clock."""
 
     from_s: float
     to_s: float
 
     @property
     def length_s(self) -> float:
-        """How long it was."""
+        """The duration of the gap."""
         return self.to_s - self.from_s
 
 
 def successes(history: Iterable[Request], kind: Kind) -> tuple[float, ...]:
-    """Return when operations of a kind were acknowledged, sorted."""
-    return tuple(sorted(each.ended_s for each in of_kind(history, kind) if each.ok))
+    """Return the sorted times at which requests of a kind were acknowledged."""
+    return tuple(sorted(request.ended_s for request in of_kind(history, kind) if request.ok))
 
 
 def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap:
-    """Return the longest time between two moments, within an interval whose ends count as moments too.
+    """Return the longest gap between moments in an interval. The interval's ends count as moments.
 
-    Nothing outside the interval counts. The first of several equally long ones. Raises ValueError when the
-    interval ends before it begins.
+    Moments outside the interval are ignored, and the first gap wins a tie. Raises ValueError if the interval ends
+    before it begins.
     """
     if end_s < begin_s:
         raise ValueError(f"the interval ends at {end_s} before it begins at {begin_s}")
-    marks = [begin_s, *sorted(each for each in moments_s if begin_s <= each <= end_s), end_s]
-    gaps = (Gap(before, after) for before, after in pairwise(marks))
+    times_s = [begin_s, *sorted(moment_s for moment_s in moments_s if begin_s <= moment_s <= end_s), end_s]
+    gaps = (Gap(before, after) for before, after in pairwise(times_s))
     return max(gaps, key=lambda gap: gap.length_s)
 
 
 def steady(moments_s: Iterable[float], now_s: float, window_s: float, gap_max_s: float) -> bool:
-    """Return whether success came all the time in the window that ends now."""
+    """Return whether no gap between successes exceeded ``gap_max_s`` in the last ``window_s`` seconds."""
     return longest_gap(moments_s, now_s - window_s, now_s).length_s <= gap_max_s
 
 
 def kept_up(history: Iterable[Request], now_s: float, window_s: float, late_s: float) -> bool:
-    """Return whether a load is carried: what was to begin in a window was done, each within ``late_s``.
+    """Return whether the cluster keeps up with the load, completing requests within ``late_s``.
 
-    The window ends ``late_s`` before now: what began in it and is not done yet is late. Single ones may be, or fail;
-    no pause of ``late_s`` may be between two that were done in time.
+    The window ends ``late_s`` before now, so any unfinished request in it is late. Individual requests may be late or
+    fail, but the gap between two timely requests must not exceed ``late_s``.
     """
-    in_time = [each.intended_s for each in history if each.ok and each.ended_s - each.intended_s <= late_s]
-    return steady(in_time, now_s - late_s, window_s, late_s)
+    on_time_s = [
+        request.intended_s for request in history if request.ok and request.ended_s - request.intended_s <= late_s
+    ]
+    return steady(on_time_s, now_s - late_s, window_s, late_s)
 
 
 def percentile(values: Sequence[float], percent: float) -> float | None:
-    """Return the smallest value that so many percent do not exceed (nearest rank); None without values."""
+    """Return a percentile by the nearest-rank method, or None if there are no values."""
     if not values:
         return None
     rank = max(1, math.ceil(len(values) * percent / 100))
@@ -69,14 +71,14 @@ def percentile(values: Sequence[float], percent: float) -> float | None:
 
 
 def rounded_up(value: float, digits: int = 1) -> float:
-    """Return a number rounded to the worse side: what is printed is never better than what was measured."""
+    """Round a number up, so that a printed result is never better than the measured one."""
     scale: int = 10**digits
-    # The small subtraction keeps 0.3 from becoming 0.4 by the way floats are stored.
+    # The subtraction keeps floating-point error from turning 0.3 into 0.4.
     return math.ceil(value * scale - 1e-9) / scale
 
 
 def seconds(value_s: float | None) -> str:
-    """Return a duration for people, rounded up."""
+    """Format a duration for display, rounded up."""
     if value_s is None:
         return "–"
     return f"{rounded_up(value_s * 1000, 0):.0f} ms" if value_s < 1 else f"{rounded_up(value_s):.1f} s"
@@ -90,13 +92,13 @@ def path_numbers(
     first_fault_s: float | None = None,
     present: Collection[str] | None = None,
 ) -> PathNumbers:
-    """Return what clients of one path saw between two moments.
+    """Return the statistics of one path's requests between ``begin_s`` and ``end_s``.
 
-    ``present``: keys that were read back in the end, None when nothing could be read or the path does not write.
+    ``present``: the keys read back in the end, or None if nothing could be read or the path does not write.
     """
-    outcomes = Counter(each.outcome for each in operations)
-    latencies_s = [each.ended_s - each.intended_s for each in operations if each.ok]
-    moments_s = tuple(sorted(each.ended_s for each in operations if each.ok))
+    outcomes = Counter(request.outcome for request in operations)
+    latencies_s = [request.ended_s - request.intended_s for request in operations if request.ok]
+    moments_s = tuple(sorted(request.ended_s for request in operations if request.ok))
     gap = longest_gap(moments_s, begin_s, end_s)
     return PathNumbers(
         name=name,
@@ -118,7 +120,7 @@ def _counted(operations: History, outcome: Outcome, present: Collection[str] | N
     if present is None:
         return None
     writes = of_kind(operations, Kind.WRITE)
-    return sum((each.key in present) is there for each in writes if each.outcome is outcome)
+    return sum((request.key in present) is there for request in writes if request.outcome is outcome)
 
 
 def _up(value: float | None) -> float | None:
@@ -130,13 +132,13 @@ def recovered_s(
 ) -> float | None:
     """Return the time from the first fault to the first success after the longest gap that follows it.
 
-    0 when no gap was longer than half a second, or than twice the longest before the fault: nothing was interrupted.
-    None without a fault, and when no success came afterwards.
+    Returns 0 (no interruption) if no gap exceeded both half a second and twice the longest gap before the fault.
+    Returns None if there was no fault, or no success after the gap.
     """
     if first_fault_s is None or not begin_s <= first_fault_s <= end_s:
         return None
     gap = longest_gap(moments_s, first_fault_s, end_s)
-    usual_s = longest_gap(moments_s, begin_s, first_fault_s).length_s
-    if gap.length_s <= max(UNINTERRUPTED_S, 2 * usual_s):
+    baseline_gap_s = longest_gap(moments_s, begin_s, first_fault_s).length_s
+    if gap.length_s <= max(UNINTERRUPTED_S, 2 * baseline_gap_s):
         return 0.0
     return rounded_up(gap.to_s - first_fault_s, DIGITS) if gap.to_s in moments_s else None

@@ -1,1 +1,1 @@
-"""The checker: pure functions from what clients saw to what that proves. Exact, and itself checked by tests."""
+"""The checker: pure functions that check client histories against consistency rules."""

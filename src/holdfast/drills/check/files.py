@@ -32,7 +32,7 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class FileHistory:
-    """What a client of a shared folder did and saw. Times are on the drill's clock."""
+    """The changes and listings of a shared folder's client. Times are on the drill's clock."""
 
     changes: tuple[FileChange, ...]
     listings: tuple[Listing, ...]

@@ -1,7 +1,7 @@
-"""Rules for a grow-only set: is everything there that was acknowledged, and did nobody ever see it otherwise?
+"""Rules for the ledger, a grow-only set: every acknowledged key survives, and no read contradicts the writes.
 
-Rules 1 to 7 (``lost`` to ``future``) together are linearizability of the set, no more and no less, for what was
-written and for what was read at the primary endpoint. docs/explanation/checker.md says why.
+Together, rules 1 to 7 (``lost`` to ``future``) are equivalent to linearizability of the set's writes and of its
+reads at the primary endpoint. See docs/explanation/checker.md.
 """
 
 from collections import Counter
@@ -18,10 +18,10 @@ NO_READ = "Nothing was ever read."
 
 
 def check_ledger(history: LedgerHistory) -> tuple[CheckResult, ...]:
-    """Judge a ledger by every rule: one result each, always in the same order.
+    """Check a ledger history and return one result per rule, in a fixed order.
 
-    Raises ValueError for what cannot be a history: a key that two operations wrote, an operation that ended before
-    it began, an endpoint that is neither primary nor replica.
+    Raises ValueError if the history is malformed: two operations wrote the same key, an operation ended before it
+    began, or an endpoint is neither primary nor replica.
     """
     indexed = index_of(history)
     return (
@@ -40,7 +40,7 @@ def check_ledger(history: LedgerHistory) -> tuple[CheckResult, ...]:
 
 
 def _lost(indexed: LedgerIndex) -> CheckResult:
-    """A member that lacks the key is enough: which one leads tomorrow is not known today."""
+    """Check that every member has every acknowledged key, since any member may become the leader."""
     total = indexed.acked.bit_count()
     if not indexed.finals:
         return unknown("lost", NO_FINAL)
@@ -48,15 +48,15 @@ def _lost(indexed: LedgerIndex) -> CheckResult:
         return unknown("lost", "No write was acknowledged.")
     return judged(
         "lost",
-        [_missing(indexed, place) for place in places(indexed.acked & ~indexed.kept_everywhere)],
+        [_missing(indexed, position) for position in places(indexed.acked & ~indexed.kept_everywhere)],
         f"All {total} acknowledged writes are there in the end.",
         f"{{count}} of {total} acknowledged writes are gone in the end.",
     )
 
 
-def _missing(indexed: LedgerIndex, place: int) -> str:
-    write = indexed.writes[place]
-    lacking = [member for member, keys in indexed.finals.items() if not keys.bits >> place & 1]
+def _missing(indexed: LedgerIndex, position: int) -> str:
+    write = indexed.writes[position]
+    lacking = [member for member, keys in indexed.finals.items() if not keys.bits >> position & 1]
     return f"{write.key}, acknowledged at {at(write.ended_s)}, is not on {few(lacking)}"
 
 
@@ -65,7 +65,7 @@ def _phantom(indexed: LedgerIndex) -> CheckResult:
         return unknown("phantom", NO_READ)
     return judged(
         "phantom",
-        _each_once(each.unexpected for each in indexed.answers),
+        _each_once(answer.unexpected for answer in indexed.answers),
         f"Nothing was read that nobody wrote ({len(indexed.answers)} reads).",
         "{count} keys were read that nobody wrote.",
     )
@@ -77,7 +77,7 @@ def _resurrected(indexed: LedgerIndex) -> CheckResult:
     total = indexed.refused.bit_count()
     return judged(
         "resurrected",
-        indexed.names(indexed.refused & union(each.bits for each in indexed.answers)),
+        indexed.names(indexed.refused & union(answer.bits for answer in indexed.answers)),
         f"None of {total} refused writes had an effect.",
         f"{{count}} of {total} writes that were certainly refused were read nevertheless.",
     )
@@ -88,7 +88,7 @@ def _duplicated(indexed: LedgerIndex) -> CheckResult:
         return unknown("duplicated", NO_READ)
     return judged(
         "duplicated",
-        _each_once(each.doubled for each in indexed.answers),
+        _each_once(answer.doubled for answer in indexed.answers),
         f"Each key was there once in each of {len(indexed.answers)} reads.",
         "{count} keys were there more than once.",
     )
@@ -99,7 +99,7 @@ def _each_once(groups: Iterable[Iterable[str]]) -> list[str]:
 
 
 def _vanished(indexed: LedgerIndex) -> CheckResult:
-    seen = union(each.bits for each in indexed.reads)
+    seen = union(read.bits for read in indexed.reads)
     if not indexed.finals:
         return unknown("vanished", NO_FINAL)
     if not seen:
@@ -113,7 +113,7 @@ def _vanished(indexed: LedgerIndex) -> CheckResult:
 
 
 def _members_differ(history: LedgerHistory) -> CheckResult:
-    """Of healed members at rest only: whoever reads earlier finds replicas behind, as they may be."""
+    """Compare the members' final reads. Earlier reads are not compared, because replicas may lag."""
     members = sorted(history.final)
     if len(members) < 2:
         return unknown("members differ", f"{len(members)} members could be read in the end: nothing to compare.")
@@ -122,9 +122,9 @@ def _members_differ(history: LedgerHistory) -> CheckResult:
     return judged(
         "members differ",
         [
-            f"{_some(counts - there)} on {first} only, {_some(there - counts)} on {other} only"
+            f"{_some(counts - other_counts)} on {first} only, {_some(other_counts - counts)} on {other} only"
             for other in others
-            if (there := Counter(history.final[other])) != counts
+            if (other_counts := Counter(history.final[other])) != counts
         ],
         f"{len(members)} members have the same {counts.total()} keys: {few(members)}.",
         f"{{count}} of {len(members)} members have other keys than {first}.",

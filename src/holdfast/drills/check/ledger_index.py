@@ -1,7 +1,7 @@
-"""A ledger's history made ready for judging: every set of keys becomes one large integer, one bit for each key.
+"""Index a ledger history for checking: every set of keys becomes a bitset, an integer with one bit per key.
 
-Bits are given by the start of the writes, so the highest bit of a read is the latest write it saw, and whether one
-read contains another is one operation of the processor for 64 keys.
+Bits are ordered by the start time of the writes, so the highest bit of a read is the latest write that it saw. A
+subset test takes one processor operation per 64 keys.
 """
 
 import math
@@ -20,7 +20,7 @@ ONE = ord("1")
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """A multiset of keys: ``bits`` of those that somebody wrote, ``doubled`` ones, and ``unexpected`` ones."""
+    """A multiset of keys: ``bits`` for written keys, ``doubled`` for duplicates, ``unexpected`` if never written."""
 
     bits: int
     doubled: tuple[str, ...] = ()
@@ -36,16 +36,16 @@ class Seen:
 
     @property
     def bits(self) -> int:
-        """The keys that somebody wrote, as bits."""
+        """The bitset of the written keys that the read saw."""
         return self.keys.bits
 
 
 @dataclass(frozen=True, slots=True)
 class LedgerIndex:
-    """A history by bits. Bit n stands for ``writes[n]``; ``writes`` are sorted by their start.
+    """A ledger history as bitsets. Bit n stands for ``writes[n]``; ``writes`` are sorted by start time.
 
-    ``known_s``: for each bit, from when on every later primary read had to see it: the end of its acknowledgement or
-    of the first primary read that saw it, infinity when neither happened.
+    ``known_s`` has, for each bit, the time after which every primary read must contain the key: the end of its
+    acknowledged write or of the first primary read that saw it, whichever is earlier. Infinity if there is neither.
     """
 
     writes: tuple[Request, ...]
@@ -64,34 +64,35 @@ class LedgerIndex:
 
     @property
     def answers(self) -> tuple[Keys, ...]:
-        """Return every multiset that was ever read, the final ones too."""
-        return (*(each.keys for each in self.reads), *self.finals.values())
+        """Return the keys of every read, including the final reads."""
+        return (*(seen.keys for seen in self.reads), *self.finals.values())
 
     @property
     def kept_everywhere(self) -> int:
-        """Return the keys that every member has in the end; only to be asked when there is a final read."""
-        return reduce(and_, (each.bits for each in self.finals.values()))
+        """Return the bitset of the keys that every member has in the end. Requires at least one final read."""
+        return reduce(and_, (keys.bits for keys in self.finals.values()))
 
     def names(self, bits: int) -> tuple[str, ...]:
-        """Return the keys behind bits."""
-        return tuple(self.writes[place].key for place in places(bits))
+        """Return the keys that a bitset stands for."""
+        return tuple(self.writes[position].key for position in places(bits))
 
 
 def index_of(history: LedgerHistory) -> LedgerIndex:
-    """Make a history ready. Raises ValueError when it cannot be one: a key that two operations wrote, an operation
-    that ended before it began, an endpoint nobody knows.
+    """Build the index of a history.
+
+    Raises ValueError if two operations wrote one key, an operation ended before it began, or an endpoint is unknown.
     """
     _must_make_sense(history)
-    writes = tuple(sorted(history.writes, key=lambda each: each.started_s))
-    index = {each.key: place for place, each in enumerate(writes)}
-    reads = tuple(Seen(each, keys_of(each.keys, index)) for each in history.reads)
-    primary = tuple(each for each in reads if each.read.endpoint == PRIMARY)
+    writes = tuple(sorted(history.writes, key=lambda write: write.started_s))
+    index = {write.key: position for position, write in enumerate(writes)}
+    reads = tuple(Seen(read, keys_of(read.keys, index)) for read in history.reads)
+    primary = tuple(seen for seen in reads if seen.read.endpoint == PRIMARY)
     return LedgerIndex(
         writes=writes,
         acked=_with_outcome(writes, Outcome.OK),
         refused=_with_outcome(writes, Outcome.FAIL),
         primary=primary,
-        replicas=tuple(each for each in reads if each.read.endpoint == REPLICA),
+        replicas=tuple(seen for seen in reads if seen.read.endpoint == REPLICA),
         finals={member: keys_of(keys, index) for member, keys in history.final.items()},
         replica_bound_s=history.replica_bound_s,
         known_s=known(writes, primary),
@@ -99,66 +100,70 @@ def index_of(history: LedgerHistory) -> LedgerIndex:
 
 
 def keys_of(keys: Sequence[str], index: Mapping[str, int]) -> Keys:
-    """Return a multiset of keys by bits."""
+    """Encode a multiset of keys. ``index`` maps each written key to its bit position."""
     try:
         bits, unexpected = bits_of(map(index.__getitem__, keys), len(index)), set()
     except KeyError:
         bits = bits_of((index[key] for key in keys if key in index), len(index))
         unexpected = set(keys) - index.keys()
-    whole = len(keys) == bits.bit_count() + len(unexpected)
-    doubled = () if whole else tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
+    is_unique = len(keys) == bits.bit_count() + len(unexpected)
+    doubled = () if is_unique else tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
     return Keys(bits, doubled, tuple(sorted(unexpected)))
 
 
-def bits_of(found: Iterable[int], size: int) -> int:
-    """Return the integer with these bits, all of them below ``size``."""
+def bits_of(positions: Iterable[int], size: int) -> int:
+    """Return the bitset with the given positions set. All positions must be below ``size``."""
     flags = bytearray(b"0") * (size + 1)
-    # A queue that keeps nothing: millions of keys go through here, and a loop takes three times as long.
-    deque(map(flags.__setitem__, found, repeat(ONE)), maxlen=0)
+    # An empty deque consumes the iterator three times faster than a loop, and there are millions of keys.
+    deque(map(flags.__setitem__, positions, repeat(ONE)), maxlen=0)
     flags.reverse()
     return int(flags, 2)
 
 
 def places(bits: int) -> Iterator[int]:
-    """Return which bits are set, the lowest first."""
+    """Yield the positions of the set bits, lowest first."""
     text = bin(bits)[:1:-1]
-    place = text.find("1")
-    while place >= 0:
-        yield place
-        place = text.find("1", place + 1)
+    position = text.find("1")
+    while position >= 0:
+        yield position
+        position = text.find("1", position + 1)
 
 
 def union(sets: Iterable[int]) -> int:
-    """Return the bits that any of them has."""
+    """Return the union of the bitsets."""
     return reduce(or_, sets, 0)
 
 
 def known(writes: Sequence[Request], primary: Iterable[Seen]) -> tuple[float, ...]:
-    """Return for each write from when on it had to be seen.
+    """Return, for each write, the time after which reads must see it.
 
     Reads of replicas do not count: a replica may show a commit before the leader does, on a healthy cluster too.
     """
-    known_s = [each.ended_s if each.outcome is Outcome.OK else math.inf for each in writes]
-    before = 0
-    for seen in sorted(primary, key=lambda each: each.read.ended_s):
-        for place in places(seen.bits & ~before):
-            known_s[place] = min(known_s[place], seen.read.ended_s)
-        before |= seen.bits
+    known_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
+    seen_bits = 0
+    for seen in sorted(primary, key=lambda observed: observed.read.ended_s):
+        for position in places(seen.bits & ~seen_bits):
+            known_s[position] = min(known_s[position], seen.read.ended_s)
+        seen_bits |= seen.bits
     return tuple(known_s)
 
 
 def _with_outcome(writes: Sequence[Request], outcome: Outcome) -> int:
-    return bits_of((place for place, each in enumerate(writes) if each.outcome is outcome), len(writes))
+    return bits_of((position for position, write in enumerate(writes) if write.outcome is outcome), len(writes))
 
 
 def _must_make_sense(history: LedgerHistory) -> None:
-    twice = [key for key, count in Counter(each.key for each in history.writes).items() if count > 1]
-    if twice:
-        raise ValueError(f"key {twice[0]} is written by two operations: a retry belongs to the same write")
+    duplicate_keys = [key for key, count in Counter(write.key for write in history.writes).items() if count > 1]
+    if duplicate_keys:
+        raise ValueError(f"key {duplicate_keys[0]} is written by two operations: a retry belongs to the same write")
     operations: tuple[Request | SetRead, ...] = (*history.writes, *history.reads)
-    for each in operations:
-        if not each.started_s <= each.ended_s:
-            raise ValueError(f"an operation of {each.session} ended at {each.ended_s} and began at {each.started_s}")
-    unknown = sorted({each.endpoint for each in history.reads} - {PRIMARY, REPLICA})
-    if unknown:
-        raise ValueError(f"no endpoint is called {unknown[0]!r}: a read is judged as {PRIMARY} or as {REPLICA}")
+    for operation in operations:
+        if not operation.started_s <= operation.ended_s:
+            raise ValueError(
+                f"an operation of {operation.session} ended at {operation.ended_s} and began at {operation.started_s}"
+            )
+    invalid_endpoints = sorted({read.endpoint for read in history.reads} - {PRIMARY, REPLICA})
+    if invalid_endpoints:
+        raise ValueError(
+            f"no endpoint is called {invalid_endpoints[0]!r}: a read is judged as {PRIMARY} or as {REPLICA}"
+        )

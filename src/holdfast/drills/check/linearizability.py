@@ -1,9 +1,9 @@
-"""A search for one order of operations that explains what everybody saw of a register (Wing and Gong, with Lowe's
-memory of what was tried).
+"""Search for a linearization of a register's history (the algorithm of Wing and Gong, with Lowe's memoization).
 
-An order explains a history when it keeps real time (what ended before another began comes before it), every
-acknowledged compare-and-set found the value it expected and made the version it was told, and every read saw the
-value and version of that moment. A write in doubt may take effect at any time after it began, or never.
+An order of the operations is a linearization if it respects real time (an operation that ended before another began
+comes first), every acknowledged compare-and-set finds its expected value and creates the version that it returned,
+and every read sees the current value and version. An indeterminate write may take effect at any time after its
+start, or never.
 """
 
 import math
@@ -21,7 +21,7 @@ Value = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """What must have its place in the order: from ``before`` (None: it only reads) to ``after``, (value, version)."""
+    """An operation to linearize. It leaves ``after`` (value, version); ``expected`` is None for a read."""
 
     started_s: float
     ended_s: float
@@ -29,14 +29,14 @@ class Call:
     expected: str | None = None
 
     def next(self, state: Value) -> Value | None:
-        """Return the state after it, None where it cannot happen."""
+        """Return the register's state after this call, or None if the call is impossible in ``state``."""
         fits = state == self.after if self.expected is None else state == (self.expected, self.after[1] - 1)
         return self.after if fits else None
 
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """How far an order got: bits of the calls it holds and of the doubtful writes it used, and the register."""
+    """A search state: bitsets of the linearized calls and of the indeterminate writes used, and the register."""
 
     done: int
     used: int
@@ -45,7 +45,7 @@ class Configuration:
 
 @dataclass(frozen=True, slots=True)
 class Puzzle:
-    """The calls sorted by their start, the doubtful writes by what they expect, versions that have a known writer."""
+    """The calls sorted by start, the indeterminate writes by expected value, and the acknowledged versions."""
 
     calls: tuple[Call, ...]
     doubtful: Mapping[str, tuple[tuple[int, RegisterWrite], ...]]
@@ -54,7 +54,7 @@ class Puzzle:
 
 @dataclass(frozen=True, slots=True)
 class SearchResult:
-    """``explained``: None when the search gave up. ``placed``: how many calls of the best order found a place."""
+    """``explained`` is None if the search gave up. ``placed`` counts the calls in the longest valid order."""
 
     explained: bool | None
     placed: int
@@ -64,66 +64,68 @@ class SearchResult:
 def explain(
     initial: Value, writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: Value | None
 ) -> SearchResult:
-    """Search an order for one register. ``final``: what was there when everything was over, None if unread."""
-    puzzle = _puzzle(writes, reads, final)
-    best = start = _read_on(puzzle, Configuration(0, 0, initial))
-    waiting, tried = [start], {start}
-    while waiting:
-        state = waiting.pop()
-        best = max(best, state, key=lambda each: each.done.bit_count())
-        if state.done.bit_count() == len(puzzle.calls):
-            return SearchResult(True, len(puzzle.calls), state.value)
-        if len(tried) > STATES:
+    """Search for a linearization of one register. ``final`` is its state in the end, or None if it was not read."""
+    problem = _puzzle(writes, reads, final)
+    best = start = _read_on(problem, Configuration(0, 0, initial))
+    stack, visited = [start], {start}
+    while stack:
+        state = stack.pop()
+        best = max(best, state, key=lambda candidate: candidate.done.bit_count())
+        if state.done.bit_count() == len(problem.calls):
+            return SearchResult(True, len(problem.calls), state.value)
+        if len(visited) > STATES:
             return SearchResult(None, best.done.bit_count(), best.value)
-        fresh = {_read_on(puzzle, each) for each in _written(puzzle, state)} - tried
-        tried |= fresh
-        waiting.extend(sorted(fresh, key=lambda each: (each.done, each.used)))
+        successors = {_read_on(problem, candidate) for candidate in _written(problem, state)} - visited
+        visited |= successors
+        stack.extend(sorted(successors, key=lambda candidate: (candidate.done, candidate.used)))
     return SearchResult(False, best.done.bit_count(), best.value)
 
 
 def _puzzle(writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: Value | None) -> Puzzle:
-    acked = [each for each in writes if each.outcome is Outcome.OK]
-    calls = [Call(each.started_s, each.ended_s, (each.value, version_of(each)), each.expected) for each in acked]
-    calls += [Call(each.started_s, each.ended_s, (each.value, each.version)) for each in reads]
+    acked = [write for write in writes if write.outcome is Outcome.OK]
+    calls = [
+        Call(write.started_s, write.ended_s, (write.value, version_of(write)), write.expected) for write in acked
+    ]
+    calls += [Call(read.started_s, read.ended_s, (read.value, read.version)) for read in reads]
     calls += [Call(math.inf, math.inf, final)] if final else []
     doubtful: dict[str, list[tuple[int, RegisterWrite]]] = {}
-    for place, each in enumerate(each for each in writes if each.outcome is Outcome.INDETERMINATE):
-        doubtful.setdefault(each.expected, []).append((place, each))
+    for position, write in enumerate(write for write in writes if write.outcome is Outcome.INDETERMINATE):
+        doubtful.setdefault(write.expected, []).append((position, write))
     return Puzzle(
-        tuple(sorted(calls, key=lambda each: each.started_s)),
+        tuple(sorted(calls, key=lambda call: call.started_s)),
         {value: tuple(group) for value, group in doubtful.items()},
         frozenset(map(version_of, acked)),
     )
 
 
 def version_of(write: RegisterWrite) -> int:
-    """Return the version that an acknowledged write made. Raises ValueError when it was told none."""
+    """Return the version that an acknowledged write created. Raises ValueError if the write has none."""
     if write.version is None:
         raise ValueError(f"an acknowledged write of {write.session} to {write.key} has no version")
     return write.version
 
 
-def _ready(puzzle: Puzzle, done: int) -> tuple[list[int], float]:
-    """Return the calls that may come next, and until when whatever comes next must have begun."""
+def _ready(problem: Puzzle, done: int) -> tuple[list[int], float]:
+    """Return the positions of the calls that may come next, and the latest start time of any next operation."""
     deadline_s, ready = math.inf, []
-    place = (~done & (done + 1)).bit_length() - 1
-    while place < len(puzzle.calls) and puzzle.calls[place].started_s <= deadline_s:
-        if not done >> place & 1:
-            ready.append(place)
-            deadline_s = min(deadline_s, puzzle.calls[place].ended_s)
-        place += 1
+    position = (~done & (done + 1)).bit_length() - 1
+    while position < len(problem.calls) and problem.calls[position].started_s <= deadline_s:
+        if not done >> position & 1:
+            ready.append(position)
+            deadline_s = min(deadline_s, problem.calls[position].ended_s)
+        position += 1
     return ready, deadline_s
 
 
-def _read_on(puzzle: Puzzle, state: Configuration) -> Configuration:
-    """Give a place to every read that fits now: it changes nothing, so to wait can never be better."""
-    done, grows = state.done, True
-    while grows:
-        ready, _ = _ready(puzzle, done)
-        fitting = [each for each in ready if _reads(puzzle.calls[each], state.value)]
-        grows = bool(fitting)
-        for each in fitting:
-            done |= 1 << each
+def _read_on(problem: Puzzle, state: Configuration) -> Configuration:
+    """Linearize every read that matches the current value. Reads change nothing, so deferring them never helps."""
+    done, progressed = state.done, True
+    while progressed:
+        ready, _ = _ready(problem, done)
+        fitting = [position for position in ready if _reads(problem.calls[position], state.value)]
+        progressed = bool(fitting)
+        for position in fitting:
+            done |= 1 << position
     return Configuration(done, state.used, state.value)
 
 
@@ -131,19 +133,21 @@ def _reads(call: Call, value: Value) -> bool:
     return call.expected is None and call.after == value
 
 
-def _written(puzzle: Puzzle, state: Configuration) -> Iterator[Configuration]:
-    """Return where the order can go on from here with a write."""
-    ready, deadline_s = _ready(puzzle, state.done)
-    for place in ready:
-        call = puzzle.calls[place]
+def _written(problem: Puzzle, state: Configuration) -> Iterator[Configuration]:
+    """Yield the states that one more write can lead to."""
+    ready, deadline_s = _ready(problem, state.done)
+    for position in ready:
+        call = problem.calls[position]
         after = call.next(state.value)
         if call.expected is not None and after:
-            yield Configuration(state.done | 1 << place, state.used, after)
+            yield Configuration(state.done | 1 << position, state.used, after)
     value, version = state.value
-    if version + 1 in puzzle.claimed:
+    if version + 1 in problem.claimed:
         return
-    # Of doubtful writes that do the same, one is tried: what may begin now may begin later too.
-    unused = [(place, each) for place, each in puzzle.doubtful.get(value, ()) if not state.used >> place & 1]
-    begun = {each.value: place for place, each in unused if each.started_s <= deadline_s}
-    for after_value, place in begun.items():
-        yield Configuration(state.done, state.used | 1 << place, (after_value, version + 1))
+    # Try only one of several equivalent indeterminate writes: the others can still take effect later.
+    unused = [
+        (position, write) for position, write in problem.doubtful.get(value, ()) if not state.used >> position & 1
+    ]
+    candidates = {write.value: position for position, write in unused if write.started_s <= deadline_s}
+    for after_value, position in candidates.items():
+        yield Configuration(state.done, state.used | 1 << position, (after_value, version + 1))

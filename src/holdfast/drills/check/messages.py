@@ -1,4 +1,4 @@
-"""Check results in words: one place decides how a count, a moment and a violation are said."""
+"""Build check results, and format their counts, times and violations consistently."""
 
 from collections.abc import Iterable, Sequence
 
@@ -9,24 +9,24 @@ EXAMPLES = 5
 
 
 def judged(rule: str, violations: Iterable[str], kept: str, broken: str) -> CheckResult:
-    """Return what was found: broken with the first violations when there are any; ``broken`` may say ``{count}``."""
-    found = tuple(violations)
-    if not found:
+    """Return a rule's result with the message ``kept``, or on violations ``broken``, which may use ``{count}``."""
+    all_violations = tuple(violations)
+    if not all_violations:
         return CheckResult(rule, Verdict.KEPT, kept)
-    return CheckResult(rule, Verdict.BROKEN, broken.format(count=len(found)), found[:EXAMPLES])
+    return CheckResult(rule, Verdict.BROKEN, broken.format(count=len(all_violations)), all_violations[:EXAMPLES])
 
 
-def unknown(rule: str, why: str) -> CheckResult:
-    """Return that there was nothing to judge a rule by, and why."""
-    return CheckResult(rule, Verdict.UNKNOWN, why)
+def unknown(rule: str, reason: str) -> CheckResult:
+    """Return the result of a rule that could not be checked."""
+    return CheckResult(rule, Verdict.UNKNOWN, reason)
 
 
 def at(moment_s: float) -> str:
-    """Return a moment of the drill's clock for people."""
+    """Format a time on the drill's clock."""
     return f"{moment_s:.3f} s"
 
 
 def few(names: Sequence[str]) -> str:
-    """Return some names, and how many more there are."""
+    """Join the first few names, and append the number of omitted ones."""
     more = f" and {len(names) - EXAMPLES} more" if len(names) > EXAMPLES else ""
     return ", ".join(names[:EXAMPLES]) + more

@@ -1,7 +1,7 @@
-"""Rules about the order of things: what a read had to contain, and whether one order explains all reads.
+"""Ordering rules for the ledger: which keys a read must contain, and whether one order explains all reads.
 
-Two operations are in order when one ended before the other began; with equal times they overlap. So no rule here
-ever accuses a history that some order explains.
+Two operations are ordered if one ended before the other began; with equal times they count as concurrent. So these
+rules never reject a history that has a valid order.
 """
 
 from bisect import bisect_right
@@ -16,9 +16,9 @@ from holdfast.model.grouping import grouped
 
 
 def stale(indexed: LedgerIndex) -> CheckResult:
-    """Rule 6: a read contains what was known when it began, or when the latest write that it saw began.
+    """Rule 6: a read contains all keys known at its start, or at the start of the latest write that it saw.
 
-    At replicas only what was known longer ago than the declared bound; without a bound they are not judged.
+    A replica read only needs the keys known for longer than the declared bound. Without a bound it is not checked.
     """
     bound_s = indexed.replica_bound_s
     replicas = indexed.replicas if bound_s is not None else ()
@@ -43,37 +43,37 @@ def _kinds(indexed: LedgerIndex) -> str:
 
 
 def _lacking(indexed: LedgerIndex, reads: Sequence[Seen], bound_s: float) -> Iterator[str]:
-    """Say which reads lack what; the keys a read must contain grow with the moment it stands for."""
+    """Describe each read that lacks required keys. Reads are visited in time order, so the required set grows."""
     order = sorted(range(len(indexed.writes)), key=indexed.known_s.__getitem__)
-    required = taken = 0
-    for moment_s, seen in sorted(((_moment_s(indexed, each), each) for each in reads), key=lambda pair: pair[0]):
-        while taken < len(order) and indexed.known_s[order[taken]] < moment_s - bound_s:
-            required |= 1 << order[taken]
-            taken += 1
+    required = cursor = 0
+    for moment_s, seen in sorted(((_moment_s(indexed, read), read) for read in reads), key=lambda pair: pair[0]):
+        while cursor < len(order) and indexed.known_s[order[cursor]] < moment_s - bound_s:
+            required |= 1 << order[cursor]
+            cursor += 1
         if required & ~seen.bits:
             yield f"{said(seen)} lacks {few(indexed.names(required & ~seen.bits))}"
 
 
 def _moment_s(indexed: LedgerIndex, seen: Seen) -> float:
-    """Return the earliest moment a read can stand for: its start, or the latest start of a write that it saw."""
+    """Return the earliest time a read can take effect: its start, or the latest start of a write that it saw."""
     latest = indexed.writes[seen.bits.bit_length() - 1].started_s if seen.bits else seen.read.started_s
     return max(latest, seen.read.started_s)
 
 
 def said(seen: Seen) -> str:
-    """Return a read in words."""
-    where = f" on {seen.read.node}" if seen.read.node else ""
-    return f"{seen.read.endpoint} read{where} by {seen.read.session} at {at(seen.read.started_s)}"
+    """Describe a read by its endpoint, node, session and start time."""
+    on_node = f" on {seen.read.node}" if seen.read.node else ""
+    return f"{seen.read.endpoint} read{on_node} by {seen.read.session} at {at(seen.read.started_s)}"
 
 
 def fork(indexed: LedgerIndex) -> CheckResult:
-    """Rule 7: of two primary reads one contains the other.
+    """Rule 7: of any two primary reads, one contains the other.
 
-    Not asked of replicas: two healthy replicas may show two concurrent commits in two orders.
+    Replica reads are exempt: two healthy replicas may show concurrent commits in different orders.
     """
     if len(indexed.primary) < 2:
         return unknown("fork", f"{len(indexed.primary)} reads at the primary endpoint: nothing to compare.")
-    by_size = sorted(indexed.primary, key=lambda each: each.bits.bit_count())
+    by_size = sorted(indexed.primary, key=lambda seen: seen.bits.bit_count())
     return judged(
         "fork",
         [_split(indexed, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
@@ -90,29 +90,29 @@ def _split(indexed: LedgerIndex, small: Seen, large: Seen) -> str:
 
 
 def future(indexed: LedgerIndex) -> CheckResult:
-    """Rule 7, second half: nobody sees a write that had not begun. Whoever does has a wrong clock: ours."""
+    """Rule 7, second half: no read sees a write that had not begun. A violation means the drill's clock is wrong."""
     if not indexed.reads:
         return unknown("future", "No read before the end.")
-    starts_s = [each.started_s for each in indexed.writes]
+    starts_s = [write.started_s for write in indexed.writes]
     return judged(
         "future",
         [
-            f"{said(each)} saw {few(indexed.names(early))}"
-            for each in indexed.reads
-            if (early := _from(each.bits, bisect_right(starts_s, each.read.ended_s)))
+            f"{said(seen)} saw {few(indexed.names(early))}"
+            for seen in indexed.reads
+            if (early := _from(seen.bits, bisect_right(starts_s, seen.read.ended_s)))
         ],
         f"None of {len(indexed.reads)} reads saw a write before it began.",
         f"{{count}} of {len(indexed.reads)} reads saw a write before it began: the measuring itself is wrong.",
     )
 
 
-def _from(bits: int, place: int) -> int:
-    return bits >> place << place
+def _from(bits: int, position: int) -> int:
+    return bits >> position << position
 
 
 def dual_primary(indexed: LedgerIndex) -> CheckResult:
-    """Rule 8: once a newer timeline has acknowledged, no older one acknowledges a request that began later."""
-    acknowledged = [(each, each.timeline) for each in indexed.writes if each.ok and each.timeline is not None]
+    """Rule 8: after a newer timeline has acknowledged a write, no older one acknowledges a write begun later."""
+    acknowledged = [(write, write.timeline) for write in indexed.writes if write.ok and write.timeline is not None]
     if not acknowledged:
         return unknown("dual primary", "No acknowledgement told its timeline.")
     timelines = sorted({timeline for _, timeline in acknowledged})
@@ -132,60 +132,66 @@ def _in_turn(timelines: Sequence[int]) -> str:
 
 
 def _second_writers(acknowledged: Sequence[tuple[Request, int]]) -> Iterator[str]:
-    """Walk through the writes by their start, with the newest timeline that had acknowledged by then."""
+    """Describe each write that an older timeline acknowledged although a newer one was active before it began."""
     ended = sorted(acknowledged, key=lambda pair: pair[0].ended_s)
-    newest, taken = -1, 0
+    newest, cursor = -1, 0
     for write, timeline in acknowledged:
-        while ended[taken][0].ended_s < write.started_s:
-            newest, taken = max(newest, ended[taken][1]), taken + 1
+        while ended[cursor][0].ended_s < write.started_s:
+            newest, cursor = max(newest, ended[cursor][1]), cursor + 1
         if timeline < newest:
-            where = f" on {write.host}" if write.host else ""
+            on_host = f" on {write.host}" if write.host else ""
             yield (
-                f"{write.key} was begun at {at(write.started_s)} and acknowledged{where} on timeline {timeline}; "
+                f"{write.key} was begun at {at(write.started_s)} and acknowledged{on_host} on timeline {timeline}; "
                 f"timeline {newest} had acknowledged before"
             )
 
 
 def session(indexed: LedgerIndex) -> CheckResult:
-    """Rule 9: at the primary endpoint a session sees its own acknowledged writes, and all that it saw before."""
-    ordered = sorted(indexed.primary, key=lambda each: (each.read.session, each.read.started_s))
-    reads = grouped((each.read.session, each) for each in ordered)
-    owed = _owed(indexed)
-    asked = sum(_has_history(owed.get(name, ()), each) for name, of in reads.items() for each in of)
-    if not asked:
+    """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
+    ordered = sorted(indexed.primary, key=lambda seen: (seen.read.session, seen.read.started_s))
+    reads = grouped((seen.read.session, seen) for seen in ordered)
+    required = _owed(indexed)
+    checked_reads = sum(
+        _has_history(required.get(name, ()), seen) for name, session_reads in reads.items() for seen in session_reads
+    )
+    if not checked_reads:
         return unknown("session", "No session read at the primary endpoint after a write or a read of its own.")
     return judged(
         "session",
-        [text for name, of in reads.items() for text in _behind(indexed, of, owed.get(name, ()))],
-        f"{asked} reads held what their own session had written and read before.",
-        f"{{count}} of {asked} reads lacked what their own session had written or read before.",
+        [
+            text
+            for name, session_reads in reads.items()
+            for text in _behind(indexed, session_reads, required.get(name, ()))
+        ],
+        f"{checked_reads} reads held what their own session had written and read before.",
+        f"{{count}} of {checked_reads} reads lacked what their own session had written or read before.",
     )
 
 
-# From when on (seconds) which keys are owed: bits, and by how much they must be shifted. A single shifted bit is as
-# long as all keys, so it is not shifted before it is needed.
+# Entries of (time in seconds, bits, shift): after that time, reads must contain ``bits << shift``. The shift is
+# deferred because even a single shifted bit can take as much memory as a bitset of all keys.
 Owed = tuple[tuple[float, int, int], ...]
 
 
 def _owed(indexed: LedgerIndex) -> dict[str, Owed]:
-    """Return for each session, from when on which keys were owed to it, sorted by time."""
-    found: dict[str, list[tuple[float, int, int]]] = {}
-    for place in places(indexed.acked):
-        write = indexed.writes[place]
-        found.setdefault(write.session, []).append((write.ended_s, 1, place))
-    for each in indexed.primary:
-        found.setdefault(each.read.session, []).append((each.read.ended_s, each.bits, 0))
-    return {name: tuple(sorted(debts)) for name, debts in found.items()}
+    """Return, for each session, the keys that its reads must contain and from when, sorted by time."""
+    by_session: dict[str, list[tuple[float, int, int]]] = {}
+    for position in places(indexed.acked):
+        write = indexed.writes[position]
+        by_session.setdefault(write.session, []).append((write.ended_s, 1, position))
+    for seen in indexed.primary:
+        by_session.setdefault(seen.read.session, []).append((seen.read.ended_s, seen.bits, 0))
+    return {name: tuple(sorted(requirements)) for name, requirements in by_session.items()}
 
 
-def _has_history(debts: Owed, seen: Seen) -> bool:
-    return bool(debts) and debts[0][0] < seen.read.started_s
+def _has_history(requirements: Owed, seen: Seen) -> bool:
+    return bool(requirements) and requirements[0][0] < seen.read.started_s
 
 
-def _behind(indexed: LedgerIndex, reads: Iterable[Seen], debts: Owed) -> Iterator[str]:
-    owed = taken = 0
+def _behind(indexed: LedgerIndex, reads: Iterable[Seen], requirements: Owed) -> Iterator[str]:
+    required = cursor = 0
     for seen in reads:
-        while taken < len(debts) and debts[taken][0] < seen.read.started_s:
-            owed, taken = owed | debts[taken][1] << debts[taken][2], taken + 1
-        if owed & ~seen.bits:
-            yield f"{said(seen)} lacks {few(indexed.names(owed & ~seen.bits))}"
+        while cursor < len(requirements) and requirements[cursor][0] < seen.read.started_s:
+            required, cursor = required | requirements[cursor][1] << requirements[cursor][2], cursor + 1
+        if required & ~seen.bits:
+            yield f"{said(seen)} lacks {few(indexed.names(required & ~seen.bits))}"

@@ -1,4 +1,4 @@
-"""Rules for registers that are changed by compare-and-set and count their versions."""
+"""Rules for versioned registers that are updated by compare-and-set."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ SEARCHED = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """All that happened to one register. ``final`` is None when it was not read; ``gone``: when others were."""
+    """The history of one register. ``final`` is None if unread; ``gone`` means that the final read lacked it."""
 
     key: str
     initial: Value
@@ -29,13 +29,13 @@ class Cell:
 
     @property
     def operations(self) -> int:
-        """How many operations there were that may have had an effect or saw one."""
+        """The number of reads and of writes that may have taken effect."""
         return len(self.acked) + len(self.doubtful) + len(self.reads)
 
 
 @dataclass(frozen=True, slots=True)
 class VersionEvent:
-    """An operation that tells a version: a write made it, a read saw it."""
+    """An operation with a known version: a write that created it (``made``), or a read that saw it."""
 
     started_s: float
     ended_s: float
@@ -45,13 +45,13 @@ class VersionEvent:
 
     @property
     def said(self) -> str:
-        """The event in words."""
+        """A description of the event for messages."""
         return f"version {self.version} {'made' if self.made else 'read'} by {self.session} at {at(self.started_s)}"
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule that looks at one register at a time. Texts may say ``{total}``, of the things it judged."""
+    """A rule that checks one register at a time. ``judges`` counts the checked items, the texts' ``{total}``."""
 
     name: str
     judges: Callable[[Cell], int]
@@ -62,27 +62,26 @@ class Rule:
 
 
 def check_register(history: RegisterHistory, searched: int = SEARCHED) -> tuple[CheckResult, ...]:
-    """Judge registers by every rule: one result each, always in the same order.
+    """Check a register history and return one result per rule, in a fixed order.
 
-    ``searched``: registers with more operations are judged by the local rules only. Raises ValueError for what
-    cannot be a history: a register without initial value, an acknowledged write without version, an operation that
-    ended before it began.
+    Registers with more than ``searched`` operations skip the linearizability search. Raises ValueError if a register
+    has no initial value, an acknowledged write has no version, or an operation ended before it began.
     """
-    cells = cells_of(history)
-    return (*(_result(each, cells) for each in RULES), _linearizable(cells, searched))
+    registers = cells_of(history)
+    return (*(_result(rule, registers) for rule in RULES), _linearizable(registers, searched))
 
 
 def cells_of(history: RegisterHistory) -> tuple[Cell, ...]:
-    """Return each register with what happened to it, in the order of keys."""
+    """Validate the history and split it by register, sorted by key."""
     _must_make_sense(history)
-    writes = grouped((each.key, each) for each in sorted(history.writes, key=lambda each: each.started_s))
-    reads = grouped((each.key, each) for each in sorted(history.reads, key=lambda each: each.started_s))
+    writes = grouped((write.key, write) for write in sorted(history.writes, key=lambda write: write.started_s))
+    reads = grouped((read.key, read) for read in sorted(history.reads, key=lambda read: read.started_s))
     return tuple(
         Cell(
             key=key,
             initial=initial,
-            acked=tuple(each for each in writes.get(key, ()) if each.outcome is Outcome.OK),
-            doubtful=tuple(each for each in writes.get(key, ()) if each.outcome is Outcome.INDETERMINATE),
+            acked=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.OK),
+            doubtful=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.INDETERMINATE),
             reads=tuple(reads.get(key, ())),
             final=history.final.get(key),
             gone=bool(history.final) and key not in history.final,
@@ -93,105 +92,118 @@ def cells_of(history: RegisterHistory) -> tuple[Cell, ...]:
 
 def _must_make_sense(history: RegisterHistory) -> None:
     operations: tuple[RegisterWrite | RegisterRead, ...] = (*history.writes, *history.reads)
-    for each in operations:
-        if each.key not in history.initial:
-            raise ValueError(f"register {each.key} has no initial value")
-        if not each.started_s <= each.ended_s:
-            raise ValueError(f"an operation of {each.session} ended at {each.ended_s} and began at {each.started_s}")
+    for operation in operations:
+        if operation.key not in history.initial:
+            raise ValueError(f"register {operation.key} has no initial value")
+        if not operation.started_s <= operation.ended_s:
+            raise ValueError(
+                f"an operation of {operation.session} ended at {operation.ended_s} and began at {operation.started_s}"
+            )
     for write in history.writes:
         if write.outcome is Outcome.OK:
             version_of(write)
 
 
-def _result(rule: Rule, cells: Sequence[Cell]) -> CheckResult:
-    total = sum(rule.judges(each) for each in cells)
+def _result(rule: Rule, registers: Sequence[Cell]) -> CheckResult:
+    total = sum(rule.judges(register) for register in registers)
     if not total:
         return unknown(rule.name, rule.nothing)
-    violations = [f"{cell.key}: {text}" for cell in cells for text in rule.violations(cell)]
+    violations = [f"{register.key}: {text}" for register in registers for text in rule.violations(register)]
     return judged(rule.name, violations, rule.kept.format(total=total), rule.broken.replace("{total}", str(total)))
 
 
-def _two_writers(cell: Cell) -> Iterator[str]:
-    """Two acknowledgements of one version: one of the two updates is lost, so two leaders took writes."""
-    for version, group in groupby(sorted(cell.acked, key=version_of), key=version_of):
-        writers = [f"{each.session} at {at(each.ended_s)}" for each in group]
+def _two_writers(register: Cell) -> Iterator[str]:
+    """Describe each version that was acknowledged twice: an update is lost, so two leaders accepted writes."""
+    for version, group in groupby(sorted(register.acked, key=version_of), key=version_of):
+        writers = [f"{write.session} at {at(write.ended_s)}" for write in group]
         if len(writers) > 1:
             yield f"version {version} was acknowledged to {few(writers)}"
 
 
-def _values(cell: Cell) -> dict[int, str]:
+def _values(register: Cell) -> dict[int, str]:
     """Return the value of each version that has a known writer."""
-    return {cell.initial[1]: cell.initial[0]} | {version_of(each): each.value for each in cell.acked}
+    return {register.initial[1]: register.initial[0]} | {version_of(write): write.value for write in register.acked}
 
 
-def _odd_values(cell: Cell) -> Iterator[str]:
-    """Whoever knows the value of a version knows the same one, and it comes from somebody."""
-    values = _values(cell)
-    for each in cell.acked:
-        before = values.get(version_of(each) - 1, each.expected)
-        if before != each.expected:
-            yield f"version {each.version} replaced {each.expected} by {each.session}, but before it was {before}"
-    seen: dict[int, str] = {}
-    for read in cell.reads:
-        known = values.get(read.version, seen.setdefault(read.version, read.value))
+def _odd_values(register: Cell) -> Iterator[str]:
+    """Describe operations that disagree on the value of a version, and reads of values that were never written."""
+    values = _values(register)
+    for write in register.acked:
+        before = values.get(version_of(write) - 1, write.expected)
+        if before != write.expected:
+            yield f"version {write.version} replaced {write.expected} by {write.session}, but before it was {before}"
+    read_values: dict[int, str] = {}
+    for read in register.reads:
+        known = values.get(read.version, read_values.setdefault(read.version, read.value))
         if known != read.value:
             yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known}"
-        elif read.version not in values and not _begun(cell, read.value, read.ended_s):
+        elif read.version not in values and not _begun(register, read.value, read.ended_s):
             yield f"{read.value} was read by {read.session} at {at(read.started_s)}, but nobody had written it"
 
 
-def _begun(cell: Cell, value: str, until_s: float) -> bool:
-    """Return whether a write in doubt may have brought a value about until then."""
-    return any(each.value == value and each.started_s <= until_s for each in cell.doubtful)
+def _begun(register: Cell, value: str, until_s: float) -> bool:
+    """Return whether an indeterminate write of ``value`` had begun by ``until_s``."""
+    return any(write.value == value and write.started_s <= until_s for write in register.doubtful)
 
 
-def _events(cell: Cell) -> tuple[VersionEvent, ...]:
-    made = [VersionEvent(each.started_s, each.ended_s, version_of(each), True, each.session) for each in cell.acked]
-    seen = [VersionEvent(each.started_s, each.ended_s, each.version, False, each.session) for each in cell.reads]
-    return tuple(sorted((*made, *seen), key=lambda each: each.started_s))
+def _events(register: Cell) -> tuple[VersionEvent, ...]:
+    write_events = [
+        VersionEvent(write.started_s, write.ended_s, version_of(write), True, write.session)
+        for write in register.acked
+    ]
+    read_events = [
+        VersionEvent(read.started_s, read.ended_s, read.version, False, read.session) for read in register.reads
+    ]
+    return tuple(sorted((*write_events, *read_events), key=lambda event: event.started_s))
 
 
-def _late(cell: Cell) -> Iterator[tuple[VersionEvent, str]]:
-    """Return events whose version is too old for what was known when they began, and what was known.
+def _late(register: Cell) -> Iterator[tuple[VersionEvent, str]]:
+    """Yield, with a description, each event whose version was already outdated when the event began.
 
-    A write makes a version newer than all known ones, a read sees none that is older.
+    A write must create a version newer than all known ones, and a read must not see an older one than the newest.
     """
-    events = _events(cell)
-    ended = sorted(events, key=lambda each: each.ended_s)
-    newest, known, taken = cell.initial[1], "the initial one", 0
-    for each in events:
-        while ended[taken].ended_s < each.started_s:
-            if ended[taken].version > newest:
-                newest, known = ended[taken].version, ended[taken].said
-            taken += 1
-        if each.version < newest + each.made:
-            yield each, f"{each.said} after {known}"
+    events = _events(register)
+    ended = sorted(events, key=lambda event: event.ended_s)
+    newest, known, cursor = register.initial[1], "the initial one", 0
+    for event in events:
+        while ended[cursor].ended_s < event.started_s:
+            if ended[cursor].version > newest:
+                newest, known = ended[cursor].version, ended[cursor].said
+            cursor += 1
+        if event.version < newest + event.made:
+            yield event, f"{event.said} after {known}"
 
 
-def _odd_end(cell: Cell) -> Iterator[str]:
-    """What is there in the end is the newest that is known, or a write in doubt that came later."""
-    if cell.gone:
+def _odd_end(register: Cell) -> Iterator[str]:
+    """Describe why the final state is neither the newest known version nor that of a later indeterminate write."""
+    if register.gone:
         yield "it is gone in the end"
-    if cell.final is None:
+    if register.final is None:
         return
-    value, version = cell.final
-    values = _values(cell)
-    newest = max((each.version for each in _events(cell)), default=cell.initial[1])
+    value, version = register.final
+    values = _values(register)
+    newest = max((event.version for event in _events(register)), default=register.initial[1])
     if version < newest:
         yield f"it ended with version {version}, but version {newest} was known"
     if values.get(version, value) != value:
         yield f"it ended as {value}, but version {version} was {values[version]}"
-    if version not in values and not any(each.value == value for each in cell.doubtful):
+    if version not in values and not any(write.value == value for write in register.doubtful):
         yield f"it ended as {value}, and nobody wrote that"
-    nameless = version - cell.initial[1] - sum(cell.initial[1] < each <= version for each in values)
-    if nameless > len(cell.doubtful):
-        yield f"{nameless} of its versions were acknowledged to nobody, and only {len(cell.doubtful)} are in doubt"
+    unacked = (
+        version
+        - register.initial[1]
+        - sum(register.initial[1] < known_version <= version for known_version in values)
+    )
+    if unacked > len(register.doubtful):
+        yield (
+            f"{unacked} of its versions were acknowledged to nobody, and only {len(register.doubtful)} are in doubt"
+        )
 
 
 RULES = (
     Rule(
         name="register writers",
-        judges=lambda cell: len(cell.acked),
+        judges=lambda register: len(register.acked),
         violations=_two_writers,
         kept="Each of {total} acknowledged versions has one writer.",
         broken="{count} versions were acknowledged to two writers ({total} acknowledgements): an update is lost.",
@@ -199,7 +211,7 @@ RULES = (
     ),
     Rule(
         name="register values",
-        judges=lambda cell: len(cell.acked) + len(cell.reads),
+        judges=lambda register: len(register.acked) + len(register.reads),
         violations=_odd_values,
         kept="{total} acknowledgements and reads agree on the value of each version.",
         broken="{count} of {total} acknowledgements and reads contradict others about a value.",
@@ -207,23 +219,23 @@ RULES = (
     ),
     Rule(
         name="register order",
-        judges=lambda cell: len(cell.acked),
-        violations=lambda cell: (text for each, text in _late(cell) if each.made),
+        judges=lambda register: len(register.acked),
+        violations=lambda register: (text for event, text in _late(register) if event.made),
         kept="The versions of {total} acknowledged writes are in the order of time.",
         broken="{count} of {total} acknowledged writes made a version that was known to be passed.",
         nothing="No write to a register was acknowledged.",
     ),
     Rule(
         name="register stale",
-        judges=lambda cell: len(cell.reads),
-        violations=lambda cell: (text for each, text in _late(cell) if not each.made),
+        judges=lambda register: len(register.reads),
+        violations=lambda register: (text for event, text in _late(register) if not event.made),
         kept="Each of {total} reads saw the newest version known when it began, or a newer one.",
         broken="{count} of {total} reads saw an older version than was known when they began.",
         nothing="No register was read.",
     ),
     Rule(
         name="register final",
-        judges=lambda cell: cell.gone + (cell.final is not None),
+        judges=lambda register: register.gone + (register.final is not None),
         violations=_odd_end,
         kept="{total} registers ended as their acknowledgements say.",
         broken="{count} contradictions between the end of {total} registers and their acknowledgements.",
@@ -232,23 +244,31 @@ RULES = (
 )
 
 
-def _linearizable(cells: Sequence[Cell], searched: int) -> CheckResult:
-    name, total = "register linearizable", sum(each.operations for each in cells)
+def _linearizable(registers: Sequence[Cell], searched: int) -> CheckResult:
+    name, total = "register linearizable", sum(register.operations for register in registers)
     if not total:
         return unknown(name, "No register was written or read.")
-    small = [each for each in cells if each.operations <= searched]
-    answers = {each.key: explain(each.initial, each.acked + each.doubtful, each.reads, each.final) for each in small}
-    wrong = [
-        f"{key}: no order gets farther than {each.placed} operations, to version {each.value[1]} ({each.value[0]})"
-        for key, each in answers.items()
-        if each.explained is False
+    searchable = [register for register in registers if register.operations <= searched]
+    results = {
+        register.key: explain(register.initial, register.acked + register.doubtful, register.reads, register.final)
+        for register in searchable
+    }
+    violations = [
+        f"{key}: no order gets farther than {result.placed} operations, "
+        f"to version {result.value[1]} ({result.value[0]})"
+        for key, result in results.items()
+        if result.explained is False
     ]
-    left = [each.key for each in cells if each.key not in answers or answers[each.key].explained is None]
-    if left and not wrong:
-        return unknown(name, f"Too large to search an order for: {few(left)} (of {len(cells)} registers).")
+    unchecked = [
+        register.key
+        for register in registers
+        if register.key not in results or results[register.key].explained is None
+    ]
+    if unchecked and not violations:
+        return unknown(name, f"Too large to search an order for: {few(unchecked)} (of {len(registers)} registers).")
     return judged(
         name,
-        wrong,
-        f"One order explains all {total} operations on each of {len(cells)} registers.",
-        f"{{count}} of {len(cells)} registers have operations that no order explains ({total} operations).",
+        violations,
+        f"One order explains all {total} operations on each of {len(registers)} registers.",
+        f"{{count}} of {len(registers)} registers have operations that no order explains ({total} operations).",
     )

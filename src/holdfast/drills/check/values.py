@@ -1,4 +1,4 @@
-"""What clients saw, as the checker reads it. Times are seconds of one monotonic clock."""
+"""The client histories that the checker reads. Times are seconds of one monotonic clock."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ PRIMARY, REPLICA = "primary", "replica"
 
 @dataclass(frozen=True, slots=True)
 class SetRead:
-    """One read of the whole set. ``endpoint``: PRIMARY or REPLICA; a key that is there twice stands there twice."""
+    """One read of the whole set. ``endpoint`` is PRIMARY or REPLICA. ``keys`` preserves duplicates."""
 
     session: str
     endpoint: str
@@ -22,11 +22,10 @@ class SetRead:
 
 @dataclass(frozen=True, slots=True)
 class LedgerHistory:
-    """A grow-only set: its writes, its reads, and after everything was healed the whole set as each member has it.
+    """The history of a grow-only set: its writes, its reads, and each member's keys after recovery.
 
-    A write is one insert of a fresh key; repeats of the same key under a guard belong to it.
-    ``final`` is empty when no final read succeeded. ``replica_bound_s``: how stale a replica's answer may be; None:
-    as stale as it likes.
+    A write is one insert of a new key, including its idempotent retries. ``final`` is empty if no final read
+    succeeded. ``replica_bound_s`` limits how stale a replica's answer may be; None means no limit.
     """
 
     writes: History
@@ -37,10 +36,10 @@ class LedgerHistory:
 
 @dataclass(frozen=True, slots=True)
 class RegisterWrite:
-    """A compare-and-set of one register: from ``old`` (version, value) to a new value.
+    """A compare-and-set of one register from ``expected`` to ``value``.
 
-    ``version``: the new version that the store returned (``ver + 1``), None unless acknowledged. An
-    acknowledged operation that found another value than expected is a FAIL (it had no effect).
+    ``version`` is the new version that the store returned (``ver + 1``), or None unless acknowledged. An operation
+    that completed but did not find the expected value is a FAIL, since it had no effect.
     """
 
     session: str
@@ -67,7 +66,7 @@ class RegisterRead:
 
 @dataclass(frozen=True, slots=True)
 class RegisterHistory:
-    """All that happened to the registers; ``initial``: key → (value, version); ``final`` empty when unread."""
+    """The history of all registers. ``initial`` and ``final`` (empty if unread) map keys to (value, version)."""
 
     writes: tuple[RegisterWrite, ...]
     reads: tuple[RegisterRead, ...]
@@ -77,7 +76,7 @@ class RegisterHistory:
 
 @dataclass(frozen=True, slots=True)
 class BankRead:
-    """All balances as one transaction saw them; ``node`` where it was read."""
+    """All balances as one transaction saw them on ``node``."""
 
     session: str
     started_s: float
@@ -88,7 +87,7 @@ class BankRead:
 
 @dataclass(frozen=True, slots=True)
 class BankHistory:
-    """Transfers between accounts never change the total; ``total`` is what it was in the beginning."""
+    """The history of the bank workload. ``total`` is the initial sum of all balances, which must never change."""
 
     total: int
     transfers_ok: int
@@ -98,10 +97,10 @@ class BankHistory:
 
 @dataclass(frozen=True, slots=True)
 class CacheHistory:
-    """Keys set in the cache, and those that are there in the end (None: could not be read).
+    """The writes to the cache, and its keys in the end (None if they could not be read).
 
-    ``bound_s``: an acknowledged key may be lost when it was acknowledged at most so long before or after a failure
-    began; ``failures_s``: from when to when the cache's primary was hit.
+    A key may be lost if it was acknowledged within ``bound_s`` before or after the start of a failure.
+    ``failures_s`` has the start and end of each failure of the cache's primary.
     """
 
     writes: History

@@ -1,1 +1,1 @@
-"""Loads: clients of every layer, from outside and on one clock, that write down what they saw."""
+"""Loads: external clients for every layer, which record their requests on one shared clock."""

@@ -1,4 +1,4 @@
-"""The bank: transfers in transactions between accounts, whose sum never changes."""
+"""The bank workload: transactions transfer money between accounts, so the total must never change."""
 
 import random
 import time
@@ -40,7 +40,7 @@ async def _transfer(session: SqlSession, changes: tuple[tuple[int, int], ...], t
         for account, amount in changes:
             await session.ask(ADD, (amount, account), timeout_s=timeout_s)
     except (RefusedError, UnansweredError) as error:
-        # No COMMIT was sent, so nothing of it can ever hold.
+        # No COMMIT was sent, so the transaction cannot take effect.
         raise UndoneError(str(error)) from error
     answer = await execute(session, COMMIT, timeout_s=timeout_s)
     if answer.tag != "COMMIT":
@@ -58,14 +58,14 @@ async def _balances(session: SqlSession, dialect: SqlDialect) -> Balances:
 class Bank(SqlLoad):
     """Transfers of small amounts between accounts, and reads of all balances in one transaction.
 
-    ``seed``: the same accounts and amounts in the same order.
+    The same ``seed`` gives the same sequence of accounts and amounts.
     """
 
     def __init__(
         self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic, seed: int = 0
     ) -> None:
         super().__init__(connector, pace, run, clock)
-        self._dice = random.Random(seed)  # noqa: S311  # No secret: it must be the same again.
+        self._dice = random.Random(seed)  # noqa: S311  # Not a secret, and must be reproducible.
         self._balances = partial(_balances, dialect=connector.dialect)
         self._reads: list[BankRead] = []
         self._transfers_ok = 0
@@ -73,11 +73,11 @@ class Bank(SqlLoad):
 
     @property
     def history(self) -> BankHistory:
-        """What the clients saw."""
+        """The history that the clients recorded."""
         return BankHistory(ACCOUNTS * DEPOSIT, self._transfers_ok, tuple(self._reads), self._final)
 
     async def start(self, begun_s: float) -> None:
-        """Begin; see `Load.start`. The sessions are open already, the tables are there."""
+        """See `Load.start`. The sessions and tables must exist already."""
         self._issuer.begin(self._pace.transfers_per_s, self._pay, begun_s)
         self._issuer.begin(self._pace.bank_reads_per_s, self._read, begun_s)
 
@@ -87,19 +87,19 @@ class Bank(SqlLoad):
         source, target = self._dice.sample(range(ACCOUNTS), 2)
         changes = transfer(source, target, self._dice.randint(1, MOST))
         started_s = self._clock()
-        done = await self._pool.use(slot, partial(_transfer, changes=changes, timeout_s=self._pace.give_up_s))
-        self._transfers_ok += bool(done.value)
-        self.ended(Kind.WRITE, TRANSFER, intended_s, started_s, done)
+        result = await self._pool.use(slot, partial(_transfer, changes=changes, timeout_s=self._pace.give_up_s))
+        self._transfers_ok += bool(result.value)
+        self.ended(Kind.WRITE, TRANSFER, intended_s, started_s, result)
 
     async def _read(self, number: int, intended_s: float) -> None:
         if (slot := self.taken(number)) is None:
             return
         session, started_s = slot.session, self._clock()
-        done = read_only(await self._pool.use(slot, self._balances))
-        balances, address = done.value or ((), "")
+        result = read_only(await self._pool.use(slot, self._balances))
+        balances, address = result.value or ((), "")
         node = self._connector.endpoints.node(address)
-        ended_s = self.ended(Kind.READ, READ, intended_s, started_s, done, host=node)
-        if done.value is not None:
+        ended_s = self.ended(Kind.READ, READ, intended_s, started_s, result, host=node)
+        if result.value is not None:
             self._reads.append(BankRead(session, started_s, ended_s, balances, node))
 
     async def read_back(self) -> None:
@@ -108,5 +108,5 @@ class Bank(SqlLoad):
 
 
 def transfer(source: int, target: int, amount: int) -> tuple[tuple[int, int], ...]:
-    """Return the changes of a transfer, account and amount, in the order of accounts: so none waits in a circle."""
+    """Return the (account, amount) changes of a transfer, sorted by account to prevent deadlocks."""
     return tuple(sorted(((source, -amount), (target, amount))))

@@ -1,7 +1,7 @@
-"""What all loads share: their pace, when requests begin, and how a request that failed is judged.
+"""The basis of all loads: request rates, scheduling, and the classification of failed requests.
 
-An open load: every request has an intended start. None waits for an earlier one to end, so a cluster that hangs
-cannot hide how many clients it kept waiting.
+Loads are open-loop: every request has a scheduled start and does not wait for earlier ones. A cluster that hangs
+therefore cannot hide how many clients it kept waiting.
 """
 
 import asyncio
@@ -15,23 +15,23 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
 Clock = Callable[[], float]
 Act = Callable[[int, float], Awaitable[None]]
-# The name of all that loads make in the cluster: a schema, a prefix of keys.
+# Names everything that loads create in the cluster: the schema, the key prefix.
 MARK = "holdfast_drill"
-# After the last client has given up: lines that were broken end within a round trip.
+# How long requests may take to end after their connections were aborted; they need about one round trip.
 STOP_GRACE_S = 5.0
 
 
 class LoadError(Exception):
-    """A load cannot begin or end properly; the message says why."""
+    """A load could not start or finish properly."""
 
 
 @dataclass(frozen=True, slots=True)
 class CustomerPace:
-    """How many customers come to the edge in a second, and how long they wait.
+    """The request rates and timeouts of customers at the edge.
 
-    ``write_timeout_s`` is above the eight seconds for which the shop itself tries to place an order. A customer
-    repeats an order that is in doubt, under its key, until ``give_up_s`` after its first request: first after
-    ``pause_s``, then after pauses that double up to ``pause_max_s``, and when it is his turn.
+    ``write_timeout_s`` exceeds the eight seconds for which the shop itself tries to place an order. A customer
+    retries an indeterminate order with the same key until ``give_up_s`` after the first try. The pause between tries
+    starts at ``pause_s`` and doubles up to ``pause_max_s``; a retry may also have to queue behind other retries.
     """
 
     reads_per_s: float = 10.0
@@ -45,12 +45,11 @@ class CustomerPace:
 
 @dataclass(frozen=True, slots=True)
 class LoadPace:
-    """How many requests begin in a second, and how long clients wait. Zero leaves a kind of request out.
+    """The request rates and timeouts of all loads. A rate of zero disables that kind of request.
 
-    ``sessions_each``: ledger sessions opened on every host before anything else (the other loads on SQL have one);
-    ``sessions_max``: how many a load may have on a host when earlier ones are still busy. ``give_up_s``: how long
-    a statement may take before its client gives up and calls it indeterminate. ``grace_s``: how long those inside
-    may take when the load stops.
+    ``sessions_each``: ledger sessions opened on every host at the start (other SQL loads open one).
+    ``sessions_max``: the limit per load and host when existing sessions are busy. ``give_up_s``: the statement
+    timeout, after which the outcome is indeterminate. ``grace_s``: how long running requests may take at the stop.
     """
 
     customers: CustomerPace = field(default_factory=CustomerPace)
@@ -71,7 +70,7 @@ class LoadPace:
 
 
 class Issuer:
-    """Begins requests at their intended times, whatever became of earlier ones."""
+    """Starts requests at their scheduled times, without waiting for earlier ones."""
 
     def __init__(self, clock: Clock = time.monotonic) -> None:
         self._clock = clock
@@ -79,29 +78,29 @@ class Issuer:
         self._running: set[asyncio.Future[None]] = set()
         self._broken: BaseException | None = None
 
-    def begin(self, per_s: float, act: Act, begun_s: float) -> None:
+    def begin(self, per_s: float, send_request: Act, begun_s: float) -> None:
         """Issue requests from ``begun_s`` on; none at all when ``per_s`` is 0."""
         if per_s > 0:
-            self._issuing.append(asyncio.create_task(self._issue(per_s, act, begun_s)))
+            self._issuing.append(asyncio.create_task(self._issue(per_s, send_request, begun_s)))
 
-    async def _issue(self, per_s: float, act: Act, begun_s: float) -> None:
+    async def _issue(self, per_s: float, send_request: Act, begun_s: float) -> None:
         for number in count():
             intended_s = begun_s + number / per_s
             await asyncio.sleep(max(0.0, intended_s - self._clock()))
-            task = asyncio.ensure_future(act(number, intended_s))
+            task = asyncio.ensure_future(send_request(number, intended_s))
             self._running.add(task)
             task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Future[None]) -> None:
         self._running.discard(task)
-        # A fault of the client itself must not pass as silence of the service.
+        # A bug in the client must not be mistaken for an outage of the service.
         if not task.cancelled() and task.exception():
             self._broken = self._broken or task.exception()
 
     async def stop(self, grace_s: float, hang_up: Callable[[], None]) -> None:
-        """Begin nothing more; after ``grace_s`` seconds break the lines of those still inside.
+        """Stop issuing requests, and call ``hang_up`` if any are still running after ``grace_s``.
 
-        Raises what went wrong in the clients themselves.
+        Re-raises the first unexpected exception of a client.
         """
         await _cancelled(self._issuing)
         if self._running:
@@ -114,7 +113,7 @@ class Issuer:
             raise self._broken
 
     async def close(self) -> None:
-        """Drop everything at once."""
+        """Cancel the schedule and all running requests."""
         await _cancelled([*self._issuing, *self._running])
 
 
@@ -125,9 +124,9 @@ async def _cancelled(tasks: list[asyncio.Task[None]] | list[asyncio.Future[None]
 
 
 class Load:
-    """One kind of clients at work: they come, write down what they saw, and in the end read what is there.
+    """One kind of client: it issues requests, records their results, and finally reads the data back.
 
-    ``missing``: what could not be read back, and why.
+    ``missing`` maps each source that could not be read back to the reason.
     """
 
     def __init__(self, pace: LoadPace, clock: Clock) -> None:
@@ -140,42 +139,42 @@ class Load:
     @property
     def histories(self) -> Mapping[str, History]:
         """All requests that have ended, by the name of their path (``sql write``)."""
-        # A copy first: lab tests look from another thread, while paths are added.
-        return {path: tuple(each) for path, each in list(self._done.items())}
+        # Copy first: lab tests read this from another thread while paths are being added.
+        return {path: tuple(requests) for path, requests in list(self._done.items())}
 
     @property
     def refused(self) -> int:
-        """How many requests did not begin, because every session of their host was busy."""
+        """The number of requests that were skipped because every session of their host was busy."""
         return 0
 
     @property
     def present(self) -> Mapping[str, frozenset[str] | None]:
-        """Path of writes → keys that were read back in the end; None: they could not be read."""
+        """The keys read back in the end, by write path; None if they could not be read."""
         return {}
 
     def note(self, request: Request) -> None:
-        """Write a request down that has ended."""
+        """Record a finished request."""
         self._done.setdefault(request.path, []).append(request)
 
     async def fill(self) -> None:
-        """Get ready: open sessions, look what is there. Raises LoadError."""
+        """Prepare the load: open sessions and read the initial state. Raises LoadError."""
 
     async def start(self, begun_s: float) -> None:
-        """Begin; requests are intended from ``begun_s`` on."""
+        """Start issuing requests, scheduled from ``begun_s`` on."""
         raise NotImplementedError
 
     async def stop(self) -> None:
-        """Begin nothing more, and wait for those inside. Raises what went wrong in the clients themselves."""
+        """Stop issuing requests and wait for running ones. Re-raises unexpected exceptions of the clients."""
         await self._issuer.stop(self._pace.grace_s, self.hang_up)
 
     def hang_up(self) -> None:
-        """Break the lines of those who are still inside."""
+        """Abort the connections of running requests."""
 
     async def read_back(self) -> None:
-        """Read what is there in the end. Raises LoadError."""
+        """Read the final state of the data. Raises LoadError."""
 
     async def close(self) -> None:
-        """Send everybody away, at once."""
+        """Abort all requests immediately."""
         self.hang_up()
         await self._issuer.close()
 
@@ -185,23 +184,24 @@ class UndoneError(Exception):
 
 
 class DoubtError(Exception):
-    """It was acknowledged with a warning: nobody knows whether it holds."""
+    """A statement was acknowledged with a warning, so its effect is uncertain."""
 
 
-# Answers that come instead of an effect. In order: a server that only reads, one that starts or stops, no room for a
-# session; a conflict with others (its transaction is rolled back), a lock that was not to be had, a statement
-# that took too long, a constraint.
+# SQLSTATEs that guarantee no effect. In order: read-only server, server starting or stopping, too many connections,
+# serialization failure, deadlock, lock not available, statement timeout, unique and check violations.
 WITHOUT_EFFECT = frozenset({"25006", "57P03", "53300", "40001", "40P01", "55P03", "57014", "23505", "23514"})
-# The same of a cache: a replica, one with too few replicas, one without its primary, one that starts, a full one.
+# The same for a cache: a replica, too few replicas, primary unreachable, still loading, out of memory.
 WITHOUT_EFFECT_IN_CACHE = frozenset({"READONLY", "NOREPLICAS", "MASTERDOWN", "LOADING", "OOM"})
 
 
 def outcome_of(error: Exception) -> Outcome:
-    """Judge a write that raised an error: it failed only when it certainly had no effect."""
+    """Classify a write that raised an error: FAIL if it certainly had no effect, else INDETERMINATE."""
     if isinstance(error, NotSentError | UndoneError):
         return Outcome.FAIL
-    certain = WITHOUT_EFFECT | WITHOUT_EFFECT_IN_CACHE
-    return Outcome.FAIL if isinstance(error, RefusedError) and error.state in certain else Outcome.INDETERMINATE
+    no_effect_states = WITHOUT_EFFECT | WITHOUT_EFFECT_IN_CACHE
+    return (
+        Outcome.FAIL if isinstance(error, RefusedError) and error.state in no_effect_states else Outcome.INDETERMINATE
+    )
 
 
 REQUEST_ERRORS = (NotSentError, RefusedError, UnansweredError, UndoneError, DoubtError)

@@ -1,4 +1,4 @@
-"""Writes to the cache from the hosts of applications: fresh keys that go away by themselves."""
+"""The cache workload: write unique, expiring keys from the applications' hosts."""
 
 import time
 from collections.abc import Awaitable, Callable, Mapping
@@ -13,7 +13,7 @@ from holdfast.wire.cache import CacheAddress, CacheSession, open_cache
 
 T = TypeVar("T")
 WRITE = "cache write"
-# Longer than any drill; what a drill that broke off has left is gone after that.
+# Longer than any drill. Expiry removes the keys that an aborted drill leaves behind.
 EXPIRE_S = 3600
 READ_TIMEOUT_S = 10.0
 FINAL_READ_TIMEOUT_S = 30.0
@@ -24,8 +24,8 @@ class CacheConnector(Connector):
 
     async def primary(self, host: str) -> CacheSession:
         """Open a session from a host through its own route. Raises NotSentError, WireError."""
-        here = await self.tunnels.port(host, self.endpoints.port)
-        return await open_cache(CacheAddress(here, self.endpoints.user, self.password, self.ca), self.timeout_s)
+        local_port = await self.tunnels.port(host, self.endpoints.port)
+        return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
 
 
 async def _put(session: CacheSession, key: str, timeout_s: float) -> bool:
@@ -42,7 +42,7 @@ async def _remove(session: CacheSession, prefix: str) -> None:
 
 
 class CacheLoad(SessionLoad[CacheSession]):
-    """Sets fresh keys; see `Load`."""
+    """Writes unique keys to the cache; see `Load`."""
 
     def __init__(self, connector: CacheConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector.endpoints.clients, connector.primary, pace.sessions_each, pace, clock)
@@ -52,15 +52,15 @@ class CacheLoad(SessionLoad[CacheSession]):
 
     @property
     def present(self) -> Mapping[str, frozenset[str] | None]:
-        """The keys that are there in the end."""
+        """The keys read back in the end."""
         return {WRITE: self._final}
 
     def history(self, bound_s: float, failures_s: tuple[tuple[float, float], ...] = ()) -> CacheHistory:
-        """Return what the clients saw, with the promised bound and when the primary was hit."""
+        """Return the recorded history, with the promised bound and the periods of the primary's failures."""
         return CacheHistory(self.histories.get(WRITE, ()), self._final, bound_s, failures_s)
 
     async def start(self, begun_s: float) -> None:
-        """Begin; see `Load.start`."""
+        """See `Load.start`."""
         self._issuer.begin(self._pace.cache_writes_per_s, self._write, begun_s)
 
     async def _write(self, number: int, intended_s: float) -> None:
@@ -69,11 +69,11 @@ class CacheLoad(SessionLoad[CacheSession]):
         slot.asked += 1
         session, started_s = slot.session, self._clock()
         key = f"{self._prefix}{session}:{slot.asked}"
-        done = await self._pool.use(slot, partial(_put, key=key, timeout_s=self._pace.give_up_s))
-        self.ended(Kind.WRITE, WRITE, intended_s, started_s, done, key, session=session)
+        result = await self._pool.use(slot, partial(_put, key=key, timeout_s=self._pace.give_up_s))
+        self.ended(Kind.WRITE, WRITE, intended_s, started_s, result, key, session=session)
 
     async def read_back(self) -> None:
-        """Read which keys are there; the reason is in ``missing`` when nobody can."""
+        """Read the surviving keys. If no host can, store the reason in ``missing``."""
         try:
             self._final = await self._anywhere(partial(_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S)
         except LoadError as error:

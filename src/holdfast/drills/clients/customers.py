@@ -1,4 +1,4 @@
-"""Customers of one application: they read pages and, where it is the shop, order and read all orders."""
+"""Customers of one application. They read pages; in the sample shop they also place and list orders."""
 
 import asyncio
 import time
@@ -14,22 +14,22 @@ from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.wire.http import Door
 
 READ, STATIC, WRITE = "read page", "read static", "write order"
-# Where all orders are read back: one door, whoever answers behind it.
+# The source name for orders read back through the edge, whichever host answers.
 EDGE = "edge"
 AUDITOR = "auditor"
 PAGES, STATIC_PAGE = ("/api/products", "/"), "/static/shop.css"
 TIMEOUT_S = 5.0
-# How many customers may repeat an order at a time. First requests keep to their pace whatever happens; all repeats
-# beside them made 70 to 200 requests a second of an outage, and a small computer did not come back from them.
+# Limits retries only; first tries keep their rate. Unlimited retries reached 70 to 200 requests per second during an
+# outage, and a small computer did not recover from that.
 REPEATS_AT_ONCE = 4
 
 
 class CustomerLoad(Load):
-    """The shop's customers, or mere readers of the first page (``page``) of any other application; see `Load`.
+    """The shop's customers, or readers of the start ``page`` of any other application; see `Load`.
 
-    They write down what they see at their own pace, whatever the shop does. While they shop an auditor reads all
-    orders of this run. His reads are whole as long as they fit one page of the shop (1,000 orders): the rest is not a
-    view of one moment, and is left out.
+    Customers keep their request rate however the shop responds. Meanwhile an auditor reads all orders of this run.
+    The auditor's reads count only while they fit on one page (1,000 orders), because several pages are not a
+    consistent snapshot.
     """
 
     def __init__(self, door: Door, pace: LoadPace, run: str, clock: Clock = time.monotonic, page: str = "/") -> None:
@@ -45,20 +45,20 @@ class CustomerLoad(Load):
         self.orders: Orders | None = None
 
     async def fill(self) -> None:
-        """Ask whether this is the shop, and where its orders end at present. Raises LoadError."""
-        # Beside an application with a path of its own, all other pages of the domain are another one's.
+        """Detect whether the application is the shop, and find its latest order number. Raises LoadError."""
+        # If the application is served under a path, the domain's other pages belong to another application.
         orders, _ = await shop.orders_page(self._door, 0, limit=1) if self._first == "/" else (None, "")
         self.is_shop = orders is not None
         if not self.is_shop:
             self._pages = (self._first,)
             return
-        known = await shop.all_orders(self._door)
-        self._begin = known[-1][1] if known else 0
+        existing_orders = await shop.all_orders(self._door)
+        self._begin = existing_orders[-1][1] if existing_orders else 0
         if (await shop.read(self._door, STATIC_PAGE, TIMEOUT_S)).outcome is Outcome.OK:
             self._pages = (*PAGES, STATIC_PAGE)
 
     async def start(self, begun_s: float) -> None:
-        """Let the customers in; see `Load.start`."""
+        """See `Load.start`."""
         self._issuer.begin(self._pace.customers.reads_per_s, self._read, begun_s)
         if self.is_shop:
             self._issuer.begin(self._pace.customers.writes_per_s, self._order, begun_s)
@@ -66,28 +66,28 @@ class CustomerLoad(Load):
 
     async def _read(self, number: int, intended_s: float) -> None:
         page, started_s = self._pages[number % len(self._pages)], self._clock()
-        made = await shop.read(self._door, page, self._pace.customers.read_timeout_s, known=self.is_shop)
+        attempt = await shop.read(self._door, page, self._pace.customers.read_timeout_s, known=self.is_shop)
         path = STATIC if page == STATIC_PAGE else READ
-        done = Request(Kind.READ, path, intended_s, started_s, self._clock(), made.outcome)
-        self.note(replace(done, host=made.host, reason=made.reason))
+        request = Request(Kind.READ, path, intended_s, started_s, self._clock(), attempt.outcome)
+        self.note(replace(request, host=attempt.host, reason=attempt.reason))
 
     async def _order(self, _number: int, intended_s: float) -> None:
-        """Order, and repeat an order that is in doubt under its key until the customer gives up."""
+        """Place an order, and retry it with the same key while it is indeterminate, up to ``give_up_s``."""
         key, pace, started_s = f"{self._mark}{uuid4().hex}", self._pace.customers, self._clock()
-        made = first = await shop.order(self._door, key, pace.write_timeout_s)
-        tries, in_doubt = 1, made.outcome is Outcome.INDETERMINATE
-        while made.repeatable and self._clock() - started_s < pace.give_up_s:
+        attempt = first_attempt = await shop.order(self._door, key, pace.write_timeout_s)
+        tries, in_doubt = 1, attempt.outcome is Outcome.INDETERMINATE
+        while attempt.repeatable and self._clock() - started_s < pace.give_up_s:
             await asyncio.sleep(min(pace.pause_s * 2 ** (tries - 1), pace.pause_max_s))
             async with self._repeats:
                 if self._clock() - started_s >= pace.give_up_s:
                     break
-                made = await shop.order(self._door, key, pace.write_timeout_s)
-            tries, in_doubt = tries + 1, in_doubt or made.outcome is Outcome.INDETERMINATE
-        # A later refusal says nothing about an earlier request that got no answer.
-        outcome = Outcome.INDETERMINATE if in_doubt and made.outcome is Outcome.FAIL else made.outcome
-        done = Request(Kind.WRITE, WRITE, intended_s, started_s, self._clock(), outcome, tries, key, made.order)
-        # Every customer is a session of its own, the repeats included.
-        self.note(replace(done, host=made.host, reason=first.reason, session=key))
+                attempt = await shop.order(self._door, key, pace.write_timeout_s)
+            tries, in_doubt = tries + 1, in_doubt or attempt.outcome is Outcome.INDETERMINATE
+        # An earlier unanswered try may have taken effect even if a later one was refused.
+        outcome = Outcome.INDETERMINATE if in_doubt and attempt.outcome is Outcome.FAIL else attempt.outcome
+        request = Request(Kind.WRITE, WRITE, intended_s, started_s, self._clock(), outcome, tries, key, attempt.order)
+        # Each order is a separate session, which includes its retries.
+        self.note(replace(request, host=attempt.host, reason=first_attempt.reason, session=key))
 
     async def _audit(self, _number: int, _intended_s: float) -> None:
         started_s = self._clock()
@@ -100,25 +100,25 @@ class CustomerLoad(Load):
 
     @property
     def present(self) -> Mapping[str, frozenset[str] | None]:
-        """The keys of the orders that are there in the end."""
+        """The keys of the orders read back in the end."""
         return {WRITE: None if self.orders is None else frozenset(self._own(self.orders))} if self.is_shop else {}
 
     @property
     def history(self) -> LedgerHistory | None:
-        """What the customers saw of their orders; None when this is no shop."""
+        """The history of the orders, or None if the application is not the shop."""
         if not self.is_shop:
             return None
         final = {} if self.orders is None else {EDGE: self._own(self.orders)}
         return LedgerHistory(self.histories.get(WRITE, ()), tuple(self._reads), final)
 
     async def stop(self) -> None:
-        """Let nobody in any more, wait for those inside; see `Load.stop`."""
-        # What nobody waits for would be missing in the history, but perhaps not in the shop.
+        """Stop issuing requests and wait for running ones; see `Load.stop`."""
+        # An abandoned order would be missing from the history, but might exist in the shop.
         pace = self._pace.customers
         await self._issuer.stop(pace.give_up_s + 2 * pace.write_timeout_s, lambda: None)
 
     async def read_back(self) -> None:
-        """Read all orders since the beginning; the reason is in ``missing`` when that fails."""
+        """Read all orders placed since the start. On failure, store the reason in ``missing``."""
         if self.is_shop:
             try:
                 self.orders = await shop.all_orders(self._door, begin=self._begin)

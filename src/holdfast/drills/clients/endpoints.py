@@ -1,4 +1,4 @@
-"""Where loads go in: the applications, the routes on their hosts, the members, and tunnels to them."""
+"""The endpoints that loads connect to: applications, local routers and members, and the SSH tunnels to them."""
 
 import asyncio
 import contextlib
@@ -26,9 +26,9 @@ FAREWELL_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application as its visitors know it: where they come in, and the first page.
+    """An application as visitors see it: its HTTP endpoint (``door``) and its start page.
 
-    ``others``: where they go when the door is gone.
+    ``others`` are fallback endpoints for when ``door`` is unreachable.
     """
 
     name: str
@@ -38,23 +38,23 @@ class Application:
 
 
 def applications(design: Design, ca: Path, site: str = "") -> tuple[Application, ...]:
-    """Return every application behind the floating address, by its own domain; none without a way in.
+    """Return every application, addressed by its own domain; empty if the cluster has no entry address.
 
-    With two sites it has the addresses of both, those of ``site`` first.
+    With two sites, each application has the addresses of both, those of ``site`` first.
     """
-    found = {each.server.component: each.offer.terms for each in bound(design.bindings, HttpTerms)}
-    places = sorted(design.spec.by_site, key=lambda each: each.hosts[0].site != site)
-    addresses = [address for each in places for address in _addresses(each)]
+    terms_by_name = {binding.server.component: binding.offer.terms for binding in bound(design.bindings, HttpTerms)}
+    site_specs = sorted(design.spec.by_site, key=lambda site_spec: site_spec.hosts[0].site != site)
+    addresses = [address for site_spec in site_specs for address in _addresses(site_spec)]
     return tuple(
         Application(name, doors[0], terms.path or "/", doors[1:])
-        for name, terms in sorted(found.items())
+        for name, terms in sorted(terms_by_name.items())
         for domain in visited(terms.domains)[:1] or ("",)
-        if (doors := tuple(HttpDoor(f"https://{each}", ca, name=domain) for each in addresses))
+        if (doors := tuple(HttpDoor(f"https://{address}", ca, name=domain) for address in addresses))
     )
 
 
 def _addresses(spec: Spec) -> tuple[str, ...]:
-    """Return the floating address. Without one, sites and servers with public addresses only are visited directly."""
+    """Return the floating address. Without one, a cluster with sites or WireGuard is visited at its edge hosts."""
     if spec.entry.vip:
         return (spec.entry.vip,)
     edges = map(spec.host, spec.hosts_of("edge") if spec.sites or spec.wireguard else ())
@@ -63,7 +63,7 @@ def _addresses(spec: Spec) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """One member that clients may be led to."""
+    """A member that clients may be routed to."""
 
     member: str
     host: str
@@ -73,9 +73,9 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Endpoints:
-    """How applications reach data: from which hosts, through which of their own ports, as whom.
+    """How applications reach a data layer: from the hosts in ``clients``, through a local ``port``, as ``user``.
 
-    ``secret``: the name of the password in the vault. ``servers``: the members themselves.
+    ``secret`` names the password in the vault. ``servers`` are the layer's members.
     """
 
     clients: tuple[str, ...]
@@ -85,13 +85,13 @@ class Endpoints:
     secret: str
 
     def node(self, address: str) -> str:
-        """Return the host that has an address, or the address itself."""
-        return next((each.host for each in self.servers if each.address == address), address)
+        """Return the name of the host with this address, or the address if no server has it."""
+        return next((server.host for server in self.servers if server.address == address), address)
 
 
 @dataclass(frozen=True, slots=True)
 class SqlEndpoints(Endpoints):
-    """How applications reach a database. ``port`` leads to its leader. ``dialect``: how it is spoken to."""
+    """How applications reach a database. ``port`` leads to its leader, ``replica_port`` to a replica."""
 
     replica_port: int
     database: str
@@ -99,14 +99,14 @@ class SqlEndpoints(Endpoints):
 
 
 def sql_endpoints(design: Design) -> SqlEndpoints | None:
-    """Return where SQL is spoken, None where the design has no database or no route to it."""
+    """Return the database's endpoints, or None if the design has no database or no route to it."""
     servers = _servers(design, SqlTerms)
     routes = _routes(design, LocalSqlTerms, servers)
     if not routes or not servers:
         return None
     route, terms = routes[0].offer, servers[0].offer.terms
     return SqlEndpoints(
-        clients=tuple(each.host.name for each in routes),
+        clients=tuple(binding.host.name for binding in routes),
         port=route.port,
         servers=tuple(map(_server, servers)),
         user=terms.account,
@@ -118,14 +118,14 @@ def sql_endpoints(design: Design) -> SqlEndpoints | None:
 
 
 def cache_endpoints(design: Design) -> Endpoints | None:
-    """Return where the cache is reached, None where the design has none or no route to it."""
+    """Return the cache's endpoints, or None if the design has no cache or no route to it."""
     servers = _servers(design, CacheTerms)
     routes = _routes(design, LocalCacheTerms, servers)
     if not routes or not servers:
         return None
     terms = servers[0].offer.terms
     return Endpoints(
-        clients=tuple(each.host.name for each in routes),
+        clients=tuple(binding.host.name for binding in routes),
         port=routes[0].offer.port,
         servers=tuple(map(_server, servers)),
         user=terms.user,
@@ -135,19 +135,19 @@ def cache_endpoints(design: Design) -> Endpoints | None:
 
 def _servers(design: Design, terms: type[T]) -> list[Binding[T]]:
     """Return a binding to each server of the first layer that offers a kind."""
-    found = _each_once(bound(design.bindings, terms))
-    return [each for each in found if not is_further(design, each.server.component)]
+    bindings = _each_once(bound(design.bindings, terms))
+    return [binding for binding in bindings if not is_further(design, binding.server.component)]
 
 
 def _routes(design: Design, terms: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
     """Return a binding to each router that leads to these servers."""
-    layers = ("", *(design.contexts[each.server].layer.name for each in servers[:1]))
-    return _each_once(each for each in bound(design.bindings, terms) if each.offer.layer in layers)
+    layers = ("", *(design.contexts[binding.server].layer.name for binding in servers[:1]))
+    return _each_once(binding for binding in bound(design.bindings, terms) if binding.offer.layer in layers)
 
 
 def _each_once(bindings: Iterable[Binding[T]]) -> list[Binding[T]]:
-    found = sorted(bindings, key=lambda each: each.server)
-    return [next(same) for _, same in groupby(found, key=lambda each: each.server)]
+    ordered = sorted(bindings, key=lambda binding: binding.server)
+    return [next(group) for _, group in groupby(ordered, key=lambda binding: binding.server)]
 
 
 def _server(binding: Binding[Terms]) -> Server:
@@ -155,9 +155,9 @@ def _server(binding: Binding[Terms]) -> Server:
 
 
 class Tunnels:
-    """Tunnels from here to ports of hosts, by SSH connections of their own; one that broke is made again.
+    """Port forwardings to the hosts, over dedicated SSH connections that are reopened when they break.
 
-    So every client runs here, on one clock, while its session comes from the host itself.
+    This lets all clients run locally on one clock, while their sessions originate on the hosts.
     """
 
     def __init__(self, connect: Connect) -> None:
@@ -165,12 +165,12 @@ class Tunnels:
         self._wires: dict[str, asyncio.Future[Wire]] = {}
 
     async def port(self, host: str, port: int, address: str = "127.0.0.1") -> int:
-        """Return a port of this computer that leads to a port as the host reaches it. Raises WireError."""
+        """Return a local port that is forwarded to ``address`` and ``port`` through a host. Raises WireError."""
         wire = await self._wire(host)
         try:
             return await wire.forward(port, address)
         except WireError:
-            # It was good once, and has died with the host or its cable: make another, once.
+            # The connection died with the host or its network: reconnect once.
             await self._forget(host, wire)
             return await (await self._wire(host)).forward(port, address)
 
@@ -187,12 +187,12 @@ class Tunnels:
         opening = self._wires.get(host)
         if opening is None or (opening.done() and not _good(opening)):
             opening = self._wires[host] = asyncio.ensure_future(self._connect(host))
-        # Several clients may wait for it: one that gives up must not take it away from the others.
+        # Several clients may be waiting: cancelling one must not cancel the connection for the others.
         return await asyncio.shield(opening)
 
     async def _forget(self, host: str, wire: Wire) -> None:
         opening = self._wires.get(host)
-        # Somebody else may have replaced it already.
+        # Another client may have replaced the connection already.
         if opening and _good(opening) and opening.result() is wire:
             del self._wires[host]
             await _closed(opening)
@@ -214,5 +214,5 @@ def _good(opening: asyncio.Future[Wire]) -> bool:
 async def _closed(opening: asyncio.Future[Wire]) -> None:
     if _good(opening):
         with contextlib.suppress(TimeoutError, WireError):
-            # The other side may be dead: nobody waits for its farewell.
+            # The host may be dead, so do not wait long for a clean shutdown.
             await asyncio.wait_for(opening.result().close(), FAREWELL_S)

@@ -22,7 +22,7 @@ _LIST = 'cd "$1" && grep --recursive --text ""'
 
 
 class FileLoad(Load):
-    """Changes files in a folder of its own below ``mount``, which all ``hosts`` have mounted."""
+    """Changes files in a dedicated folder below ``mount``, which all ``hosts`` have mounted."""
 
     def __init__(self, tunnels: Tunnels, mount: str, hosts: tuple[str, ...], pace: LoadPace, clock: Clock) -> None:
         super().__init__(pace, clock)
@@ -42,7 +42,7 @@ class FileLoad(Load):
             raise LoadError(f"cannot create files in {self._folder} on {self._hosts[0]}")
 
     async def start(self, begun_s: float) -> None:
-        """Begin to change and to read."""
+        """Start changing and listing the files."""
         self._issuer.begin(CHANGES_PER_S, self._change, begun_s)
         self._issuer.begin(LISTINGS_PER_S, self._list_in_turn, begun_s)
 

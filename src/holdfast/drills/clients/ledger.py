@@ -1,4 +1,4 @@
-"""The ledger: fresh keys into a table that forbids nothing, so that whatever happens to them can be seen."""
+"""The ledger workload: insert unique keys into a table without constraints, so that every anomaly is visible."""
 
 import time
 from functools import partial
@@ -12,10 +12,9 @@ from holdfast.drills.history import Kind
 from holdfast.wire.sql import SqlSession
 
 WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
-# In a session that does nothing else: it never waits for a standby, so nothing but the route ends it.
+# Reads in a read-only, long-lived session. It never waits for a standby, so only the router can end it.
 READ_KEPT = "sql read in a kept session"
-# No unique constraint: what is done twice must show.
-# Without a key of its own: a row that is written twice must be there twice.
+# No unique constraint: a row that is written twice must appear twice.
 TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
 
@@ -32,10 +31,10 @@ async def _insert(
 
 
 class Ledger(SqlLoad):
-    """Inserts and reads of the whole set at the leader's route, and reads at the replicas' route.
+    """Inserts keys and reads the whole set through the leader's route, and reads through the replicas' route.
 
-    One session of every host does nothing but read at the leader's route, as those that a pool keeps: if nobody ends
-    it, a leader that was replaced goes on serving it.
+    On each host, one long-lived session only reads through the leader's route, like a session in a connection pool.
+    Unless that session is terminated, a deposed leader keeps serving it.
     """
 
     def __init__(self, connector: SqlConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
@@ -53,13 +52,13 @@ class Ledger(SqlLoad):
 
     @property
     def history(self) -> LedgerHistory:
-        """What the clients saw."""
+        """The history that the clients recorded."""
         return LedgerHistory(self.histories.get(WRITE, ()), tuple(self._reads), self._final)
 
     async def start(self, begun_s: float) -> None:
-        """Begin; see `Load.start`. The sessions are open already, the tables are there."""
+        """See `Load.start`. The sessions and tables must exist already."""
         self._issuer.begin(self._pace.sql_writes_per_s, self._write, begun_s)
-        # In a session of the writers: each session must see what it wrote itself.
+        # Read in the writers' sessions, to check that each session sees its own writes.
         reads = partial(self._read, self._pool, READ, PRIMARY)
         self._issuer.begin(self._pace.sql_reads_per_s, reads, begun_s)
         replica_reads = partial(self._read, self._readers, READ_REPLICA, REPLICA)
@@ -78,11 +77,11 @@ class Ledger(SqlLoad):
             key=(self._run, session, sequence),
             timeout_s=self._pace.give_up_s,
         )
-        done = await self._pool.use(slot, insert)
+        result = await self._pool.use(slot, insert)
         key = f"{self._run}/{session}/{sequence}"
-        timeline, address = done.value or (None, "")
+        timeline, address = result.value or (None, "")
         node = self._connector.endpoints.node(address)
-        self.ended(Kind.WRITE, WRITE, intended_s, started_s, done, key, node, session, timeline)
+        self.ended(Kind.WRITE, WRITE, intended_s, started_s, result, key, node, session, timeline)
 
     async def _read(
         self, pool: SessionPool[SqlSession], path: str, endpoint: str, number: int, intended_s: float
@@ -90,16 +89,16 @@ class Ledger(SqlLoad):
         if (slot := self.taken(number, pool)) is None:
             return
         session, started_s = slot.session, self._clock()
-        done: Result[tuple[tuple[str, ...], str]] = read_only(await pool.use(slot, self._keys))
-        keys, address = done.value or ((), "")
+        result: Result[tuple[tuple[str, ...], str]] = read_only(await pool.use(slot, self._keys))
+        keys, address = result.value or ((), "")
         node = self._connector.endpoints.node(address)
-        ended_s = self.ended(Kind.READ, path, intended_s, started_s, done, host=node)
-        if done.value is not None:
-            # Each pool counts its sessions by itself; only those of the writers owe what they wrote.
+        ended_s = self.ended(Kind.READ, path, intended_s, started_s, result, host=node)
+        if result.value is not None:
+            # Session names repeat across pools, and only the writers' sessions must see their own writes.
             name = session if path == READ else f"{session} of {path}"
             self._reads.append(SetRead(name, endpoint, started_s, ended_s, keys, node))
 
     async def read_back(self) -> None:
         """Read the whole set on every member directly, once it has replayed everything."""
-        found, self.missing = await from_every_member(self._connector, self._keys)
-        self._final = {member: keys for member, (keys, _) in found.items()}
+        answers, self.missing = await from_every_member(self._connector, self._keys)
+        self._final = {member: keys for member, (keys, _) in answers.items()}

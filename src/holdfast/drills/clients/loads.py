@@ -1,4 +1,4 @@
-"""All loads of a drill together: one start, one stop, one clock."""
+"""Start and stop all loads of a drill together, on one clock."""
 
 import asyncio
 import gc
@@ -29,10 +29,10 @@ from holdfast.wire.http import Doors
 
 
 class Loads:
-    """Clients of every layer that a design has, from `start` to `stop`; look at what they saw at any time.
+    """The clients for all layers of a design. They run from `start` to `stop`; histories are readable at any time.
 
-    Afterwards, when the cluster is whole again: `read_back`, then the histories, then `clear`; and `close` in any
-    case. A layer that the design lacks has no load (None).
+    When the cluster has recovered, call `read_back`, read the histories, and call `clear`. Always call `close`.
+    The load of a layer that the design lacks is None.
     """
 
     def __init__(
@@ -49,91 +49,91 @@ class Loads:
         ledgers_only: bool = False,
         changes_files: bool = False,
     ) -> None:
-        """Make the loads that fit a design.
+        """Create the loads for a design.
 
-        ``values``: the vault's. ``connect``: opens a wire to a host; the loads make connections of their own.
-        ``applications``: those that customers visit. ``ca``: the file with the CA's certificate. ``run``: a short
-        name of this drill, of letters, digits and ``-``. ``shop_only``: only customers come, nobody speaks SQL or to
-        the cache. ``ledgers_only``: no registers and no bank, whose rules allow no loss at all.
-        ``changes_files``: the shared folder has a client, too. Raises ValueError for a name that is not so.
+        ``values``: the vault's secrets. ``connect`` opens the loads' own connections to hosts. ``applications``: the
+        ones that customers visit. ``ca``: the CA's certificate file. ``run``: a short name for this drill; raises
+        ValueError unless it consists of letters, digits and ``-``. ``shop_only``: no SQL or cache clients.
+        ``ledgers_only``: no registers and no bank, whose rules allow no loss at all. ``changes_files``: add a client
+        of the shared folder.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run):
             raise ValueError(f"{run!r} cannot name a run: it becomes part of keys; use letters, digits and -")
         pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
         self._tunnels, self._clock = Tunnels(connect), clock
         sql = None if shop_only else sql_endpoints(design)
-        # Two sites have two caches that know nothing of each other.
+        # Two sites have two independent caches.
         cache = None if shop_only or len(design.spec.by_site) > 1 else cache_endpoints(design)
         timeout_s = pace.connect_timeout_s
-        to_sql = SqlConnector(sql, self._tunnels, ca, values[sql.secret], timeout_s) if sql else None
-        to_cache = CacheConnector(cache, self._tunnels, ca, values[cache.secret], timeout_s) if cache else None
-        self._doors = [door for each in applications for door in (each.door, *each.others)]
+        sql_connector = SqlConnector(sql, self._tunnels, ca, values[sql.secret], timeout_s) if sql else None
+        cache_connector = CacheConnector(cache, self._tunnels, ca, values[cache.secret], timeout_s) if cache else None
+        self._doors = [door for application in applications for door in (application.door, *application.others)]
         self.customers = {
-            each.name if len(applications) > 1 else "": CustomerLoad(
-                Doors((each.door, *each.others)), pace, run, clock, each.page
+            application.name if len(applications) > 1 else "": CustomerLoad(
+                Doors((application.door, *application.others)), pace, run, clock, application.page
             )
-            for each in applications
+            for application in applications
         }
-        self.ledger = Ledger(to_sql, pace, run, clock) if to_sql else None
-        self.registers = Registers(to_sql, pace, run, clock) if to_sql and not ledgers_only else None
-        self.bank = Bank(to_sql, pace, run, clock) if to_sql and not ledgers_only else None
-        self.cache = CacheLoad(to_cache, pace, run, clock) if to_cache else None
+        self.ledger = Ledger(sql_connector, pace, run, clock) if sql_connector else None
+        self.registers = Registers(sql_connector, pace, run, clock) if sql_connector and not ledgers_only else None
+        self.bank = Bank(sql_connector, pace, run, clock) if sql_connector and not ledgers_only else None
+        self.cache = CacheLoad(cache_connector, pace, run, clock) if cache_connector else None
         self.files = _file_load(design, self._tunnels, pace, clock) if changes_files else None
-        self._to_sql = to_sql
+        self._to_sql = sql_connector
         self.begun_s = self.ended_s = 0.0
 
     @property
     def all(self) -> tuple[Load, ...]:
-        """Every load there is."""
-        return tuple(each for _, each in self._named)
+        """All active loads."""
+        return tuple(load for _, load in self._named)
 
     @property
     def _named(self) -> tuple[tuple[str, Load], ...]:
-        """Every load with the application that it visits, "" for the only one and for loads that visit none."""
-        data: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache, self.files)
-        return (*self.customers.items(), *(("", each) for each in data if each is not None))
+        """Each load with the name of its application; "" if there is only one, or if the load visits none."""
+        data_loads: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache, self.files)
+        return (*self.customers.items(), *(("", load) for load in data_loads if load is not None))
 
     async def start(self) -> None:
-        """Make what the loads need, open all sessions, then begin all at once.
+        """Create the tables, open all sessions, then start all loads together.
 
-        Raises LoadError when the cluster is not fit for it.
+        Raises LoadError if the cluster is not ready for them.
         """
         if self._to_sql:
             await set_up(self._to_sql, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
         if self.cache:
             await self.cache.clear()
-        await asyncio.gather(*(each.fill() for each in self.all))
-        # What is loaded by now stays: to look through it again takes 50 ms, in which no client is heard.
+        await asyncio.gather(*(load.fill() for load in self.all))
+        # A full garbage collection of the existing objects would pause all clients for 50 ms.
         gc.freeze()
         self.begun_s = self._clock()
-        for each in self.all:
-            await each.start(self.begun_s)
+        for load in self.all:
+            await load.start(self.begun_s)
 
     async def stop(self) -> None:
-        """Begin nothing more, wait for those inside. Raises what went wrong in the clients themselves."""
+        """Stop issuing requests and wait for running ones. Re-raises unexpected exceptions of the clients."""
         self.ended_s = self._clock()
-        done = await asyncio.gather(*(each.stop() for each in self.all), return_exceptions=True)
-        for error in done:
+        results = await asyncio.gather(*(load.stop() for load in self.all), return_exceptions=True)
+        for error in results:
             if isinstance(error, BaseException):
                 raise error
 
     async def read_back(self) -> Mapping[str, str]:
-        """Read what is there in the end, on every member; return what could not be read, and why.
+        """Read the final data on every member; return the reason for each source that could not be read.
 
-        To be called when the cluster is healed. Replicas are given time to replay.
+        Call this after the cluster has recovered. Replicas are given time to replay.
         """
-        errors = await asyncio.gather(*(each.read_back() for each in self.all), return_exceptions=True)
+        errors = await asyncio.gather(*(load.read_back() for load in self.all), return_exceptions=True)
         missing: dict[str, str] = {}
-        for (application, each), error in zip(self._named, errors, strict=True):
-            missing |= {of_application(what, application): why for what, why in each.missing.items()}
+        for (application, load), error in zip(self._named, errors, strict=True):
+            missing |= {of_application(source, application): reason for source, reason in load.missing.items()}
             if isinstance(error, LoadError):
-                missing[type(each).__name__.lower()] = str(error)
+                missing[type(load).__name__.lower()] = str(error)
             elif isinstance(error, BaseException):
                 raise error
         return missing
 
     async def clear(self) -> None:
-        """Remove all that the loads made in the cluster. Raises LoadError."""
+        """Remove all data that the loads created in the cluster. Raises LoadError."""
         if self._to_sql:
             await tear_down(self._to_sql)
         if self.cache:
@@ -143,7 +143,7 @@ class Loads:
 
     async def close(self) -> None:
         """End all sessions and connections; safe to call again."""
-        await asyncio.gather(*(each.close() for each in self.all), return_exceptions=True)
+        await asyncio.gather(*(load.close() for load in self.all), return_exceptions=True)
         await asyncio.gather(self._tunnels.close(), *(door.close() for door in self._doors))
 
     @property
@@ -151,21 +151,21 @@ class Loads:
         """All requests that have ended, by the name of their path (``write order``, ``sql write``, …)."""
         return {
             of_application(path, application): history
-            for application, each in self._named
-            for path, history in each.histories.items()
+            for application, load in self._named
+            for path, history in load.histories.items()
         }
 
     @property
     def present(self) -> Mapping[str, frozenset[str] | None]:
-        """Path of writes → keys that were read back in the end; None: they could not be read."""
+        """The keys read back in the end, by write path; None if they could not be read."""
         return {
             of_application(path, application): keys
-            for application, each in self._named
-            for path, keys in each.present.items()
+            for application, load in self._named
+            for path, keys in load.present.items()
         }
 
     def numbers(self, first_fault_s: float | None) -> tuple[PathNumbers, ...]:
-        """Return every path in numbers, up to now or to the stop."""
+        """Return the statistics of every path, up to the stop, or up to now while the loads are running."""
         end_s = self.ended_s or self._clock()
         present = self.present
         return tuple(

@@ -1,4 +1,4 @@
-"""Registers: few keys that many sessions compare and set, so that two writers at once cannot both be right."""
+"""The register workload: many sessions compare-and-set a few keys, which exposes two concurrent leaders."""
 
 import time
 from functools import partial
@@ -38,7 +38,7 @@ async def _get(session: SqlSession, key: str) -> tuple[str, int]:
 async def _set(
     session: SqlSession, statement: LiteralString, key: str, value: str, expected: str, timeout_s: float
 ) -> int:
-    """Compare and set; return the new version, 0 when another value was found: versions begin at 1."""
+    """Compare and set. Return the new version (at least 1), or 0 if the register had another value."""
     rows = (await execute(session, statement, value, key, expected, timeout_s=timeout_s)).rows
     return int(rows[0][0]) if rows else 0
 
@@ -59,18 +59,18 @@ class Registers(SqlLoad):
 
     @property
     def history(self) -> RegisterHistory:
-        """What the clients saw."""
+        """The history that the clients recorded."""
         initial = dict.fromkeys(NAMES, INITIAL)
         return RegisterHistory(tuple(self._writes), tuple(self._reads), initial, self._final)
 
     async def start(self, begun_s: float) -> None:
-        """Begin; see `Load.start`. The sessions are open already, the tables are there."""
+        """See `Load.start`. The sessions and tables must exist already."""
         self._issuer.begin(self._pace.register_per_s, self._turn, begun_s)
 
     async def _turn(self, number: int, intended_s: float) -> None:
         if (slot := self.taken(number)) is None:
             return
-        # Not in step with the hosts' turns, or each host would have a register of its own.
+        # Rotate keys more slowly than hosts, or each host would always use the same register.
         key = NAMES[(number // len(self._hosts)) % len(NAMES)]
         if (value := await self._read(slot, key, intended_s)) is not None:
             slot.busy = True
@@ -78,11 +78,11 @@ class Registers(SqlLoad):
 
     async def _read(self, slot: Slot[SqlSession], key: str, intended_s: float) -> str | None:
         session, started_s = slot.session, self._clock()
-        done = read_only(await self._pool.use(slot, partial(_get, key=key)))
-        ended_s = self.ended(Kind.READ, READ, intended_s, started_s, done, key)
-        if done.value is None:
+        result = read_only(await self._pool.use(slot, partial(_get, key=key)))
+        ended_s = self.ended(Kind.READ, READ, intended_s, started_s, result, key)
+        if result.value is None:
             return None
-        value, version = done.value
+        value, version = result.value
         self._reads.append(RegisterRead(session, key, value, version, started_s, ended_s))
         return value
 
@@ -92,10 +92,10 @@ class Registers(SqlLoad):
         value = f"{session}:{slot.asked}"
         statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.give_up_s
         work = partial(_set, statement=statement, key=key, value=value, expected=expected, timeout_s=timeout_s)
-        done = settled(await self._pool.use(slot, work))
-        ended_s = self.ended(Kind.WRITE, SET, started_s, started_s, done, key)
+        result = settled(await self._pool.use(slot, work))
+        ended_s = self.ended(Kind.WRITE, SET, started_s, started_s, result, key)
         self._writes.append(
-            RegisterWrite(session, key, value, expected, done.value, started_s, ended_s, done.outcome)
+            RegisterWrite(session, key, value, expected, result.value, started_s, ended_s, result.outcome)
         )
 
     async def read_back(self) -> None:
@@ -103,8 +103,8 @@ class Registers(SqlLoad):
         self._final = await at_leader(self._connector, _all, FINAL_READ_TIMEOUT_S)
 
 
-def settled(done: Result[int]) -> Result[int]:
-    """Return how a compare-and-set ended: one that found another value has failed."""
-    if done.outcome is Outcome.OK and not done.value:
+def settled(result: Result[int]) -> Result[int]:
+    """Return the result of a compare-and-set, as a failure if it did not find the expected value."""
+    if result.outcome is Outcome.OK and not result.value:
         return Result(Outcome.FAIL, reason="another value was there")
-    return done
+    return result

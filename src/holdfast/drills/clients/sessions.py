@@ -1,4 +1,4 @@
-"""Sessions of clients: on which host each began, which are free, and what becomes of one whose request failed."""
+"""Session pools of clients: which host each session starts from, which are free, and what follows a failure."""
 
 import asyncio
 import time
@@ -17,13 +17,13 @@ from holdfast.wire.base import NotSentError, WireError
 
 
 class Connection(Protocol):
-    """What a session speaks through."""
+    """The connection behind a session."""
 
     def hang_up(self) -> None:
-        """Break it at once."""
+        """Abort the connection immediately."""
 
     async def close(self) -> None:
-        """End it."""
+        """Close the connection."""
 
 
 L = TypeVar("L", bound=Connection)
@@ -37,10 +37,10 @@ async def from_any_host(
     opener: Callable[[str], Awaitable[L]],
     work: Callable[[L], Awaitable[T]],
     timeout_s: float,
-    what: str,
+    service_name: str,
 ) -> T:
-    """Do something in a session from whichever host can open one; try again for a while. Raises LoadError."""
-    end_s = time.monotonic() + timeout_s
+    """Run ``work`` in a session from any host, retrying for ``timeout_s``. Raises LoadError."""
+    deadline_s = time.monotonic() + timeout_s
     while True:
         reason = ""
         for host in hosts:
@@ -52,16 +52,16 @@ async def from_any_host(
                     await session.close()
             except (*REQUEST_ERRORS, WireError) as error:
                 reason = f"{host}: {error}"
-        if time.monotonic() > end_s:
-            raise LoadError(f"{what} could not be asked within {timeout_s:g} s: {reason}")
+        if time.monotonic() > deadline_s:
+            raise LoadError(f"{service_name} could not be asked within {timeout_s:g} s: {reason}")
         await asyncio.sleep(PAUSE_S)
 
 
 class LoginQueue:
-    """Logins by the same way, one after the other: after an outage all loads come back at once.
+    """Serializes logins on the same route, because after an outage all loads reconnect at once.
 
-    A login costs both sides some 10 ms of processor time, which are missing to the cluster that is looked at. Whoever
-    takes longer than ``turn_s`` seconds goes on, and the next begins: it may be a server that does not answer.
+    A login costs both sides about 10 ms of processor time, which is taken from the cluster under test. After
+    ``turn_s`` seconds the next login starts anyway, since the server may not be answering.
     """
 
     def __init__(self, turn_s: float = TURN_S) -> None:
@@ -69,22 +69,22 @@ class LoginQueue:
         self._tunnels: defaultdict[Hashable, asyncio.Semaphore] = defaultdict(partial(asyncio.Semaphore, 1))
 
     @asynccontextmanager
-    async def one(self, way: Hashable) -> AsyncIterator[None]:
-        """Wait for a turn on a way and hold it for the block, or for ``turn_s`` of it."""
-        turn, loop = self._tunnels[way], asyncio.get_running_loop()
-        await turn.acquire()
-        over = loop.call_later(self._turn_s, turn.release)
+    async def one(self, route: Hashable) -> AsyncIterator[None]:
+        """Wait for the route's turn and hold it during the block, but at most for ``turn_s``."""
+        semaphore, loop = self._tunnels[route], asyncio.get_running_loop()
+        await semaphore.acquire()
+        release_timer = loop.call_later(self._turn_s, semaphore.release)
         try:
             yield
         finally:
-            if loop.time() < over.when():
-                over.cancel()
-                turn.release()
+            if loop.time() < release_timer.when():
+                release_timer.cancel()
+                semaphore.release()
 
 
 @dataclass(slots=True, eq=False)
 class Slot(Generic[L]):
-    """A place for one session after another. ``session``: the name of the present one; ``asked``: its requests."""
+    """A pool slot, used by successive sessions. ``session`` names the current one; ``asked`` counts its writes."""
 
     host: str
     session: str
@@ -104,26 +104,31 @@ class Result(Generic[T]):
 
 
 class SessionPool(Generic[L]):
-    """The sessions of one load: some on every host from the beginning, more while those are busy, up to a limit.
+    """The sessions of one load: ``per_host`` on every host at first, and up to ``max_per_host`` while they are busy.
 
-    ``opener(host)`` opens a connection; it raises NotSentError or WireError. ``refused`` counts what the limits
-    refused: no more than ``most`` sessions on a host, and no more than ``each`` that are being opened. (A login costs
-    far more than an insert. If every request that finds no session began one, those who come back after an outage
-    would keep each other from ever coming in, and the clients would measure nothing but themselves.)
+    ``opener(host)`` opens a connection or raises NotSentError or WireError. At most ``per_host`` logins run at once
+    on a host. ``refused`` counts the requests that these limits rejected. A login costs far more than an insert: if
+    every request without a session started one, the logins after an outage would starve each other, and the drill
+    would measure only its own clients.
     """
 
     def __init__(
-        self, hosts: tuple[str, ...], opener: Callable[[str], Awaitable[L]], each: int, most: int, timeout_s: float
+        self,
+        hosts: tuple[str, ...],
+        opener: Callable[[str], Awaitable[L]],
+        per_host: int,
+        max_per_host: int,
+        timeout_s: float,
     ) -> None:
         self._opener = opener
-        self._each = each
-        self._most = most
+        self._each = per_host
+        self._most = max_per_host
         self._timeout_s = timeout_s
         self._made = 0
         self.hosts = hosts
         self.slots: list[Slot[L]] = []
         self.refused = 0
-        for _ in range(each):
+        for _ in range(per_host):
             for host in hosts:
                 self._add(host)
 
@@ -137,35 +142,35 @@ class SessionPool(Generic[L]):
         return f"{host}.{self._made}"
 
     async def fill(self) -> None:
-        """Open the connection of every slot. What cannot be opened now is tried again when its turn comes."""
+        """Open the connection of every slot. A connection that fails is retried when its slot is used."""
         await asyncio.gather(*(self._open(slot) for slot in self.slots), return_exceptions=True)
 
     def take(self, host: str) -> Slot[L] | None:
-        """Return a free slot of a host, the one that rested longest, or a new one; None when there may be no more."""
-        own = [slot for slot in self.slots if slot.host == host]
-        free = [slot for slot in own if not slot.busy]
+        """Return the host's least recently used free slot, or a new one; None if a limit is reached."""
+        host_slots = [slot for slot in self.slots if slot.host == host]
+        free = [slot for slot in host_slots if not slot.busy]
         slot = next((slot for slot in free if slot.connection), None)
-        if slot is None and sum(slot.opening for slot in own) < self._each:
-            slot = free[0] if free else self._add(host) if len(own) < self._most else None
+        if slot is None and sum(slot.opening for slot in host_slots) < self._each:
+            slot = free[0] if free else self._add(host) if len(host_slots) < self._most else None
         if slot is None:
             self.refused += 1
             return None
         slot.busy = True
-        # To the end of the queue, so that all have their turn.
+        # Move the slot to the end, so that slots are used in rotation.
         self.slots.remove(slot)
         self.slots.append(slot)
         return slot
 
     async def use(self, slot: Slot[L], work: Callable[[L], Awaitable[T]]) -> Result[T]:
-        """Do one request in a taken slot and leave it.
+        """Run one request in a taken slot, then release the slot.
 
-        A session whose request is indeterminate ends: the next one in this slot has another name.
+        An indeterminate request ends its session: the slot continues under a new session name.
         """
         try:
             connection = slot.connection or await self._open(slot)
-            done = Result(Outcome.OK, await work(connection))
+            result = Result(Outcome.OK, await work(connection))
         except REQUEST_ERRORS as error:
-            done = Result(outcome_of(error), reason=str(error))
+            result = Result(outcome_of(error), reason=str(error))
             if not isinstance(error, DoubtError):
                 await self._drop(slot)
         except asyncio.CancelledError:
@@ -173,9 +178,9 @@ class SessionPool(Generic[L]):
             raise
         finally:
             slot.busy = False
-        if done.outcome is Outcome.INDETERMINATE:
+        if result.outcome is Outcome.INDETERMINATE:
             slot.session, slot.asked = self._name(slot.host), 0
-        return done
+        return result
 
     async def _open(self, slot: Slot[L]) -> L:
         slot.opening = True
@@ -197,7 +202,7 @@ class SessionPool(Generic[L]):
             await connection.close()
 
     def hang_up(self) -> None:
-        """Break the connections of all that are busy."""
+        """Abort the connections of all busy slots."""
         for slot in self.slots:
             if slot.busy and slot.connection:
                 slot.connection.hang_up()
@@ -210,7 +215,7 @@ class SessionPool(Generic[L]):
 
 @dataclass(frozen=True, slots=True)
 class Connector:
-    """How sessions are opened. The password comes from the vault and goes nowhere but to the server."""
+    """The settings for opening sessions. The password comes from the vault and is only sent to the server."""
 
     endpoints: Endpoints
     tunnels: Tunnels
@@ -221,29 +226,34 @@ class Connector:
 
 
 class SessionLoad(Load, Generic[L]):
-    """Clients in sessions from the hosts of applications; each request takes one."""
+    """A load whose requests each use a pooled session from one of the applications' hosts."""
 
     def __init__(
-        self, hosts: tuple[str, ...], opener: Callable[[str], Awaitable[L]], each: int, pace: LoadPace, clock: Clock
+        self,
+        hosts: tuple[str, ...],
+        opener: Callable[[str], Awaitable[L]],
+        per_host: int,
+        pace: LoadPace,
+        clock: Clock,
     ) -> None:
         super().__init__(pace, clock)
         self._hosts = hosts
         self._pools: list[SessionPool[L]] = []
-        self._pool = self._made(opener, each, pace.sessions_max)
+        self._pool = self._made(opener, per_host, pace.sessions_max)
 
-    def _made(self, opener: Callable[[str], Awaitable[L]], each: int, most: int) -> SessionPool[L]:
-        """Return another pool of sessions of this load."""
-        pool = SessionPool(self._hosts, opener, each, most, self._pace.connect_timeout_s)
+    def _made(self, opener: Callable[[str], Awaitable[L]], per_host: int, max_per_host: int) -> SessionPool[L]:
+        """Create and register another session pool for this load."""
+        pool = SessionPool(self._hosts, opener, per_host, max_per_host, self._pace.connect_timeout_s)
         self._pools.append(pool)
         return pool
 
     @property
     def refused(self) -> int:
         """See `Load.refused`."""
-        return sum(each.refused for each in self._pools)
+        return sum(pool.refused for pool in self._pools)
 
     def taken(self, number: int, pool: SessionPool[L] | None = None) -> Slot[L] | None:
-        """Return a free slot; the hosts take turns."""
+        """Take a free slot for request ``number``, rotating through the hosts; None if none is available."""
         return (pool or self._pool).take(self._hosts[number % len(self._hosts)])
 
     def ended(
@@ -252,13 +262,13 @@ class SessionLoad(Load, Generic[L]):
         path: str,
         intended_s: float,
         started_s: float,
-        done: Result[T],
+        result: Result[T],
         key: str = "",
         host: str = "",
         session: str = "",
         timeline: int | None = None,
     ) -> float:
-        """Write a request down that ends now; return when."""
+        """Record a request that ends now, and return its end time."""
         ended_s = self._clock()
         self.note(
             Request(
@@ -267,10 +277,10 @@ class SessionLoad(Load, Generic[L]):
                 intended_s,
                 started_s,
                 ended_s,
-                done.outcome,
+                result.outcome,
                 key=key,
                 host=host,
-                reason=done.reason,
+                reason=result.reason,
                 session=session,
                 timeline=timeline,
             )
@@ -279,14 +289,14 @@ class SessionLoad(Load, Generic[L]):
 
     async def fill(self) -> None:
         """Open all sessions."""
-        await asyncio.gather(*(each.fill() for each in self._pools))
+        await asyncio.gather(*(pool.fill() for pool in self._pools))
 
     def hang_up(self) -> None:
-        """Break the lines of those who are still inside."""
-        for each in self._pools:
-            each.hang_up()
+        """Abort the connections of running requests."""
+        for pool in self._pools:
+            pool.hang_up()
 
     async def close(self) -> None:
         """End all sessions."""
         await super().close()
-        await asyncio.gather(*(each.close() for each in self._pools))
+        await asyncio.gather(*(pool.close() for pool in self._pools))

@@ -1,4 +1,4 @@
-"""The sample shop as its customers know it: what they ask, and what an answer means."""
+"""A client of the sample shop: its requests, and the classification of the responses."""
 
 import asyncio
 import time
@@ -19,7 +19,7 @@ Orders = tuple[tuple[str, int], ...]
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One try of a request, judged; ``sent``: whether it may have reached the shop at all."""
+    """The result of one try of a request. ``sent`` is whether it may have reached the shop."""
 
     outcome: Outcome
     host: str = ""
@@ -29,12 +29,12 @@ class Attempt:
 
     @property
     def repeatable(self) -> bool:
-        """Whether a customer tries again: in doubt, or never sent; not when the shop refused (4xx)."""
+        """Whether a customer retries: if the try is indeterminate or was never sent, but not after a 4xx."""
         return self.outcome is Outcome.INDETERMINATE or not self.sent
 
 
 async def read(door: Door, path: str, timeout_s: float, *, known: bool = True) -> Attempt:
-    """Read a page; ``known``: of the shop, not of an application of which we know nothing."""
+    """Read a page. Pass ``known=False`` for an application other than the shop, whose content is unknown."""
     try:
         answer = await door.ask("GET", path, timeout_s=timeout_s)
         return judge_read(path, answer) if known else judge_visit(answer)
@@ -43,7 +43,7 @@ async def read(door: Door, path: str, timeout_s: float, *, known: bool = True) -
 
 
 async def visit(door: Door, path: str, timeout_s: float) -> Attempt:
-    """Read a page of any application as somebody who wants that page, and nothing else in its place."""
+    """Read a page of any application. Only the page itself counts as success, not a redirect or an error."""
     try:
         return judge_page(path, await door.ask("GET", path, timeout_s=timeout_s))
     except (NotSentError, UnansweredError) as error:
@@ -51,7 +51,7 @@ async def visit(door: Door, path: str, timeout_s: float) -> Attempt:
 
 
 async def order(door: Door, key: str, timeout_s: float, product: int = 1) -> Attempt:
-    """Place an order for one piece under a key; with the same key it is the same order."""
+    """Order one unit of a product. ``key`` is the idempotency key: repeating it repeats the same order."""
     headers, data = {"Idempotency-Key": key}, {"items": [{"product_id": product, "quantity": 1}]}
     try:
         return judge_order(await door.ask("POST", ORDERS, timeout_s=timeout_s, data=data, headers=headers))
@@ -62,23 +62,23 @@ async def order(door: Door, key: str, timeout_s: float, product: int = 1) -> Att
 
 
 def judge_read(path: str, answer: Answer) -> Attempt:
-    """Judge a reader's answer: a success shows goods, not only a status."""
+    """Classify the response to a read of the shop. Success requires content, not only status 200."""
     host = answer.headers.get("x-served-by", "")
     if answer.status != 200:
         return Attempt(Outcome.FAIL, host, reason=f"HTTP {answer.status}")
-    shown = bool(object_in(answer.body).get("products")) if path.startswith("/api/") else bool(answer.body)
-    return Attempt(Outcome.OK if shown else Outcome.FAIL, host, reason="" if shown else "an empty answer")
+    has_content = bool(object_in(answer.body).get("products")) if path.startswith("/api/") else bool(answer.body)
+    return Attempt(Outcome.OK if has_content else Outcome.FAIL, host, reason="" if has_content else "an empty answer")
 
 
 def judge_visit(answer: Answer) -> Attempt:
-    """Judge what an unknown application answers: a login or a refusal is its own answer, 5xx that nobody is there."""
+    """Classify an unknown application's response. Only 5xx is a failure; a login page or refusal is an answer."""
     served = answer.status < 500
     reason = "" if served else f"HTTP {answer.status}"
     return Attempt(Outcome.OK if served else Outcome.FAIL, answer.headers.get("x-served-by", ""), reason=reason)
 
 
 def judge_page(path: str, answer: Answer) -> Attempt:
-    """Judge an answer by whether the page came: errors and refusals are made faster than any page."""
+    """Classify a response as a success only if it is 2xx: errors and refusals are faster than any real page."""
     host = answer.headers.get("x-served-by", "")
     if 200 <= answer.status < 300:
         return Attempt(Outcome.OK, host)
@@ -88,7 +88,7 @@ def judge_page(path: str, answer: Answer) -> Attempt:
 
 
 def judge_order(answer: Answer) -> Attempt:
-    """Judge the answer to an order. Only 4xx says for certain that nothing was ordered."""
+    """Classify the response to an order. Only 4xx proves that nothing was ordered."""
     host = answer.headers.get("x-served-by", "")
     number = object_in(answer.body).get("id")
     if answer.status in (200, 201) and isinstance(number, int) and number > 0:
@@ -100,15 +100,15 @@ def judge_order(answer: Answer) -> Attempt:
 async def all_orders(door: Door, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
     """Return key and number of every order after number ``begin``, page by page. Raises LoadError.
 
-    To be called when all writers have stopped: orders may commit in another order than their numbers.
+    Call this only after all writers have stopped, because orders may commit out of numerical order.
     """
-    found: list[tuple[str, int]] = []
+    orders: list[tuple[str, int]] = []
     deadline_s = time.monotonic() + timeout_s
     while True:
-        after = found[-1][1] if found else begin
+        after = orders[-1][1] if orders else begin
         page, reason = await orders_page(door, after)
         if page == []:
-            return tuple(found)
+            return tuple(orders)
         if page is None:
             if time.monotonic() > deadline_s:
                 raise LoadError(f"orders after {after} could not be read within {timeout_s:g} s: {reason}")
@@ -116,15 +116,15 @@ async def all_orders(door: Door, timeout_s: float = 60.0, pause_s: float = 0.5, 
             continue
         if any(later <= earlier for earlier, later in pairwise([after, *(number for _, number in page)])):
             raise LoadError(f"the shop lists orders after {after} that are not in the order of their numbers")
-        found += page
+        orders += page
 
 
 async def orders_page(door: Door, after: int, limit: int = PAGE) -> tuple[list[tuple[str, int]] | None, str]:
-    """Return key and number of the orders after a number, at most ``limit``; or None and why there is no answer."""
+    """Return up to ``limit`` (key, number) pairs of orders after ``after``, and ""; or None and the reason."""
     try:
         answer = await door.ask("GET", f"{ORDERS}?after={after}&limit={limit}", timeout_s=10.0)
         orders = object_in(answer.body)["orders"]
-        return [(str(each["idempotency_key"]), int(each["id"])) for each in orders], ""
+        return [(str(entry["idempotency_key"]), int(entry["id"])) for entry in orders], ""
     except (NotSentError, UnansweredError) as error:
         return None, str(error)
     except (KeyError, TypeError, ValueError):

@@ -1,7 +1,7 @@
-"""SQL from the hosts of applications: sessions through their own routes, and what every load on them shares.
+"""The basis of all SQL loads: sessions from the applications' hosts, through those hosts' local routes.
 
-The clients run here and reach those routes through SSH. So they share one clock, servers need nothing installed, and
-a host that is cut off from the others still has clients.
+The clients run on this computer and reach the routes through SSH. So they share one clock, servers need nothing
+installed, and a host that is partitioned from the others still has clients.
 """
 
 import asyncio
@@ -23,13 +23,13 @@ from holdfast.wire.sql import Rows, SqlAddress, SqlSession
 T = TypeVar("T")
 SETUP_TIMEOUT_S = 30.0
 READ_TIMEOUT_S = 10.0
-# A member that is not the leader must first have replayed what the leader had written when the writers had gone.
+# Includes the time for a replica to replay everything that the leader had written when the writers stopped.
 FINAL_READ_TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class SqlConnector(Connector):
-    """Opens sessions on the database, and knows how to speak to it."""
+    """Opens sessions on the database, and provides its SQL dialect."""
 
     endpoints: SqlEndpoints
 
@@ -51,16 +51,16 @@ class SqlConnector(Connector):
         return await self._open(server.host, server.port, server.address)
 
     async def _open(self, host: str, port: int, address: str = "127.0.0.1") -> SqlSession:
-        here = await self.tunnels.port(host, port, address)
+        local_port = await self.tunnels.port(host, port, address)
         endpoints = self.endpoints
         settings = self.dialect.settings
-        to = SqlAddress(here, endpoints.database, endpoints.user, self.password, self.ca, settings)
-        async with self.turns.one(here):
-            return await OPENERS[self.dialect.driver](to, self.timeout_s)
+        sql_address = SqlAddress(local_port, endpoints.database, endpoints.user, self.password, self.ca, settings)
+        async with self.turns.one(local_port):
+            return await OPENERS[self.dialect.driver](sql_address, self.timeout_s)
 
 
 async def execute(session: SqlSession, statement: LiteralString, *values: Any, timeout_s: float) -> Rows:
-    """Run a statement that acknowledges something; a warning is a doubt. Raises what `SqlSession.ask` does."""
+    """Run a statement that writes. Raises `DoubtError` on a warning, and the errors of `SqlSession.ask`."""
     answer = await session.ask(statement, values, timeout_s=timeout_s)
     if answer.warnings:
         raise DoubtError(answer.warnings[0])
@@ -68,17 +68,21 @@ async def execute(session: SqlSession, statement: LiteralString, *values: Any, t
 
 
 async def at_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaitable[T]], timeout_s: float) -> T:
-    """Do something on the leader, from whichever host can; try again for a while. Raises LoadError."""
+    """Run ``work`` on the leader from any host, retrying for ``timeout_s``. Raises LoadError."""
     return await from_any_host(
         connector.endpoints.clients, connector.leader, work, timeout_s, "the database's leader"
     )
 
 
 async def set_up(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
-    """Make the tables of the loads again; what an earlier drill left goes. Raises LoadError."""
+    """Create the tables of the loads, after dropping those of an earlier drill. Raises LoadError."""
     dialect = connector.dialect
-    words = (*dialect.drop, *dialect.create, *(each.replace("{row_key}", dialect.row_key) for each in statements))
-    await at_leader(connector, partial(_run_all, statements=words), SETUP_TIMEOUT_S)
+    script = (
+        *dialect.drop,
+        *dialect.create,
+        *(statement.replace("{row_key}", dialect.row_key) for statement in statements),
+    )
+    await at_leader(connector, partial(_run_all, statements=script), SETUP_TIMEOUT_S)
 
 
 async def tear_down(connector: SqlConnector) -> None:
@@ -87,8 +91,8 @@ async def tear_down(connector: SqlConnector) -> None:
 
 
 async def _run_all(session: SqlSession, statements: tuple[LiteralString, ...]) -> None:
-    for each in statements:
-        await execute(session, each, timeout_s=READ_TIMEOUT_S)
+    for statement in statements:
+        await execute(session, statement, timeout_s=READ_TIMEOUT_S)
 
 
 async def _position(session: SqlSession, statement: LiteralString) -> str:
@@ -98,18 +102,26 @@ async def _position(session: SqlSession, statement: LiteralString) -> str:
 async def from_every_member(
     connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], timeout_s: float = FINAL_READ_TIMEOUT_S
 ) -> tuple[dict[str, T], dict[str, str]]:
-    """Read from every member directly, once each has replayed all that the leader has now.
+    """Read from every member directly, once it has replayed up to the leader's current position.
 
-    Returns the answers by member, and for those that gave none in time the reason.
+    Returns the answers by member, and the reasons for the members that did not answer in time.
     """
     try:
         position = await at_leader(connector, partial(_position, statement=connector.dialect.position), timeout_s)
     except LoadError as error:
-        return {}, {each.member: str(error) for each in connector.endpoints.servers}
+        return {}, {server.member: str(error) for server in connector.endpoints.servers}
     servers = connector.endpoints.servers
-    found = await asyncio.gather(*(_from_member(connector, each, position, read, timeout_s) for each in servers))
-    answers = {each.member: done.value for each, done in zip(servers, found, strict=True) if done.value is not None}
-    missing = {each.member: done.reason for each, done in zip(servers, found, strict=True) if done.value is None}
+    results = await asyncio.gather(
+        *(_from_member(connector, server, position, read, timeout_s) for server in servers)
+    )
+    answers = {
+        server.member: result.value
+        for server, result in zip(servers, results, strict=True)
+        if result.value is not None
+    }
+    missing = {
+        server.member: result.reason for server, result in zip(servers, results, strict=True) if result.value is None
+    }
     return answers, missing
 
 
@@ -120,26 +132,26 @@ async def _from_member(
     read: Callable[[SqlSession], Awaitable[T]],
     timeout_s: float,
 ) -> Result[T]:
-    end_s = time.monotonic() + timeout_s
+    deadline_s = time.monotonic() + timeout_s
     while True:
         try:
             session = await asyncio.wait_for(connector.member(server), connector.timeout_s)
             try:
-                there = await session.ask(connector.dialect.replayed, (position,), timeout_s=READ_TIMEOUT_S)
-                if there.rows[0][0]:
+                replayed = await session.ask(connector.dialect.replayed, (position,), timeout_s=READ_TIMEOUT_S)
+                if replayed.rows[0][0]:
                     return Result(Outcome.OK, await read(session))
                 reason = f"it has not replayed {position} yet"
             finally:
                 await session.close()
         except (*REQUEST_ERRORS, WireError, TimeoutError) as error:
             reason = str(error) or type(error).__name__
-        if time.monotonic() > end_s:
+        if time.monotonic() > deadline_s:
             return Result(Outcome.FAIL, reason=f"not read within {timeout_s:g} s: {reason}")
         await asyncio.sleep(PAUSE_S)
 
 
 class SqlLoad(SessionLoad[SqlSession]):
-    """What loads on SQL have in common. Not a load by itself."""
+    """The abstract base class of SQL loads."""
 
     def __init__(
         self,
@@ -154,6 +166,6 @@ class SqlLoad(SessionLoad[SqlSession]):
         self._run = run
 
 
-def read_only(done: Result[T]) -> Result[T]:
-    """Return how a read ended: one without an answer has failed, for it never had an effect."""
-    return done if done.outcome is Outcome.OK else Result(Outcome.FAIL, reason=done.reason)
+def read_only(result: Result[T]) -> Result[T]:
+    """Return the result of a read. An unanswered read counts as failed, since reads have no effect."""
+    return result if result.outcome is Outcome.OK else Result(Outcome.FAIL, reason=result.reason)

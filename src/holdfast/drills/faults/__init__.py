@@ -1,1 +1,1 @@
-"""Faults that every design has, where they are injected and how, and the drills that are made of them."""
+"""Engine-independent faults, their targets and injection, and the scenarios built from them."""

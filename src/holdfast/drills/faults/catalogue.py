@@ -1,4 +1,4 @@
-"""The catalogue: every fault of a design, and the drills that play the first set of known disasters with them."""
+"""The catalogue: every fault of a design, and the drills that use them to simulate known disasters."""
 
 import re
 from collections.abc import Mapping
@@ -23,44 +23,44 @@ _NO_CLOCK = "the machines share one clock, and a server's own cannot be turned b
 
 def faults_of(design: Design) -> tuple[Fault, ...]:
     """Return every fault of a design, sorted by name. Raises ValueError when two have the same name."""
-    own = (
+    engine_faults = (
         _called(fault, component.name, name, design)
         for name, component in design.components.items()
         for fault in component.drills.faults(tuple(design.contexts[member] for member in design.of(name)))
     )
-    found = tuple(sorted((*generic_faults(design), *own), key=lambda fault: fault.name))
-    names = [fault.name for fault in found]
-    if double := sorted({name for name in names if names.count(name) > 1}):
-        raise ValueError(f"two faults have the name {double[0]}")
-    return found
+    faults = tuple(sorted((*generic_faults(design), *engine_faults), key=lambda fault: fault.name))
+    names = [fault.name for fault in faults]
+    if duplicates := sorted({name for name in names if names.count(name) > 1}):
+        raise ValueError(f"two faults have the name {duplicates[0]}")
+    return faults
 
 
 def _called(fault: Fault, component: str, name: str, design: Design) -> Fault:
-    """Return an engine's own fault, named like its members: ``news-memory`` of a layer news."""
+    """Adapt an engine's own fault to its layer's name and members: ``news-memory`` for a layer called news."""
     return replace(
         fault,
         name=re.sub(f"^{component}-", f"{name}-", fault.name),
         target=meant_for(fault.target, design, name),
-        # The drills of the catalogue are for the first one: its clients are there.
+        # Catalogue drills target only the default layer of a kind, since the clients use that layer.
         codes=() if is_further(design, name) else fault.codes,
     )
 
 
 def scenarios(design: Design) -> tuple[Scenario, ...]:
-    """Return the drills that a design allows, sorted by name: those below, and those of single faults.
+    """Return the drills that a design supports, sorted by name: the predefined ones, and those of single faults.
 
     A drill whose faults need a layer that the design does not have is left out.
     """
     faults = {fault.name: fault for fault in faults_of(design)}
-    planned = tuple(made for plan in SCENARIOS if (made := _bound(plan, design, faults)))
+    planned = tuple(scenario for plan in SCENARIOS if (scenario := _bound(plan, design, faults)))
     covered = {code for plan in SCENARIOS for code in plan.codes}
-    wanted = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered)
-    single = (_alone(fault) for fault in wanted if possible(fault.target, design))
+    standalone = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered)
+    single = (_alone(fault) for fault in standalone if possible(fault.target, design))
     return tuple(sorted((*planned, *single), key=lambda scenario: scenario.name))
 
 
 def _bound(plan: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
-    """Return a plan with the names of this design's faults in it, None when it has not all of them."""
+    """Resolve a scenario's faults and targets for a design; return None if the design lacks something it needs."""
     if plan.both_sites and not design.spec.sites:
         return None
     bound = []
@@ -74,7 +74,7 @@ def _bound(plan: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scena
 
 
 def _named(reference: str, design: Design, faults: Mapping[str, Fault]) -> str:
-    """Return the fault that a plan means: ``sql:kill`` (to who offers that kind), ``#A1`` (by code), or a name."""
+    """Resolve a reference to a fault: ``sql:kill`` (kind and action), ``#A1`` (code), or a plain name."""
     if reference.startswith("#"):
         return next((name for name, fault in faults.items() if reference[1:] in fault.codes), "")
     kind, colon, action = reference.partition(":")
@@ -85,14 +85,16 @@ def _named(reference: str, design: Design, faults: Mapping[str, Fault]) -> str:
 
 
 def _engine(design: Design, kind: str) -> str:
-    found = (member.component for member in offering(design, kind))
-    return next((each for each in found if not is_further(design, each)), "")
+    components = (member.component for member in offering(design, kind))
+    return next((component for component in components if not is_further(design, component)), "")
 
 
 def _vip_keeper(design: Design) -> str:
-    """Return the component that watches the entry on its own host: the one that moves the floating address."""
-    found = (each for each in design.bindings if each.offer.kind == "entry" and each.need.scope == "here")
-    return next((each.client.component for each in found), "")
+    """Return the component that moves the floating address: the one that needs the entry on its own host."""
+    bindings = (
+        binding for binding in design.bindings if binding.offer.kind == "entry" and binding.need.scope == "here"
+    )
+    return next((binding.client.component for binding in bindings), "")
 
 
 def _alone(fault: Fault) -> Scenario:
@@ -101,25 +103,25 @@ def _alone(fault: Fault) -> Scenario:
     return Scenario(fault.name, title, (planned,), fault.codes, fault.promise, fast=fault.fast)
 
 
-def spoken(word: str) -> str:
-    """Return a word for hosts as it stands in a sentence."""
-    return " and ".join(map(_spoken, word.split("+")))
+def spoken(target: str) -> str:
+    """Format a target for use in a sentence."""
+    return " and ".join(map(_spoken, target.split("+")))
 
 
-def _spoken(word: str) -> str:
-    component, _, plain = word.rpartition(":")
-    if plain == "everyone":
+def _spoken(target: str) -> str:
+    component, _, role = target.rpartition(":")
+    if role == "everyone":
         return "all hosts"
-    return f"the {plain.replace('_', ' ')}" + (f" of {component}" if component else "")
+    return f"the {role.replace('_', ' ')}" + (f" of {component}" if component else "")
 
 
 def unsupported(design: Design) -> tuple[Unsupported, ...]:
-    """Return the known disasters that no drill of a design plays, with the reason."""
-    played = {code for scenario in scenarios(design) for code in scenario.codes}
-    return tuple(each for each in _UNSUPPORTED if not played.intersection(each.codes))
+    """Return the known disasters that no drill of a design simulates, each with the reason."""
+    covered = {code for scenario in scenarios(design) for code in scenario.codes}
+    return tuple(disaster for disaster in _UNSUPPORTED if not covered.intersection(disaster.codes))
 
 
-# Known disasters that not every design can be put through: code, what happens, why not.
+# Known disasters that some designs have no drill for: code, description, reason.
 _UNSUPPORTED = tuple(
     Unsupported(code, title, (code,), reason)
     for code, title, reason in (

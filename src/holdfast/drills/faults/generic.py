@@ -1,4 +1,4 @@
-"""Faults that come free for every member and machine, whatever its engine: they follow from the design alone."""
+"""Faults that are derived from the design alone, for every member and machine regardless of its engine."""
 
 from collections.abc import Callable, Iterable
 
@@ -11,7 +11,7 @@ from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
-# Whom a member's fault is aimed at: the host that leads it, by the kind that it offers or needs on its own host.
+# The default target of a member's faults, by the kind that the member offers, or needs on its own host.
 _WORD_OF_KIND = {
     "sql": "leader",
     "dcs": "dcs_leader",
@@ -35,25 +35,25 @@ def _member_faults(design: Design) -> Iterable[Fault]:
     for name in design.components:
         units = _units(design, name)
         for unit, hosts in units.items():
-            short, word = _short(name, unit, units), _word(design, name)
-            yield from (_unit_fault(short, action, unit, hosts, word) for action in _ACTIONS)
+            prefix, target = _short(name, unit, units), _word(design, name)
+            yield from (_unit_fault(prefix, action, unit, hosts, target) for action in _ACTIONS)
 
 
 def member_fault(design: Design, component: str, action: str) -> str:
     """Return the name of the fault that does an action (``kill``, ``hang``, …) to the main unit of a component."""
-    first = next(iter(units := _units(design, component)), "")
-    return f"{_short(component, first, units)}-{action}"
+    main_unit = next(iter(units := _units(design, component)), "")
+    return f"{_short(component, main_unit, units)}-{action}"
 
 
 def _units(design: Design, component: str) -> dict[str, frozenset[str]]:
     """Return the units of a component that have processes, and the hosts of each."""
-    found: dict[str, frozenset[str]] = {}
-    # The member with the most parts first: others may be there to vote only, and the main unit is the first.
-    for member in sorted(design.of(component), key=lambda each: -len(design.parts[each])):
+    hosts_by_unit: dict[str, frozenset[str]] = {}
+    # Start with the member that has the most parts, so the main unit comes first; other members may only vote.
+    for member in sorted(design.of(component), key=lambda candidate: -len(design.parts[candidate])):
         for part in design.parts[member]:
             if isinstance(part, Unit) and part.running and _has_processes(design, member, part.name):
-                found[part.name] = found.get(part.name, frozenset()) | {member.host}
-    return found
+                hosts_by_unit[part.name] = hosts_by_unit.get(part.name, frozenset()) | {member.host}
+    return hosts_by_unit
 
 
 def _has_processes(design: Design, member: Member, unit: str) -> bool:
@@ -66,24 +66,30 @@ def _has_processes(design: Design, member: Member, unit: str) -> bool:
 
 def _short(component: str, unit: str, units: Iterable[str]) -> str:
     stem = unit.removesuffix(".service")
-    # Services that come with a second site, or a second host, rename no fault.
-    main = [each for each in units if not each.endswith(("-site.service", "-guard.service"))]
-    if main in ([unit], []) or stem == component:
+    # Units that a second site or host adds must not change the names of existing faults.
+    main_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]
+    if main_units in ([unit], []) or stem == component:
         return component
     return stem if stem.startswith(f"{component}-") else f"{component}-{stem}"
 
 
 def _word(design: Design, component: str) -> str:
-    kinds = [kind for kind in _WORD_OF_KIND if any(each.component == component for each in offering(design, kind))]
+    kinds = [
+        kind for kind in _WORD_OF_KIND if any(member.component == component for member in offering(design, kind))
+    ]
     if kinds:
         return meant_for(_WORD_OF_KIND[kinds[0]], design, component)
     if design.components[component].system:
         return "other"
-    near = [each for each in design.bindings if each.client.component == component and each.need.scope == "here"]
-    return _WORD_OF_KIND.get(near[0].offer.kind, "app") if near else "app"
+    local_bindings = [
+        binding
+        for binding in design.bindings
+        if binding.client.component == component and binding.need.scope == "here"
+    ]
+    return _WORD_OF_KIND.get(local_bindings[0].offer.kind, "app") if local_bindings else "app"
 
 
-# What is done to a unit: how, in the words of a plan, and in those of whoever finds it.
+# For each action on a unit: the injection, the fault's title, and its diagnosis.
 _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
     "kill": (
         kill_unit,
@@ -104,8 +110,10 @@ _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
 }
 
 
-def _unit_fault(short: str, action: str, unit: str, hosts: frozenset[str], word: str) -> Fault:
+def _unit_fault(prefix: str, action: str, unit: str, hosts: frozenset[str], target: str) -> Fault:
     injection, title, diagnosis = _ACTIONS[action]
-    promise = _CACHE_SERVES if word == "cache_primary" else _SERVES
-    name, done, seen = f"{short}-{action}", title.format(unit=unit), diagnosis.format(unit=unit)
-    return Fault(name, done, word, promise, seen, on_each_host(hosts, lambda host: injection(host, unit)))
+    promise = _CACHE_SERVES if target == "cache_primary" else _SERVES
+    name, unit_title, unit_diagnosis = f"{prefix}-{action}", title.format(unit=unit), diagnosis.format(unit=unit)
+    return Fault(
+        name, unit_title, target, promise, unit_diagnosis, on_each_host(hosts, lambda host: injection(host, unit))
+    )

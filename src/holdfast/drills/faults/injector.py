@@ -1,4 +1,4 @@
-"""Injecting faults and undoing them, on hosts and on the computer that runs a lab's machines; and their evidence."""
+"""Inject faults, collect their evidence and undo them, on hosts and on a lab's hypervisor."""
 
 import asyncio
 import time
@@ -16,14 +16,14 @@ RETRY_S = 0.5
 
 
 class InjectionError(Exception):
-    """A fault could not be injected or undone; the message says where and why."""
+    """A fault could not be injected or undone."""
 
 
 class Injector:
-    """Injects faults and undoes them. ``connect`` opens a wire to a place (a host, or HYPERVISOR).
+    """Injects faults and undoes them. ``connect`` opens a connection to a place (a host, or HYPERVISOR).
 
-    Wires are kept, and opened again when they broke: a cut network breaks them. ``timeout_s``: how long undoing waits
-    for a place to answer.
+    Connections are reused, and reopened after a network fault breaks them. ``timeout_s`` limits how long healing
+    retries a place.
     """
 
     def __init__(
@@ -38,18 +38,18 @@ class Injector:
 
     @property
     def in_force(self) -> tuple[tuple[str, str], ...]:
-        """Place and id of everything that may be in force."""
+        """The place and id of every injection that may be active."""
         return tuple(self._in_force)
 
     async def open(self, places: Iterable[str]) -> None:
-        """Open the wires to places side by side, so that injecting does not wait for that. Raises WireError."""
+        """Connect to the places concurrently, so that injections start without delay. Raises WireError."""
         await asyncio.gather(*(self._open(place) for place in places))
 
     async def inject(self, injection: Injection, id: str, undo_after_s: float) -> float:
-        """Arm the undoing, then inject; return how long the commands took on their place (s).
+        """Arm the undo timer, then inject; return how many seconds the commands took on their place.
 
-        ``id`` names the injection on its place; ``undo_after_s``: when its dead man's switch undoes it. Raises
-        InjectionError; then it may be in force, so heal it.
+        ``id`` identifies the injection on its place. The timer, a dead man's switch, fires after ``undo_after_s``.
+        Raises InjectionError; the fault may be active even then, so the caller must heal it.
         """
         if not injection.once:
             self._in_force[injection.place, id] = injection
@@ -64,26 +64,26 @@ class Injector:
         return float(answer["took_s"])
 
     async def evidence(self, injection: Injection) -> tuple[str, ...]:
-        """Return the sentences that show that an injection works now; none when any of them cannot be had."""
-        found = await asyncio.gather(*(self._shown(injection.place, each) for each in injection.evidence))
-        return tuple(found) if all(found) else ()
+        """Return the sentences that prove an injection is in effect; empty if any piece of evidence is missing."""
+        sentences = await asyncio.gather(*(self._shown(injection.place, check) for check in injection.evidence))
+        return tuple(sentences) if all(sentences) else ()
 
     async def wait_for_evidence(
         self, injections: Iterable[Injection], until_s: float, stop: asyncio.Event
     ) -> tuple[str, ...]:
-        """Ask until there is evidence of every injection, time is up or ``stop`` is set; none when one has none."""
+        """Poll until every injection has evidence and return it; empty if ``until_s`` or ``stop`` comes first."""
         while True:
-            found = await asyncio.gather(*(self.evidence(each) for each in injections))
-            if all(found):
-                return tuple(sentence for each in found for sentence in each)
+            results = await asyncio.gather(*(self.evidence(injection) for injection in injections))
+            if all(results):
+                return tuple(sentence for sentences in results for sentence in sentences)
             if self._clock() >= until_s or stop.is_set():
                 return ()
             await asyncio.sleep(RETRY_S)
 
     async def heal(self, injection: Injection, id: str) -> bool:
-        """Undo an injection, however often the place must be asked; return whether its switch had done that before.
+        """Undo an injection, with retries; return whether its dead man's switch had already undone it.
 
-        Raises InjectionError when the limit has passed.
+        Raises InjectionError after the injector's timeout.
         """
         if injection.once:
             return False
@@ -102,20 +102,26 @@ class Injector:
         return bool(answer["by_switch"])
 
     async def heal_all(self) -> None:
-        """Undo everything that may be in force; under the machines first, for hosts may be unreachable until then.
+        """Undo all active injections, the hypervisor's first, because hosts may be unreachable until then.
 
-        Raises InjectionError with all that could not be undone, after everything was tried.
+        Tries every injection, then raises InjectionError listing those that could not be undone.
         """
-        wrong: list[BaseException] = []
-        for below in (True, False):
-            due = [(each, id) for (place, id), each in self._in_force.items() if (place == HYPERVISOR) is below]
-            done = await asyncio.gather(*(self.heal(each, id) for each, id in due), return_exceptions=True)
-            wrong += [each for each in done if isinstance(each, BaseException)]
-        if wrong:
-            raise InjectionError("; ".join(map(str, wrong)))
+        errors: list[BaseException] = []
+        for on_hypervisor in (True, False):
+            due = [
+                (injection, id)
+                for (place, id), injection in self._in_force.items()
+                if (place == HYPERVISOR) is on_hypervisor
+            ]
+            results = await asyncio.gather(
+                *(self.heal(injection, id) for injection, id in due), return_exceptions=True
+            )
+            errors += [result for result in results if isinstance(result, BaseException)]
+        if errors:
+            raise InjectionError("; ".join(map(str, errors)))
 
     async def close(self) -> None:
-        """Give all wires back; nothing is undone by that."""
+        """Close all connections. This does not undo any fault."""
         wires, self._wires = self._wires, {}
         await asyncio.gather(*(wire.close() for wire in wires.values()), return_exceptions=True)
 
@@ -137,7 +143,7 @@ class Injector:
 
     @asynccontextmanager
     async def _wire(self, place: str) -> AsyncIterator[Wire]:
-        """The open wire to a place; one that breaks is given up, so that the next use opens another."""
+        """Yield the connection to a place. A broken one is discarded, so that the next use reconnects."""
         async with self._opening.setdefault(place, asyncio.Lock()):
             if place not in self._wires:
                 self._wires[place] = await self._connect(place)
@@ -147,7 +153,7 @@ class Injector:
         except WireError:
             if self._wires.get(place) is wire:
                 del self._wires[place]
-                # A broken connection cannot say goodbye: waiting for that must not keep us from making a new one.
+                # A broken connection cannot close cleanly, and waiting for that would delay reconnecting.
                 await asyncio.wait([asyncio.create_task(wire.close())], timeout=RETRY_S)
             raise
 
@@ -161,7 +167,7 @@ def _named(place: str) -> str:
 
 
 def _read(evidence: Evidence, output: Output) -> str:
-    """Return what an answer shows; one that is late or cannot be read shows nothing."""
+    """Return the evidence in a command's output; "" if the command timed out or its output is unreadable."""
     try:
         return "" if output.timed_out else evidence.read(output)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError):

@@ -23,7 +23,7 @@ while True:
     pass
 """
 _LEAK_UNIT, _LEAK_PATH = "holdfast-drill-leak.service", "/dev/shm/holdfast-drill.leak"  # noqa: S108
-# Into a file in memory, which the OOM killer cannot free: it has to end services. The limit is in force by then.
+# Leaks into a tmpfs file, which the OOM killer cannot free, so it must kill services. Sleeps until the limit is set.
 _LEAK = """
 import sys, time
 with open(sys.argv[1], "wb", buffering=0) as file:
@@ -33,9 +33,9 @@ with open(sys.argv[1], "wb", buffering=0) as file:
         time.sleep(0.05)
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
-# Services that die of it free their temporary files; with less than this, no database starts.
+# Services that die of a full disk free their temporary files; with less free space than this, no database starts.
 _FULL_BYTES = ROOM_MIB * MIB
-# In ever smaller steps, to the last block that root may have.
+# Allocates in ever smaller steps, up to the last block available to root.
 _FILL = """
 import os, sys
 with open(sys.argv[1], "wb") as file:
@@ -47,7 +47,7 @@ with open(sys.argv[1], "wb") as file:
         except OSError:
             step //= 2
 """
-# A name that nobody has: asking for it sends packets, answered or not.
+# Looking up a nonexistent name sends packets, whether or not an answer comes.
 _ASK_AND_LIST = """
 timeout 2 getent ahostsv4 drill.holdfast.invalid > /dev/null
 nft --json list table inet "$1"
@@ -56,11 +56,11 @@ nft --json list table inet "$1"
 
 def machine_faults() -> tuple[Fault, ...]:
     """Return the faults of every machine."""
-    found = (*_powered(), *_cut_off(), *_bad_lines(), _nameless(), *_exhausted())
-    return tuple(replace(each, codes=_CODES.get(each.name, ())) for each in found)
+    faults = (*_powered(), *_cut_off(), *_bad_lines(), _nameless(), *_exhausted())
+    return tuple(replace(fault, codes=_CODES.get(fault.name, ())) for fault in faults)
 
 
-# Where they stand in the catalogue of faults, alone or as part of something larger.
+# The catalogue codes that each fault covers, alone or as part of a scenario.
 _CODES = {
     "machine-power-off": ("B1", "B4", "C16", "I1"),
     "machine-freeze": ("B2",),
@@ -194,7 +194,7 @@ def _group(targets: Targets) -> tuple[tuple[str, str], ...]:
 
 
 def _among(targets: Targets) -> tuple[tuple[str, str], ...]:
-    return tuple((one, other) for one in targets.hosts for other in targets.hosts if one != other)
+    return tuple((source, other) for source in targets.hosts for other in targets.hosts if source != other)
 
 
 def _bad_lines() -> tuple[Fault, ...]:
@@ -226,11 +226,13 @@ def _late(delay_ms: int) -> Fault:
 def _nameless() -> Fault:
     rules = ("udp dport 53 counter drop", "tcp dport 53 counter drop")
     table = "holdfast_drill_inside_dns"
-    shown = Evidence(shell(_ASK_AND_LIST, table), packets_dropped(table).read)
+    evidence = Evidence(shell(_ASK_AND_LIST, table), packets_dropped(table).read)
 
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         injections = (drop_packets(host, "inside_dns", (), rules) for host in targets.hosts)
-        return tuple(Injection(each.place, each.inject, each.heal, (shown,)) for each in injections)
+        return tuple(
+            Injection(injection.place, injection.inject, injection.heal, (evidence,)) for injection in injections
+        )
 
     promise = "nothing changes: no engine needs a name server to find its peers"
     diagnosis = "{hosts} get no answers from name servers; everything else passes"
@@ -244,7 +246,7 @@ def _nameless() -> Fault:
     )
 
 
-# Short of something
+# Resource exhaustion
 
 
 def _exhausted() -> tuple[Fault, ...]:
@@ -288,16 +290,16 @@ def _exhausted() -> tuple[Fault, ...]:
 
 
 def _leak(hypervisor: Hypervisor, targets: Targets) -> tuple[Injection, ...]:
-    shown = Evidence(("stat", "--format=%s", _LEAK_PATH), read_leak, timeout_s=15.0)
-    leaks = (run_beside(host, _LEAK_UNIT, (), python(_LEAK, _LEAK_PATH), shown) for host in targets.hosts)
+    evidence = Evidence(("stat", "--format=%s", _LEAK_PATH), read_leak, timeout_s=15.0)
+    leaks = (run_beside(host, _LEAK_UNIT, (), python(_LEAK, _LEAK_PATH), evidence) for host in targets.hosts)
     return (
         *map(hypervisor.limit_memory, targets.hosts),
-        *(replace(each, heal=(*each.heal, ("rm", "--force", _LEAK_PATH))) for each in leaks),
+        *(replace(injection, heal=(*injection.heal, ("rm", "--force", _LEAK_PATH))) for injection in leaks),
     )
 
 
 def read_leak(output: Output) -> str:
-    """Read the size of the file that the leak keeps in memory (bytes)."""
+    """Return evidence of the leak from the size of its file, which ``stat`` prints in bytes."""
     return "" if output.exit_code else f"a leak has taken {int(output.stdout) // 2**20} MiB"
 
 
@@ -313,30 +315,30 @@ def _slow_disk(name: str, writes_per_s: int, promise: str) -> Fault:
 
 
 def _starve(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-    show = ("systemctl", "show", "--property=CPUUsageNSec", "--value", _HOG_UNIT)
+    argv = ("systemctl", "show", "--property=CPUUsageNSec", "--value", _HOG_UNIT)
     options = ("--property=Nice=-10",)
     return tuple(
-        run_beside(host, _HOG_UNIT, options, python(_HOG), Evidence(show, read_cpu_time)) for host in targets.hosts
+        run_beside(host, _HOG_UNIT, options, python(_HOG), Evidence(argv, read_cpu_time)) for host in targets.hosts
     )
 
 
 def read_cpu_time(output: Output) -> str:
-    """Read the nanoseconds of processor time that the greedy processes took."""
-    used = output.stdout.strip()
-    took_s = int(used) / 1e9 if output.exit_code == 0 and used.isdigit() else 0.0
-    # systemd says 2^64-1 for a unit that does not run.
+    """Return evidence of the CPU hogs from their processor time, which systemd prints in nanoseconds."""
+    cpu_ns = output.stdout.strip()
+    took_s = int(cpu_ns) / 1e9 if output.exit_code == 0 and cpu_ns.isdigit() else 0.0
+    # systemd reports 2^64-1 for a unit that is not running.
     return f"greedy processes took {took_s:.1f} s of the processors" if 0.1 < took_s < 1e9 else ""
 
 
 def _fill(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
     inject = python(_FILL, _FILL_PATH)
-    shown = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_space)
-    return tuple(Injection(host, (inject,), (("rm", "--force", _FILL_PATH),), (shown,)) for host in targets.hosts)
+    evidence = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_space)
+    return tuple(Injection(host, (inject,), (("rm", "--force", _FILL_PATH),), (evidence,)) for host in targets.hosts)
 
 
 def read_space(output: Output) -> str:
-    """Read ``df``: how little is left of the disk."""
+    """Return evidence of a full disk from the output of ``df``; "" if too much space is free."""
     if output.exit_code:
         return ""
-    left_bytes = int(output.stdout.split()[-1])
-    return f"{left_bytes // 1024} KiB of the disk are left" if left_bytes <= _FULL_BYTES else ""
+    free_bytes = int(output.stdout.split()[-1])
+    return f"{free_bytes // 1024} KiB of the disk are left" if free_bytes <= _FULL_BYTES else ""

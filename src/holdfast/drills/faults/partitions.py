@@ -1,7 +1,7 @@
-"""Partial cuts: a host reaches some of what the others offer, and not the rest. Done over SSH, in its own kernel.
+"""Partial partitions: a host reaches some services of the other hosts but not the rest. Injected over SSH.
 
-Only packets to and from the other hosts of the cluster are dropped. SSH passes, clients pass, and so does VRRP: who
-holds the floating address is another question.
+The host's own kernel drops only packets to and from the cluster's other hosts. SSH and clients pass, and so does
+VRRP, since the floating address is not under test here.
 """
 
 from collections.abc import Callable, Iterable
@@ -15,12 +15,12 @@ from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
 _DROP = "counter drop"
 _VRRP = "ip protocol 112 accept"
 _SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
-# Host, its peers' addresses, the second host's address or "": the rules for what comes in and for what goes out.
+# Takes the set of peer addresses and the second target's address (or ""); returns the input and output rules.
 _Rules = Callable[[str, str], tuple[tuple[str, ...], tuple[str, ...]]]
 
 
 def partial_faults(design: Design) -> tuple[Fault, ...]:
-    """Return the partial cuts that a design's layers allow."""
+    """Return the partial partitions that a design's layers allow."""
     dcs, sql = ports_of(design, "dcs"), _served(design, "sql")
     ssh = design.spec.ssh.port
     if not dcs or not sql:
@@ -55,17 +55,19 @@ def partial_faults(design: Design) -> tuple[Fault, ...]:
 
 def ports_of(design: Design, kind: str) -> tuple[int, ...]:
     """Return all TCP ports of the members that offer a kind: for their clients, and among themselves."""
-    peers = {peer.port for each in _declared(design, kind) for peer in each.peers if peer.protocol == "tcp"}
+    peers = {
+        peer.port for declaration in _declared(design, kind) for peer in declaration.peers if peer.protocol == "tcp"
+    }
     return tuple(sorted({*_served(design, kind), *peers}))
 
 
 def _served(design: Design, kind: str) -> tuple[int, ...]:
-    offers = (offer for each in _declared(design, kind) for offer in each.offers)
+    offers = (offer for declaration in _declared(design, kind) for offer in declaration.offers)
     return tuple(sorted({offer.port for offer in offers if offer.kind == kind}))
 
 
 def _declared(design: Design, kind: str) -> tuple[Declaration, ...]:
-    """Return what the members that offer a kind declare."""
+    """Return the declarations of the members that offer a kind."""
     return tuple(design.declarations[member] for member in offering(design, kind))
 
 
@@ -83,25 +85,25 @@ def _fault(design: Design, name: str, title: str, diagnosis: str, target: str, r
     return Fault(name, title, target, _SERVES, diagnosis, injections, hold_s=40.0)
 
 
-def _set(words: Iterable[object]) -> str:
-    return f"{{ {', '.join(map(str, words))} }}"
+def _set(elements: Iterable[object]) -> str:
+    return f"{{ {', '.join(map(str, elements))} }}"
 
 
 def _only_without(others: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    found = _set(ports)
+    port_set = _set(ports)
     return (
-        tuple(f"ip saddr {others} tcp {way} {found} {_DROP}" for way in ("dport", "sport")),
-        tuple(f"ip daddr {others} tcp {way} {found} {_DROP}" for way in ("dport", "sport")),
+        tuple(f"ip saddr {others} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
+        tuple(f"ip daddr {others} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
     )
 
 
 def _either(address: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return what lets a host (""; any) and this one speak at these ports, whoever of them serves."""
-    source, target = (f"ip {way} {address} " if address else "" for way in ("saddr", "daddr"))
-    found = _set(ports)
+    """Return rules that accept traffic with ``address`` ("" for any) on these ports, whichever side listens."""
+    source, target = (f"ip {field} {address} " if address else "" for field in ("saddr", "daddr"))
+    port_set = _set(ports)
     return (
-        tuple(f"{source}tcp {way} {found} accept" for way in ("dport", "sport")),
-        tuple(f"{target}tcp {way} {found} accept" for way in ("dport", "sport")),
+        tuple(f"{source}tcp {field} {port_set} accept" for field in ("dport", "sport")),
+        tuple(f"{target}tcp {field} {port_set} accept" for field in ("dport", "sport")),
     )
 
 

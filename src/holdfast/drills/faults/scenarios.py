@@ -1,4 +1,4 @@
-"""The drills as they are written down, before a design gives their faults their names. Data only."""
+"""The predefined scenarios, whose faults are resolved later for each design. Data only."""
 
 from holdfast.drills.scenario import (
     APPLY,
@@ -12,10 +12,10 @@ from holdfast.drills.scenario import (
 )
 
 _SERVED = "clients are served within the promised time"
-# After so long a release or an apply that changes something is between two hosts, or restarts the first.
+# After this delay, a release or a non-empty apply is restarting its first host or is between two hosts.
 _UNDER_WAY_S = 2.0
 
-# Faults are named by what they are done to, as a design has it (see `catalogue`), or by their code.
+# A fault is referred to by name, by kind and action, or by code; `catalogue` resolves the references.
 SCENARIOS = (
     Scenario(
         "leader-crash", "kill the leader's database", (PlannedFault("#A1", "leader"),), codes=("A1",), fast=True

@@ -1,4 +1,4 @@
-"""Targets: which hosts a word means at this moment. Pure: a word, the design and a status in, hosts out."""
+"""Resolve the target of a fault, such as ``leader``, to hosts, from the design and a status. Pure."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
@@ -13,13 +13,13 @@ Draw = Callable[[Sequence[str]], str]
 
 
 class TargetError(KnownError):
-    """A word that means no host now, or none that is known; the message says why."""
+    """A target is unknown, or matches no host at the moment."""
 
     exit = Exit.DEGRADED
 
 
 class UnknownTargetError(TargetError):
-    """A word that never means a host."""
+    """A target is neither a host nor a known name for hosts."""
 
     exit = Exit.USAGE
 
@@ -31,36 +31,36 @@ class _View(NamedTuple):
     component: str = ""
 
 
-def resolve(word: str, design: Design, status: Status, draw: Draw) -> tuple[str, ...]:
-    """Return the hosts that a word means now. Raises TargetError.
+def resolve(target: str, design: Design, status: Status, draw: Draw) -> tuple[str, ...]:
+    """Return the hosts that a target matches now. Raises TargetError.
 
-    ``draw`` chooses one of several names, by the drill's seed. Words joined by ``+`` mean one after the other, each
-    a host that none before it meant.
+    ``draw`` picks one of several candidates, using the drill's seed. Targets joined by ``+`` are resolved in order,
+    and each pick excludes the hosts matched before.
     """
     view = _View(design, status, draw)
     hosts: tuple[str, ...] = ()
-    for part in word.split("+"):
+    for part in target.split("+"):
         hosts += _one_word(part.strip(), view, hosts)
     return hosts
 
 
-def every_host(word: str, design: Design, status: Status) -> tuple[str, ...]:
-    """Return all hosts of which a word may mean any now: every replica for ``replica``. Raises TargetError."""
+def every_host(target: str, design: Design, status: Status) -> tuple[str, ...]:
+    """Return all hosts that a target could match now, such as every replica for ``replica``. Raises TargetError."""
     drawn: list[str] = []
 
     def draw(names: Sequence[str]) -> str:
         drawn.extend(names)
         return names[0]
 
-    return tuple(sorted({*resolve(word, design, status, draw), *drawn}))
+    return tuple(sorted({*resolve(target, design, status, draw), *drawn}))
 
 
 def words() -> dict[str, str]:
-    """Return every word, and what it means."""
+    """Return the description of every target, by its name."""
     return {
-        **{word: f"The {what}" for word, (_, what) in _LEADING.items()},
-        **{word: f"A {what}" for word, (_, what, _) in _FOLLOWING.items()},
-        **{word: (meaning.__doc__ or "").splitlines()[0].rstrip(".") for word, meaning in _WORDS.items()},
+        **{target: f"The {description}" for target, (_, description) in _LEADING.items()},
+        **{target: f"A {description}" for target, (_, description, _) in _FOLLOWING.items()},
+        **{target: (resolver.__doc__ or "").splitlines()[0].rstrip(".") for target, resolver in _WORDS.items()},
         "zone:NAME": "every host of a zone",
         "NAME, host:NAME": "that host",
         "LAYER:WORD": "the same of another layer, where a file has several of a kind: newsdb:leader",
@@ -68,51 +68,51 @@ def words() -> dict[str, str]:
     }
 
 
-def possible(word: str, design: Design) -> bool:
-    """Return whether a design has the layers that a word speaks of (it may mean nobody at a moment all the same)."""
-    return all(_has(part.strip(), design) for part in word.split("+"))
+def possible(target: str, design: Design) -> bool:
+    """Return whether a design has the layers that a target refers to. It may still match no host at times."""
+    return all(_has(part.strip(), design) for part in target.split("+"))
 
 
-def _has(word: str, design: Design) -> bool:
-    if word.startswith("vip_"):
+def _has(target: str, design: Design) -> bool:
+    if target.startswith("vip_"):
         return bool(design.spec.entry.vip)
-    component, _, plain = word.rpartition(":")
-    kind = _KINDS.get(plain, "")
+    component, _, role = target.rpartition(":")
+    kind = _KINDS.get(role, "")
     return not kind or bool(_members(design, kind, component))
 
 
-def meant_for(word: str, design: Design, component: str) -> str:
-    """Return a word so that it means the members of a component, also where another one is the first of its kind."""
+def meant_for(target: str, design: Design, component: str) -> str:
+    """Prefix a target with a component's name where it would otherwise refer to the default layer of that kind."""
     return "+".join(
         f"{component}:{part}" if is_further(design, component, _KINDS.get(part, "")) else part
-        for part in word.split("+")
+        for part in target.split("+")
     )
 
 
 def is_further(design: Design, component: str, *kinds: str) -> bool:
-    """Tell whether a component offers one of the kinds that are led, and words for hosts mean another one first."""
+    """Return whether a component offers a kind with a leader, but is not the default that plain targets refer to."""
     offered = [kind for kind in kinds or _LED if kind in _LED and _members(design, kind, component)]
     return any(component != _members(design, kind)[0].component for kind in offered)
 
 
 # Kinds whose members have roles.
 _LED = ("sql", "dcs", "cache")
-# Who leads what a kind of offer stands for: the kind, and the host in a sentence.
+# Targets that match a leader: the kind, and a description for messages.
 _LEADING = {
     "leader": ("sql", "leader of the database"),
     "dcs_leader": ("dcs", "leader of the dcs"),
     "cache_primary": ("cache", "primary of the cache"),
 }
-# One of those who follow; True: one that the leader relies on.
+# Targets that match one follower: the kind, a description, and whether the leader must rely on that follower.
 _FOLLOWING = {
     "sync_standby": ("sql", "synchronous standby of the database", True),
     "replica": ("sql", "replica of the database", False),
     "dcs_follower": ("dcs", "follower of the dcs", False),
     "cache_replica": ("cache", "replica of the cache", False),
 }
-# The kind that a word's hosts must offer.
+# The kind that a target's hosts must offer.
 _KINDS = {
-    **{word: kind for word, (kind, *_) in (*_LEADING.items(), *_FOLLOWING.items())},
+    **{target: kind for target, (kind, *_) in (*_LEADING.items(), *_FOLLOWING.items())},
     **dict.fromkeys(("leader_side", "leader_zone"), "sql"),
     **dict.fromkeys(("minority", "majority"), "dcs"),
     "cache_shard": "cache-shard",
@@ -120,31 +120,31 @@ _KINDS = {
 }
 
 
-def _one_word(word: str, view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _one_word(target: str, view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     names = {host.name for host in view.design.spec.hosts}
-    if word in _LEADING:
-        return _leading(view, *_LEADING[word])
-    if word in _FOLLOWING:
-        return _following(view, *_FOLLOWING[word], taken)
-    if meaning := _WORDS.get(word):
-        return meaning(view, taken)
-    kind, colon, name = word.partition(":")
+    if target in _LEADING:
+        return _leading(view, *_LEADING[target])
+    if target in _FOLLOWING:
+        return _following(view, *_FOLLOWING[target], taken)
+    if resolver := _WORDS.get(target):
+        return resolver(view, taken)
+    kind, colon, name = target.partition(":")
     if kind in view.design.components and name in _KINDS:
         return _one_word(name, view._replace(component=kind), taken)
     if kind == "zone" and colon:
         return _zone(name, view)
-    if (plain := name if kind == "host" and colon else word) in names:
-        return (plain,)
+    if (host_name := name if kind == "host" and colon else target) in names:
+        return (host_name,)
     known = ", ".join([*_LEADING, *_FOLLOWING, *_WORDS, "zone:NAME", *sorted(names)])
-    raise UnknownTargetError(f"{word!r} is neither a host nor a word for one; known: {known}")
+    raise UnknownTargetError(f"{target!r} is neither a host nor a word for one; known: {known}")
 
 
 def _zone(name: str, view: _View) -> tuple[str, ...]:
-    found = tuple(host.name for host in view.design.spec.hosts if host.zone == name)
-    if not found:
+    hosts = tuple(host.name for host in view.design.spec.hosts if host.zone == name)
+    if not hosts:
         zones = ", ".join(sorted({host.zone for host in view.design.spec.hosts}))
         raise TargetError(f"no host is in zone {name}; zones: {zones}")
-    return found
+    return hosts
 
 
 def offering(design: Design, kind: str) -> tuple[Member, ...]:
@@ -157,10 +157,12 @@ def offering(design: Design, kind: str) -> tuple[Member, ...]:
 
 
 def _members(design: Design, kind: str, component: str = "") -> tuple[Member, ...]:
-    """Return the members of one component that offer a kind; by default of the one whose layer has no own name."""
-    found = offering(design, kind)
-    names = sorted({each.component for each in found}, key=lambda name: (design.components[name].name != name, name))
-    return tuple(each for each in found if each.component in ((component,) if component else names[:1]))
+    """Return one component's members that offer a kind; by default, of the component that has its engine's name."""
+    members = offering(design, kind)
+    names = sorted(
+        {member.component for member in members}, key=lambda name: (design.components[name].name != name, name)
+    )
+    return tuple(member for member in members if member.component in ((component,) if component else names[:1]))
 
 
 def _roles(view: _View, kind: str) -> dict[str, str]:
@@ -172,41 +174,41 @@ def _roles(view: _View, kind: str) -> dict[str, str]:
 
 
 def _engine(view: _View, kind: str) -> Leading:
-    """Return how the engine that offers a kind speaks of its roles."""
+    """Return the role definitions of the engine that offers a kind."""
     members = _members(view.design, kind, view.component)
     return view.design.components[members[0].component].leading if members else Leading()
 
 
 def _leads_of(view: _View, kind: str) -> tuple[str, ...]:
-    lead = _engine(view, kind).roles
-    return tuple(host for host, role in _roles(view, kind).items() if role in lead)
+    leader_roles = _engine(view, kind).roles
+    return tuple(host for host, role in _roles(view, kind).items() if role in leader_roles)
 
 
-def _leading(view: _View, kind: str, what: str) -> tuple[str, ...]:
-    found = _leads_of(view, kind)
-    if len(found) > 1:
-        raise TargetError(f"{' and '.join(found)} both say they are the {what}: nothing to aim at")
-    if not found:
-        raise TargetError(f"nobody is the {what} now")
-    return found
+def _leading(view: _View, kind: str, description: str) -> tuple[str, ...]:
+    leaders = _leads_of(view, kind)
+    if len(leaders) > 1:
+        raise TargetError(f"{' and '.join(leaders)} both say they are the {description}: nothing to aim at")
+    if not leaders:
+        raise TargetError(f"nobody is the {description} now")
+    return leaders
 
 
-def _following(view: _View, kind: str, what: str, relied_on: bool, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _following(view: _View, kind: str, description: str, relied_on: bool, taken: tuple[str, ...]) -> tuple[str, ...]:
     engine = _engine(view, kind)
     roles = {host: role for host, role in _roles(view, kind).items() if role not in engine.roles}
-    found = [host for host, role in roles.items() if not relied_on or role in engine.standby_roles]
-    return _drawn(view, found, f"a {what}", taken)
+    followers = [host for host, role in roles.items() if not relied_on or role in engine.standby_roles]
+    return _drawn(view, followers, f"a {description}", taken)
 
 
 def _leader(view: _View) -> tuple[str, ...]:
     return _leading(view, *_LEADING["leader"])
 
 
-def _drawn(view: _View, hosts: Iterable[str], what: str, taken: tuple[str, ...]) -> tuple[str, ...]:
-    left = sorted(set(hosts) - set(taken))
-    if not left:
-        raise TargetError(f"no host is {what} now" + (f" besides {', '.join(taken)}" if taken else ""))
-    return (view.draw(left),)
+def _drawn(view: _View, hosts: Iterable[str], description: str, taken: tuple[str, ...]) -> tuple[str, ...]:
+    candidates = sorted(set(hosts) - set(taken))
+    if not candidates:
+        raise TargetError(f"no host is {description} now" + (f" besides {', '.join(taken)}" if taken else ""))
+    return (view.draw(candidates),)
 
 
 def _cache_shard(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
@@ -221,8 +223,8 @@ def _vip_holder(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
     if not view.design.spec.entry.vip:
         raise TargetError("this cluster has no floating address")
     if len(holders) != 1:
-        said = f"{' and '.join(holders)} hold" if holders else "nobody holds"
-        raise TargetError(f"{said} the floating address now: nothing to aim at")
+        subject = f"{' and '.join(holders)} hold" if holders else "nobody holds"
+        raise TargetError(f"{subject} the floating address now: nothing to aim at")
     return holders
 
 
@@ -253,11 +255,11 @@ def _minority(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
     size = (len(voters) - 1) // 2
     if not size:
         raise TargetError(f"the dcs has {len(voters)} members: it can do without none")
-    first = [host for host in (*_leads_of(view, "sql"), *_leads_of(view, "dcs")) if host in voters][:1]
-    rest = [host for host in voters if host not in first]
-    while len(first) < size:
-        first.append(view.draw([host for host in rest if host not in first]))
-    return tuple(sorted(first))
+    chosen = [host for host in (*_leads_of(view, "sql"), *_leads_of(view, "dcs")) if host in voters][:1]
+    rest = [host for host in voters if host not in chosen]
+    while len(chosen) < size:
+        chosen.append(view.draw([host for host in rest if host not in chosen]))
+    return tuple(sorted(chosen))
 
 
 def _majority(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
@@ -285,9 +287,11 @@ def _leader_zone(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
 def _other(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     """The host with the fewest leading roles, never the database's leader."""
     leading = [host for kind in ("sql", "dcs", "cache") for host in _leads_of(view, kind)] + [*_holders(view)]
-    left = [host for host in _everyone(view, ()) if host not in (*_leads_of(view, "sql"), *taken)]
-    fewest = min((leading.count(host) for host in left), default=0)
-    return _drawn(view, [host for host in left if leading.count(host) == fewest], "without a leading role", taken)
+    candidates = [host for host in _everyone(view, ()) if host not in (*_leads_of(view, "sql"), *taken)]
+    fewest = min((leading.count(host) for host in candidates), default=0)
+    return _drawn(
+        view, [host for host in candidates if leading.count(host) == fewest], "without a leading role", taken
+    )
 
 
 _WORDS: dict[str, Callable[[_View, tuple[str, ...]], tuple[str, ...]]] = {

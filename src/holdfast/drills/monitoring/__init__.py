@@ -1,1 +1,1 @@
-"""What is watched during a drill, on all hosts at once: roles, health, journals, and the clocks that they tell."""
+"""Monitoring of all hosts during a drill: roles, health, journals and clocks."""

@@ -1,4 +1,4 @@
-"""What ``status`` found during a drill, and when: the alarms an operator would have seen. Pure."""
+"""The alarms that ``status`` would have shown an operator during a drill, with their times. Pure."""
 
 import re
 from collections.abc import Sequence
@@ -15,14 +15,14 @@ _NUMBER = re.compile(r"\d+(\.\d+)?")
 
 @dataclass(frozen=True, slots=True)
 class Alarm:
-    """One thing that is not as it should be; ``host``: where, "" for the whole cluster."""
+    """One problem reported by ``status``. ``host`` is "" if it concerns the whole cluster."""
 
     text: str
     host: str = ""
 
     @property
     def key(self) -> tuple[str, str]:
-        """What stays the same while its numbers change."""
+        """The alarm's identity: its host and its text with the numbers masked."""
         return self.host, _NUMBER.sub("#", self.text)
 
 
@@ -35,11 +35,11 @@ class StatusSample:
 
 
 def sample_of(status: Status, at_s: float) -> StatusSample:
-    """Return the alarms of a status; a host that does not answer is one alarm, not one for each member."""
-    wrong = [(member, reading) for member, reading in status.members if reading.state is not State.OK]
-    found = [Alarm(sentence) for sentence in status.violations]
-    found += [_alarm(member, reading) for member, reading in wrong]
-    return StatusSample(at_s, tuple(dict.fromkeys(found)))
+    """Return the alarms of a status. An unreachable host yields one alarm, not one per member."""
+    unhealthy = [(member, reading) for member, reading in status.members if reading.state is not State.OK]
+    alarms = [Alarm(violation) for violation in status.violations]
+    alarms += [_alarm(member, reading) for member, reading in unhealthy]
+    return StatusSample(at_s, tuple(dict.fromkeys(alarms)))
 
 
 def _alarm(member: Member, reading: Reading) -> Alarm:
@@ -49,15 +49,18 @@ def _alarm(member: Member, reading: Reading) -> Alarm:
 
 
 def alarm_moments(history: Sequence[StatusSample]) -> tuple[Moment, ...]:
-    """Return each alarm from when to when it was there; what is there at the end has no end."""
-    opened: dict[tuple[str, str], tuple[float, Alarm]] = {}
-    done: list[Moment] = []
-    for each in history:
-        now = {alarm.key: alarm for alarm in each.alarms}
-        done += [_moment(*opened.pop(key), each.at_s) for key in [key for key in opened if key not in now]]
-        opened = {key: (each.at_s, alarm) for key, alarm in now.items()} | opened
-    done += [_moment(begun_s, alarm, None) for begun_s, alarm in opened.values()]
-    return tuple(sorted(done, key=lambda moment: (moment.at_s, moment.text)))
+    """Return each alarm with its start and end. An alarm that is still active in the last sample has no end."""
+    open_alarms: dict[tuple[str, str], tuple[float, Alarm]] = {}
+    moments: list[Moment] = []
+    for sample in history:
+        current_alarms = {alarm.key: alarm for alarm in sample.alarms}
+        moments += [
+            _moment(*open_alarms.pop(key), sample.at_s)
+            for key in [key for key in open_alarms if key not in current_alarms]
+        ]
+        open_alarms = {key: (sample.at_s, alarm) for key, alarm in current_alarms.items()} | open_alarms
+    moments += [_moment(begun_s, alarm, None) for begun_s, alarm in open_alarms.values()]
+    return tuple(sorted(moments, key=lambda moment: (moment.at_s, moment.text)))
 
 
 def _moment(begun_s: float, alarm: Alarm, until_s: float | None) -> Moment:

@@ -1,17 +1,17 @@
-"""The clocks of other machines, mapped to the one clock of a drill. Pure."""
+"""Convert between the clocks of other machines and the drill's clock. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-# A reading whose round trip took far longer than the best one (a fault delays frames) tells too little.
+# Readings with a far longer round trip than the best one (a fault delays frames) are too imprecise to use.
 GOOD_FACTOR = 3.0
 GOOD_ERROR_S = 0.001
 
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """One reading of a machine's clocks: ``here_s`` on the drill's clock, at most ``error_s`` off."""
+    """One reading of a machine's clocks, taken at ``here_s`` on the drill's clock, give or take ``error_s``."""
 
     here_s: float
     mono_s: float
@@ -19,48 +19,48 @@ class Tick:
     error_s: float
 
 
-def tick(sent_s: float, came_s: float, mono_s: float, wall_s: float) -> Tick:
-    """Return the reading of a round trip: the clocks were read somewhere in its middle, half of it off at most."""
-    return Tick((sent_s + came_s) / 2, mono_s, wall_s, (came_s - sent_s) / 2)
+def tick(sent_s: float, received_s: float, mono_s: float, wall_s: float) -> Tick:
+    """Return a reading dated to the middle of its round trip. The error is at most half of the round trip."""
+    return Tick((sent_s + received_s) / 2, mono_s, wall_s, (received_s - sent_s) / 2)
 
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """A machine's clocks as they were read during a drill; the reading nearest to a moment places it."""
+    """The readings of a machine's clocks during a drill. Each conversion uses the nearest reading."""
 
     ticks: tuple[Tick, ...]
 
     def at(self, mono_s: float) -> float:
-        """Return a moment of the machine's CLOCK_MONOTONIC on the drill's clock."""
-        near = min(self.ticks, key=lambda each: abs(each.mono_s - mono_s))
-        return near.here_s + (mono_s - near.mono_s)
+        """Convert a time of the machine's CLOCK_MONOTONIC to the drill's clock."""
+        nearest = min(self.ticks, key=lambda reading: abs(reading.mono_s - mono_s))
+        return nearest.here_s + (mono_s - nearest.mono_s)
 
     def at_wall(self, wall_s: float) -> float:
-        """Return a moment of the machine's wall clock on the drill's clock."""
-        near = min(self.ticks, key=lambda each: abs(each.wall_s - wall_s))
-        return near.here_s + (wall_s - near.wall_s)
+        """Convert a time of the machine's wall clock to the drill's clock."""
+        nearest = min(self.ticks, key=lambda reading: abs(reading.wall_s - wall_s))
+        return nearest.here_s + (wall_s - nearest.wall_s)
 
-    def wall_at(self, here_s: float) -> float:
-        """Return what the machine's wall clock showed at a moment of the drill's clock."""
-        near = min(self.ticks, key=lambda each: abs(each.here_s - here_s))
-        return near.wall_s + (here_s - near.here_s)
+    def wall_at(self, drill_s: float) -> float:
+        """Convert a time of the drill's clock to the machine's wall clock."""
+        nearest = min(self.ticks, key=lambda reading: abs(reading.here_s - drill_s))
+        return nearest.wall_s + (drill_s - nearest.here_s)
 
     @property
     def error_s(self) -> float:
-        """How far off a moment may be: half of the longest round trip, and what the clock moved between readings."""
-        return max(each.error_s for each in self.ticks) + self.moved_s
+        """The maximum conversion error: half of the longest round trip, plus the drift between readings."""
+        return max(reading.error_s for reading in self.ticks) + self.moved_s
 
     @property
     def moved_s(self) -> float:
-        """By how much the monotonic clocks moved apart between two readings, at most."""
-        offsets = [each.here_s - each.mono_s for each in self.ticks]
+        """The largest drift between the two monotonic clocks from one reading to the next."""
+        offsets = [reading.here_s - reading.mono_s for reading in self.ticks]
         return max((abs(after - before) for before, after in pairwise(offsets)), default=0.0)
 
 
 def clock_of(ticks: Iterable[Tick]) -> Clock | None:
-    """Return the clock made of the good readings, None when there is no reading."""
-    known = sorted(ticks, key=lambda each: each.here_s)
-    if not known:
+    """Build a clock from the sufficiently precise readings. Returns None if there are no readings."""
+    readings = sorted(ticks, key=lambda reading: reading.here_s)
+    if not readings:
         return None
-    limit_s = GOOD_FACTOR * min(each.error_s for each in known) + GOOD_ERROR_S
-    return Clock(tuple(each for each in known if each.error_s <= limit_s))
+    limit_s = GOOD_FACTOR * min(reading.error_s for reading in readings) + GOOD_ERROR_S
+    return Clock(tuple(reading for reading in readings if reading.error_s <= limit_s))

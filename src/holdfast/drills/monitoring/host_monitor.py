@@ -1,4 +1,4 @@
-"""One machine under watch: a stream of events, opened again when it breaks."""
+"""Monitor one machine through an event stream that is reopened when it breaks."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -11,14 +11,14 @@ from holdfast.runner.agent import AskError, Data
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
-# The clock is asked often at the beginning and at the end, in between often enough to be heard (onhost.watch).
+# The clocks are read in bursts at the start and end, and in between often enough to keep onhost.watch running.
 CLOCK_ASKS = 8
 CLOCK_EVERY_S = 5.0
 CLOCK_WAIT_S = 0.5
-# Events come several times a second. A machine that is silent for so long is gone or stands still: the stream is kept
-# in case it stands still, and another way in is tried in case it was gone.
+# Events arrive several times a second, so a machine that is silent this long is down or frozen. The stream stays open
+# in case it is frozen, and a new connection is tried in case it was down.
 SILENT_S = 3.0
-# How many rounds the first answers may take: a server that is down gives none.
+# The number of rounds to wait for all watches to answer. A server that is down never does.
 SETTLE_ROUNDS = 12
 RETRY_S = 0.5
 CLOSE_S = 2.0
@@ -26,7 +26,7 @@ CLOSE_S = 2.0
 
 @dataclass(slots=True)
 class Log:
-    """What one stream told: answers with the machine's own times, and readings of its clocks."""
+    """The data of one stream: clock readings, and answers (``seen``) with the machine's timestamps."""
 
     place: str
     mac: str = ""
@@ -36,14 +36,15 @@ class Log:
 
     @property
     def clock(self) -> Clock | None:
-        """The machine's clocks, None before they were read."""
+        """The machine's clocks, or None before the first reading."""
         return clock_of(self.ticks)
 
 
 class HostMonitor:
-    """Keeps one machine under watch. ``on_event``: called with its place and every event.
+    """Monitors one machine. ``on_event`` is called with the machine's place and each event.
 
-    ``ready`` is set when it is seen for the first time; ``trouble`` says why it cannot be reached, "" when it can.
+    ``ready`` is set once the first answers have arrived. ``trouble`` is the reason why the machine is unreachable, or
+    "" if it is reachable.
     """
 
     def __init__(
@@ -72,16 +73,16 @@ class HostMonitor:
 
     @property
     def silent_s(self) -> float:
-        """How long nothing was heard of the machine."""
+        """The time since the machine's last event."""
         return self._clock() - self._heard_s
 
     def probe(self, number: int) -> None:
-        """Ask for the probes; their outputs come as an event with that number, if the machine answers."""
+        """Request a run of the probes. If the machine answers, the outputs arrive in an event with ``number``."""
         if self._greeted.is_set():
             self._lines.put_nowait(f"probe {number}\n".encode())
 
     async def keep(self) -> None:
-        """Watch until `end`; a stream that breaks is opened again as soon as the machine answers again."""
+        """Monitor until `end` is called. A broken stream is reopened as soon as the machine answers again."""
         wire: Wire | None = None
         while not self._over.is_set():
             wire = wire or await self._open()
@@ -92,7 +93,7 @@ class HostMonitor:
             wire = await self._follow(wire)
 
     async def end(self, timeout_s: float = 5.0) -> None:
-        """Read the clock once more and let the stream end by itself, as long as that takes no longer than a limit."""
+        """Read the clocks a last time, and wait up to ``timeout_s`` for the stream to end."""
         self._over.set()
         begun_s = self._clock()
         while self.logs and not self.logs[-1].last_s and self._clock() - begun_s < timeout_s:
@@ -101,7 +102,7 @@ class HostMonitor:
             await asyncio.sleep(0.02)
 
     async def close(self) -> None:
-        """Give the connection back."""
+        """Stop monitoring and close the connection."""
         self._over.set()
         if self.wire is not None:
             await _close(self.wire)
@@ -114,47 +115,47 @@ class HostMonitor:
             return None
 
     async def _follow(self, wire: Wire) -> Wire | None:
-        """Listen to a stream until it ends; return a new connection when the old one was found dead."""
+        """Read a stream until it ends. If the connection turns out to be dead, return its replacement."""
         stream = asyncio.create_task(self._listen(wire))
         try:
             while not (await asyncio.wait({stream}, timeout=SILENT_S))[0]:
-                fresh = await self._another(stream)
-                if fresh is not None:
-                    return fresh
+                new_wire = await self._another(stream)
+                if new_wire is not None:
+                    return new_wire
             return None
         finally:
             await _drop(wire, stream)
 
     async def _another(self, stream: "asyncio.Task[None]") -> Wire | None:
-        """Return a new connection if the machine gives one while the old stream stays silent."""
+        """Return a new connection if the machine accepts one while the old stream stays silent."""
         if self.silent_s < SILENT_S or self._over.is_set():
             return None
-        opening = asyncio.create_task(self._open())
-        while not opening.done():
-            await asyncio.wait({opening, stream}, timeout=0.2, return_when=asyncio.FIRST_COMPLETED)
+        connect_task = asyncio.create_task(self._open())
+        while not connect_task.done():
+            await asyncio.wait({connect_task, stream}, timeout=0.2, return_when=asyncio.FIRST_COMPLETED)
             if self.silent_s < SILENT_S or self._over.is_set():
-                opening.cancel()
+                connect_task.cancel()
                 break
         with suppress(asyncio.CancelledError):
-            fresh = await opening
-            if fresh is not None and self.silent_s < SILENT_S:
-                await _close(fresh)
+            new_wire = await connect_task
+            if new_wire is not None and self.silent_s < SILENT_S:
+                await _close(new_wire)
                 return None
-            return fresh
+            return new_wire
         return None
 
     async def _listen(self, wire: Wire) -> None:
         log = Log(self.place)
         self._sent, self._lines = {}, asyncio.Queue()
         self._greeted.clear()
-        asking = asyncio.create_task(self._ask_clock())
+        clock_task = asyncio.create_task(self._ask_clock())
         try:
             async for event in agent.events(wire, "watch", self._request, _each(self._lines)):
                 self._take(log, event)
         except (WireError, AskError) as error:
             self.trouble = str(error)
         finally:
-            asking.cancel()
+            clock_task.cancel()
             self._greeted.clear()
             log.last_s = log.last_s or self._clock()
 
@@ -174,25 +175,25 @@ class HostMonitor:
             if len(event["answers"]) == len(self._request["watches"]) or len(log.seen) > SETTLE_ROUNDS:
                 self.ready.set()
         elif kind == "answer":
-            # The helper may still wait for a probe that runs; nobody needs it any more.
+            # The helper may still be waiting for a running probe, whose result is no longer needed.
             log.last_s = now_s
         self._on_event(self.place, event)
 
     async def _ask_clock(self) -> None:
-        """Ask what the machine's clocks show; after the last time the stream may end."""
-        # What is sent before the helper listens would be lost in its first buffer.
+        """Request clock readings periodically, and close the stream's input after the last one."""
+        # Lines sent before the helper is listening would be lost in its first buffer.
         await self._greeted.wait()
         number = 0
         while True:
-            over = self._over.is_set()
-            for _ in range(CLOCK_ASKS if over or not number else 1):
+            stopping = self._over.is_set()
+            for _ in range(CLOCK_ASKS if stopping or not number else 1):
                 number += 1
                 self._answered.clear()
                 self._sent[str(number)] = self._clock()
                 self._lines.put_nowait(f"clock {number}\n".encode())
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._answered.wait(), CLOCK_WAIT_S)
-            if over:
+            if stopping:
                 self._lines.put_nowait(None)
                 return
             await self._pause(CLOCK_EVERY_S)
@@ -208,7 +209,7 @@ async def _each(lines: "asyncio.Queue[bytes | None]") -> AsyncIterator[bytes]:
 
 
 async def _drop(wire: Wire, stream: "asyncio.Task[None]") -> None:
-    """Close the connection first: a stream over a dead one would wait for the other side to agree."""
+    """Cancel a stream, closing its connection first: on a dead connection it would wait for the peer."""
     if not stream.done():
         await _close(wire)
         stream.cancel()

@@ -1,7 +1,7 @@
-"""What one member at most may be: who was seen in such a role, from when until when, and when two were. Pure.
+"""Exclusive roles: which host held a role during which period, and when two hosts held it at once. Pure.
 
-A role is only taken as held between two answers that both say so: an overlap that is reported was there. One that is
-shorter than the time between two questions may be missed.
+A role counts as held only between two samples that both show it, so every reported overlap is real. An overlap
+shorter than the polling interval may be missed.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,20 +10,20 @@ from itertools import combinations, pairwise
 
 from holdfast.drills.record import Moment
 
-# Between two answers that lie farther apart nothing is known.
+# Nothing is assumed about the time between two samples that are farther apart than this.
 BRIDGE_S = 1.0
-# Shorter times without a holder are those between two questions.
+# Shorter periods without a holder are only the gaps between two polls.
 NOBODY_S = 0.6
 
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """A role that one at most may have. ``activity``: what the holder does ("leads the database").
+    """A role that at most one host may hold. ``activity``: what the holder does ("leads the database").
 
-    ``joined``: every member speaks for itself, so what all say belongs together; else each observer sees all
-    holders, and only what one observer saw counts (two sides of a cut network may each have a holder).
-    ``asked``: whose answers it takes to say that nobody has it. ``grace_s``: for how long two may have it, where a
-    host that is cut off cannot know at once that another takes over.
+    ``joined``: each member reports only on itself, so all samples are combined. Otherwise each observer sees all
+    holders and is evaluated separately, because each side of a network partition may have a holder.
+    ``asked``: the hosts that must answer before the role counts as vacant. ``grace_s``: how long two holders are
+    tolerated, where an isolated host cannot detect a takeover immediately.
     """
 
     name: str
@@ -35,7 +35,7 @@ class Role:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One answer: ``by`` whom, and who held the role at some moment between asking and answering (drill's clock)."""
+    """The holders of a role as observer ``by`` saw them, between ``asked_s`` and ``answered_s`` (drill's clock)."""
 
     role: str
     by: str
@@ -47,7 +47,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class RolePeriod:
-    """A time during which a host was seen in a role without interruption."""
+    """A period during which observer ``by`` saw a host in a role without interruption."""
 
     role: str
     by: str
@@ -59,7 +59,7 @@ class RolePeriod:
 
 @dataclass(frozen=True, slots=True)
 class Overlap:
-    """A time during which two or more had a role that one at most may have."""
+    """A period during which two or more hosts held an exclusive role. ``holders``: pairs of host and mark."""
 
     role: str
     holders: frozenset[tuple[str, str]]
@@ -69,30 +69,31 @@ class Overlap:
 
 
 def role_periods(samples: Iterable[Sample]) -> tuple[RolePeriod, ...]:
-    """Return all role_periods, sorted by begin."""
+    """Return the periods during which hosts held roles, sorted by start time."""
     groups: dict[tuple[str, str], list[Sample]] = {}
-    for each in samples:
-        # An answer that took longer tells of a moment that nobody knows.
-        if each.answered_s - each.asked_s <= BRIDGE_S:
-            groups.setdefault((each.role, each.by), []).append(each)
-    found = [period for group in groups.values() for period in _periods_of(group)]
-    return tuple(sorted(found, key=lambda each: (each.from_s, each.host, each.by)))
+    for sample in samples:
+        # A slower answer cannot be dated precisely enough.
+        if sample.answered_s - sample.asked_s <= BRIDGE_S:
+            groups.setdefault((sample.role, sample.by), []).append(sample)
+    periods = [period for group in groups.values() for period in _periods_of(group)]
+    return tuple(sorted(periods, key=lambda period: (period.from_s, period.host, period.by)))
 
 
-def _periods_of(group: list[Sample]) -> Iterable[RolePeriod]:
-    opened: dict[tuple[str, str], tuple[Sample, Sample]] = {}
-    for each in sorted(group, key=lambda sample: sample.asked_s):
-        held = {(host, each.mark) for host in each.holders}
-        for key in [key for key, (_, last) in opened.items() if key not in held or _apart(last, each)]:
-            yield _period(key, *opened.pop(key))
-        opened |= {key: (opened[key][0] if key in opened else each, each) for key in held}
-    for key, (first, last) in opened.items():
+def _periods_of(samples: list[Sample]) -> Iterable[RolePeriod]:
+    open_periods: dict[tuple[str, str], tuple[Sample, Sample]] = {}
+    for sample in sorted(samples, key=lambda entry: entry.asked_s):
+        holder_keys = {(host, sample.mark) for host in sample.holders}
+        for key in [key for key, (_, last) in open_periods.items() if key not in holder_keys or _apart(last, sample)]:
+            yield _period(key, *open_periods.pop(key))
+        open_periods |= {
+            key: (open_periods[key][0] if key in open_periods else sample, sample) for key in holder_keys
+        }
+    for key, (first, last) in open_periods.items():
         yield _period(key, first, last)
 
 
 def _apart(before: Sample, after: Sample) -> bool:
-    # From the earliest moment the one may speak of to the latest of the other: either may be an answer of a machine
-    # that stood still between asking and answering.
+    # Measure the widest possible span: either machine may have been frozen between request and answer.
     return after.answered_s - before.asked_s > BRIDGE_S
 
 
@@ -100,72 +101,78 @@ def _period(key: tuple[str, str], first: Sample, last: Sample) -> RolePeriod:
     return RolePeriod(first.role, first.by, key[0], first.answered_s, max(last.asked_s, first.answered_s), key[1])
 
 
-def overlaps(roles: Sequence[Role], seen: Sequence[RolePeriod], errors_s: Mapping[str, float]) -> tuple[Overlap, ...]:
-    """Return when a role had two holders. ``errors_s``: how far off each observer's clock may be."""
-    found = []
+def overlaps(
+    roles: Sequence[Role], periods: Sequence[RolePeriod], errors_s: Mapping[str, float]
+) -> tuple[Overlap, ...]:
+    """Return the periods in which a role had two holders. ``errors_s``: the clock error of each observer."""
+    collisions = []
     for role in roles:
-        own = [each for each in seen if each.role == role.name]
-        found += [_both(one, other) for one, other in combinations(own, 2) if _collide(role, one, other, errors_s)]
-    return _merged(found)
+        periods_in_role = [period for period in periods if period.role == role.name]
+        collisions += [
+            _both(first, second)
+            for first, second in combinations(periods_in_role, 2)
+            if _collide(role, first, second, errors_s)
+        ]
+    return _merged(collisions)
 
 
-def _collide(role: Role, one: RolePeriod, other: RolePeriod, errors_s: Mapping[str, float]) -> bool:
-    if one.host == other.host or (not role.joined and one.by != other.by):
+def _collide(role: Role, first: RolePeriod, second: RolePeriod, errors_s: Mapping[str, float]) -> bool:
+    if first.host == second.host or (not role.joined and first.by != second.by):
         return False
-    # One observer has one clock.
-    slack_s = 0.0 if one.by == other.by else errors_s.get(one.by, 0.0) + errors_s.get(other.by, 0.0)
-    return min(one.to_s, other.to_s) - max(one.from_s, other.from_s) > slack_s
+    # Clock errors cancel out if the observer is the same.
+    slack_s = 0.0 if first.by == second.by else errors_s.get(first.by, 0.0) + errors_s.get(second.by, 0.0)
+    return min(first.to_s, second.to_s) - max(first.from_s, second.from_s) > slack_s
 
 
-def _both(one: RolePeriod, other: RolePeriod) -> Overlap:
+def _both(first: RolePeriod, second: RolePeriod) -> Overlap:
     return Overlap(
-        one.role,
-        frozenset({(one.host, one.mark), (other.host, other.mark)}),
-        frozenset({one.by, other.by}),
-        max(one.from_s, other.from_s),
-        min(one.to_s, other.to_s),
+        first.role,
+        frozenset({(first.host, first.mark), (second.host, second.mark)}),
+        frozenset({first.by, second.by}),
+        max(first.from_s, second.from_s),
+        min(first.to_s, second.to_s),
     )
 
 
-def _merged(found: Iterable[Overlap]) -> tuple[Overlap, ...]:
-    """Put together what is one thing: overlaps of one role that touch each other, whoever saw them."""
-    result: list[Overlap] = []
-    for each in sorted(found, key=lambda overlap: (overlap.role, overlap.from_s)):
-        last = result[-1] if result else None
-        if last is not None and last.role == each.role and each.from_s <= last.to_s:
-            both, by = last.holders | each.holders, last.seen_by | each.seen_by
-            result[-1] = replace(last, holders=both, seen_by=by, to_s=max(last.to_s, each.to_s))
+def _merged(collisions: Iterable[Overlap]) -> tuple[Overlap, ...]:
+    """Merge the overlaps of a role that touch or intersect, regardless of the observer."""
+    merged: list[Overlap] = []
+    for current in sorted(collisions, key=lambda overlap: (overlap.role, overlap.from_s)):
+        last = merged[-1] if merged else None
+        if last is not None and last.role == current.role and current.from_s <= last.to_s:
+            holders, observers = last.holders | current.holders, last.seen_by | current.seen_by
+            merged[-1] = replace(last, holders=holders, seen_by=observers, to_s=max(last.to_s, current.to_s))
         else:
-            result.append(each)
-    return tuple(sorted(result, key=lambda overlap: overlap.from_s))
+            merged.append(current)
+    return tuple(sorted(merged, key=lambda overlap: overlap.from_s))
 
 
 def violations(
     roles: Sequence[Role], samples: Iterable[Sample], errors_s: Mapping[str, float], period_s: float
 ) -> tuple[Moment, ...]:
-    """Return each time a role had two holders, with its duration in words (``period_s``: between two questions).
+    """Return a moment for each overlap, with its duration in the text. ``period_s`` is the polling interval.
 
-    What lasted no longer than the role allows is a moment of the kind ``role``, all else a ``violation``.
+    An overlap within the role's grace period has the kind ``role``; a longer one is a ``violation``.
     """
-    known = {role.name: role for role in roles}
-    found = overlaps(roles, role_periods(samples), errors_s)
+    roles_by_name = {role.name: role for role in roles}
+    collisions = overlaps(roles, role_periods(samples), errors_s)
     return tuple(
         Moment(
-            each.from_s,
-            "violation" if each.to_s - each.from_s > known[each.role].grace_s else "role",
-            _words(each, known[each.role].joined, period_s),
-            until_s=each.to_s,
+            overlap.from_s,
+            "violation" if overlap.to_s - overlap.from_s > roles_by_name[overlap.role].grace_s else "role",
+            _words(overlap, roles_by_name[overlap.role].joined, period_s),
+            until_s=overlap.to_s,
         )
-        for each in found
+        for overlap in collisions
     )
 
 
 def _words(overlap: Overlap, joined: bool, period_s: float) -> str:
-    who = " and ".join(_marked(host, mark) for host, mark in sorted(overlap.holders))
+    holders = " and ".join(_marked(host, mark) for host, mark in sorted(overlap.holders))
     length_s = overlap.to_s - overlap.from_s
-    heard = "" if joined else f", heard by {' and '.join(sorted(overlap.seen_by))}"
+    observers = "" if joined else f", heard by {' and '.join(sorted(overlap.seen_by))}"
     return (
-        f"{overlap.role}: {who} at once for {length_s:.2f} s{heard} "
+        f"{overlap.role}: {holders} at once for {length_s:.2f} s{observers} "
         f"(asked every {period_s:g} s: up to {2 * period_s:g} s more)"
     )
 
@@ -177,52 +184,60 @@ def _marked(host: str, mark: str) -> str:
 def role_moments(
     roles: Sequence[Role], samples: Sequence[Sample], begin_s: float, end_s: float
 ) -> tuple[Moment, ...]:
-    """Return who had which role from when until when, and when nobody was seen in it."""
-    found: list[Moment] = []
+    """Return a moment for each period in which a host held a role, and for each period without a holder."""
+    moments: list[Moment] = []
     for role in roles:
-        own = [each for each in samples if each.role == role.name]
-        held = _by_host(role_periods(own))
-        found += [_holding(role, each, end_s) for each in held]
-        found += [_nobody(role, own, gap, end_s) for gap in _gaps(held, begin_s, end_s)]
-    return tuple(sorted(found, key=lambda each: (each.at_s, each.text)))
+        role_samples = [sample for sample in samples if sample.role == role.name]
+        periods = _by_host(role_periods(role_samples))
+        moments += [_holding(role, period, end_s) for period in periods]
+        moments += [_nobody(role, role_samples, gap, end_s) for gap in _gaps(periods, begin_s, end_s)]
+    return tuple(sorted(moments, key=lambda moment: (moment.at_s, moment.text)))
 
 
-def _by_host(seen: Iterable[RolePeriod]) -> list[RolePeriod]:
-    """Put together what several observers saw of one holder."""
-    result: list[RolePeriod] = []
-    for each in sorted(seen, key=lambda period: (period.host, period.mark, period.from_s)):
-        last = result[-1] if result else None
-        if last and (last.host, last.mark) == (each.host, each.mark) and each.from_s - last.to_s <= BRIDGE_S:
-            result[-1] = replace(last, to_s=max(last.to_s, each.to_s))
+def _by_host(periods: Iterable[RolePeriod]) -> list[RolePeriod]:
+    """Merge the periods that several observers saw for the same holder."""
+    merged: list[RolePeriod] = []
+    for current in sorted(periods, key=lambda period: (period.host, period.mark, period.from_s)):
+        last = merged[-1] if merged else None
+        if last and (last.host, last.mark) == (current.host, current.mark) and current.from_s - last.to_s <= BRIDGE_S:
+            merged[-1] = replace(last, to_s=max(last.to_s, current.to_s))
         else:
-            result.append(each)
-    return result
+            merged.append(current)
+    return merged
 
 
 def _holding(role: Role, period: RolePeriod, end_s: float) -> Moment:
     until_s = None if period.to_s >= end_s - BRIDGE_S else period.to_s
-    who = f"{period.host} {role.activity}"
-    return Moment(period.from_s, "role", _marked(who, period.mark), period.host, until_s)
+    text = f"{period.host} {role.activity}"
+    return Moment(period.from_s, "role", _marked(text, period.mark), period.host, until_s)
 
 
-def _gaps(held: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:
-    found, edge_s = [], begin_s
-    for each in sorted(held, key=lambda period: period.from_s):
-        if each.from_s - edge_s > NOBODY_S:
-            found.append((edge_s, each.from_s))
-        edge_s = max(edge_s, each.to_s)
-    return [*found, (edge_s, end_s)] if end_s - edge_s > BRIDGE_S else found
+def _gaps(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:
+    gaps, covered_until_s = [], begin_s
+    for current in sorted(periods, key=lambda period: period.from_s):
+        if current.from_s - covered_until_s > NOBODY_S:
+            gaps.append((covered_until_s, current.from_s))
+        covered_until_s = max(covered_until_s, current.to_s)
+    return [*gaps, (covered_until_s, end_s)] if end_s - covered_until_s > BRIDGE_S else gaps
 
 
-def _silent(by: str, samples: Iterable[Sample], gap: tuple[float, float]) -> bool:
+def _silent(observer: str, samples: Iterable[Sample], gap: tuple[float, float]) -> bool:
     begin_s, until_s = gap
-    own = sorted(each.answered_s for each in samples if each.by == by and begin_s < each.answered_s < until_s)
-    return any(after - before > BRIDGE_S for before, after in pairwise([begin_s, *own, until_s]))
+    answer_times_s = sorted(
+        sample.answered_s for sample in samples if sample.by == observer and begin_s < sample.answered_s < until_s
+    )
+    return any(after - before > BRIDGE_S for before, after in pairwise([begin_s, *answer_times_s, until_s]))
 
 
 def _nobody(role: Role, samples: Sequence[Sample], gap: tuple[float, float], end_s: float) -> Moment:
     begin_s, until_s = gap
-    silent = [by for by in sorted(role.asked.union(each.by for each in samples)) if _silent(by, samples, gap)]
-    hedge = f", as far as could be seen ({', '.join(silent)} did not always answer)" if silent else ""
+    silent_observers = [
+        observer
+        for observer in sorted(role.asked.union(sample.by for sample in samples))
+        if _silent(observer, samples, gap)
+    ]
+    caveat = (
+        f", as far as could be seen ({', '.join(silent_observers)} did not always answer)" if silent_observers else ""
+    )
     open_end = until_s >= end_s
-    return Moment(begin_s, "role", f"nobody {role.activity}{hedge}", until_s=None if open_end else until_s)
+    return Moment(begin_s, "role", f"nobody {role.activity}{caveat}", until_s=None if open_end else until_s)

@@ -1,4 +1,4 @@
-"""The machines' own journals of a drill: read in one round trip, and what they tell of a failover."""
+"""Read each machine's journal of a drill in one round trip, and extract the milestones of a failover."""
 
 import json
 import re
@@ -18,9 +18,9 @@ from holdfast.wire.base import Wire
 
 FIELDS = "MESSAGE,_SYSTEMD_UNIT,UNIT,SYSLOG_IDENTIFIER"
 TIMEOUT_S = 30.0
-# The phases of a failover, and after which others each comes.
+# The phases of a failover, each with the phases that precede it.
 PHASES = {"detect": (), "elect": ("detect",), "promote": ("detect", "elect"), "route": ("detect",)}
-# Lines of a secret (a key has many) shorter than this are common words of its format.
+# Shorter lines of a secret (a key has many lines) are boilerplate of its format and are not masked.
 SECRET_LENGTH = 12
 
 
@@ -36,35 +36,38 @@ class JournalEntry:
 
 
 def units_of(design: Design, member: Member) -> tuple[str, ...]:
-    """Return the units whose journal is a member's: those it has, those its probes name, those of its milestones."""
-    own = [part.name for part in design.parts[member] if isinstance(part, Unit)]
-    probed = [unit for probe in probes_of(design, member) for unit in probe.units]
-    steps = [each.unit for each in steps_of(design, member.component)]
-    return tuple(dict.fromkeys([*own, *probed, *steps]))
+    """Return the units that make up a member's journal: its own, and those named by its probes and milestones."""
+    declared_units = [part.name for part in design.parts[member] if isinstance(part, Unit)]
+    probed_units = [unit for probe in probes_of(design, member) for unit in probe.units]
+    milestone_units = [milestone.unit for milestone in steps_of(design, member.component)]
+    return tuple(dict.fromkeys([*declared_units, *probed_units, *milestone_units]))
 
 
 def steps_of(design: Design, component: str) -> tuple[Milestone, ...]:
-    """Return the milestones of the members of a name; one without a unit is told by the first that they run."""
+    """Return a component's milestones. Their unit defaults to the first running unit of its members."""
     parts = (part for member in design.of(component) for part in design.parts[member])
-    main = next((part.name for part in parts if isinstance(part, Unit) and part.running), "")
-    return tuple(replace(each, unit=each.unit or main) for each in design.components[component].drills.milestones)
+    main_unit = next((part.name for part in parts if isinstance(part, Unit) and part.running), "")
+    return tuple(
+        replace(milestone, unit=milestone.unit or main_unit)
+        for milestone in design.components[component].drills.milestones
+    )
 
 
 async def read_journal(
     wire: Wire, host: str, units: Iterable[str], clock: Clock, since_s: float
 ) -> tuple[JournalEntry, ...]:
-    """Return what the units of a host wrote since a moment of the drill's clock. Raises WireError."""
-    chosen = [word for unit in units for word in ("-u", unit)]
+    """Return the entries of ``units`` on a host since ``since_s`` on the drill's clock. Raises WireError."""
+    unit_options = [option for unit in units for option in ("-u", unit)]
     since = f"--since=@{clock.wall_at(since_s):.3f}"
-    argv = ["journalctl", "--no-pager", "--output=json", f"--output-fields={FIELDS}", since, *chosen]
-    done = await wire.run(argv, timeout_s=TIMEOUT_S)
-    return entries(done.stdout, host, clock)
+    argv = ["journalctl", "--no-pager", "--output=json", f"--output-fields={FIELDS}", since, *unit_options]
+    result = await wire.run(argv, timeout_s=TIMEOUT_S)
+    return entries(result.stdout, host, clock)
 
 
 def entries(text: str, host: str, clock: Clock) -> tuple[JournalEntry, ...]:
-    """Return the entries of a journal in JSON lines; what is no entry is left out."""
-    found = (_entry(line, host, clock) for line in text.splitlines())
-    return tuple(each for each in found if each is not None)
+    """Parse a journal in JSON lines format, skipping invalid lines."""
+    parsed = (_entry(line, host, clock) for line in text.splitlines())
+    return tuple(entry for entry in parsed if entry is not None)
 
 
 def _entry(line: str, host: str, clock: Clock) -> JournalEntry | None:
@@ -73,67 +76,73 @@ def _entry(line: str, host: str, clock: Clock) -> JournalEntry | None:
         wall_s = int(data["__REALTIME_TIMESTAMP"]) / 1e6
     except (ValueError, KeyError, TypeError):
         return None
-    # What systemd says of a unit stands in the journal of process 1.
+    # systemd logs its messages about a unit as process 1, and names the unit in UNIT.
     unit = data.get("UNIT") or data.get("_SYSTEMD_UNIT") or ""
     return JournalEntry(clock.at_wall(wall_s), wall_s, host, str(unit), _text(data.get("MESSAGE")))
 
 
 def _text(message: object) -> str:
-    # Bytes that are no text come as a list of numbers, a message that is too long as nothing.
+    # journalctl prints a binary message as a list of numbers, and an oversized one as null.
     if isinstance(message, list):
-        return bytes(each for each in message if isinstance(each, int)).decode(errors="replace")
+        return bytes(byte for byte in message if isinstance(byte, int)).decode(errors="replace")
     return message if isinstance(message, str) else ""
 
 
 def milestones(
-    journal: Iterable[JournalEntry], wanted: Sequence[Milestone], window: tuple[float, float]
+    journal: Iterable[JournalEntry], steps: Sequence[Milestone], window: tuple[float, float]
 ) -> tuple[tuple[Milestone, JournalEntry], ...]:
-    """Return the entries within a window that are steps of a failover, in the order of time."""
+    """Return the entries within ``window`` that match a milestone, each with its milestone, in time order."""
     begin_s, end_s = window
-    patterns = [(each, re.compile(each.pattern)) for each in wanted]
-    found = [
+    patterns = [(step, re.compile(step.pattern)) for step in steps]
+    matches = [
         (step, entry)
         for entry in journal
         if begin_s <= entry.at_s <= end_s
         for step, pattern in patterns
         if step.unit == entry.unit and pattern.search(entry.text)
     ]
-    return tuple(sorted(found, key=lambda each: each[1].at_s))
+    return tuple(sorted(matches, key=lambda match: match[1].at_s))
 
 
-def milestone_moments(found: Iterable[tuple[Milestone, JournalEntry]]) -> tuple[Moment, ...]:
-    """Return steps of a failover as moments."""
-    return tuple(Moment(entry.at_s, "milestone", f"{step.phase}: {entry.text}", entry.host) for step, entry in found)
+def milestone_moments(matches: Iterable[tuple[Milestone, JournalEntry]]) -> tuple[Moment, ...]:
+    """Convert matched milestones to moments."""
+    return tuple(
+        Moment(entry.at_s, "milestone", f"{step.phase}: {entry.text}", entry.host) for step, entry in matches
+    )
 
 
-def phases(found: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
-    """Return the seconds from a fault to the first step of each phase that comes after the phase before it.
+def phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
+    """Return the seconds from the fault to each phase: its first milestone that follows the preceding phases.
 
-    Who leads clients may learn of the new leader before it accepts writes: then clients are led there when it does.
+    A router may find the new leader before it accepts writes, so ``route`` is never dated before ``promote``.
     """
-    steps = sorted((entry.at_s, step.phase) for step, entry in found)
-    moments: dict[str, float] = {}
-    for phase, after in PHASES.items():
-        edge_s = max([fault_s, *(moments[each] for each in after if each in moments)])
-        if times_s := [at_s for at_s, name in steps if name == phase and at_s >= edge_s]:
-            moments[phase] = times_s[0]
-    if {"promote", "route"} <= moments.keys():
-        moments["route"] = max(moments["promote"], moments["route"])
-    return {phase: at_s - fault_s for phase, at_s in moments.items()}
+    steps = sorted((entry.at_s, step.phase) for step, entry in matches)
+    phase_times_s: dict[str, float] = {}
+    for phase, predecessors in PHASES.items():
+        earliest_s = max(
+            [fault_s, *(phase_times_s[predecessor] for predecessor in predecessors if predecessor in phase_times_s)]
+        )
+        if times_s := [at_s for at_s, name in steps if name == phase and at_s >= earliest_s]:
+            phase_times_s[phase] = times_s[0]
+    if {"promote", "route"} <= phase_times_s.keys():
+        phase_times_s["route"] = max(phase_times_s["promote"], phase_times_s["route"])
+    return {phase: at_s - fault_s for phase, at_s in phase_times_s.items()}
 
 
 def failover_steps(design: Design) -> tuple[Milestone, ...]:
-    """Return the milestones of the first database, and of those that lead clients to it."""
+    """Return the milestones of the first database, and of the components that route clients to it."""
     engine = design.serving("database")
     steps = steps_of(design, engine) if engine else ()
-    guides = [name for name, each in design.components.items() if not each.kind]
-    return (*steps, *(step for name in guides for step in steps_of(design, name) if step.phase == "route"))
+    helpers = [name for name, component in design.components.items() if not component.kind]
+    return (*steps, *(step for name in helpers for step in steps_of(design, name) if step.phase == "route"))
 
 
 def text_of(journal: Iterable[JournalEntry], units: Sequence[str]) -> str:
-    """Return the journal of some units as lines: the machine's time (UTC), seconds of the drill, unit, message."""
-    own = sorted((each for each in journal if each.unit in units), key=lambda each: each.at_s)
-    return "".join(f"{_utc(each.wall_s)}  {each.at_s:10.3f}  {each.unit}  {each.text}\n" for each in own)
+    """Format the entries of ``units`` as lines of the machine's time (UTC), drill seconds, unit and message."""
+    unit_entries = sorted((entry for entry in journal if entry.unit in units), key=lambda entry: entry.at_s)
+    return "".join(
+        f"{_utc(entry.wall_s)}  {entry.at_s:10.3f}  {entry.unit}  {entry.text}\n" for entry in unit_entries
+    )
 
 
 def _utc(wall_s: float) -> str:
@@ -141,8 +150,8 @@ def _utc(wall_s: float) -> str:
 
 
 def masked(text: str, hidden: Mapping[str, str]) -> str:
-    """Return a text in which the name stands for every hidden value. ``hidden``: value → name."""
-    for secret, name in sorted(hidden.items(), key=lambda each: -len(each[0])):
+    """Replace each secret value in ``text`` with its placeholder. ``hidden`` maps values to names."""
+    for secret, name in sorted(hidden.items(), key=lambda item: -len(item[0])):
         for line in secret.splitlines():
             if len(line) >= SECRET_LENGTH:
                 text = text.replace(line, value(name))

@@ -1,4 +1,4 @@
-"""Everything that is watched while a cluster is broken on purpose, on all machines at once."""
+"""Monitor the roles, health and journals of all machines during a drill."""
 
 import asyncio
 import time
@@ -26,29 +26,29 @@ from holdfast.runner.fleet import Connect, probes_to_run, readings_of
 from holdfast.wire.base import WireError
 
 PERIOD_S = 0.25
-# All probes of a machine cost about 0.2 s of CPU, taken after everything else.
+# A machine's probes cost about 0.2 s of CPU in total, at the lowest priority.
 STATUS_PERIOD_S = 3.0
-# Who takes over, and when, roles and journals tell; asking everybody for their state meanwhile would slow that down.
+# Roles and journals show which host takes over and when. Running health probes meanwhile would slow the failover.
 PAUSE_S = 4.0
 READY_S = 20.0
-# The slowest probe may take 3 s, and a machine that is overloaded takes its time.
+# The slowest probe may take 3 s, and longer on an overloaded machine.
 ROUND_S = 8.0
 ADDRESS_ROLE = "floating address"
-# A host that is cut off from the other edge hosts, and not from customers, cannot know at once that another one holds
-# the address. Of two edge hosts neither may ever know.
+# An edge host that is cut off from its peers, but not from customers, cannot detect immediately that another host
+# holds the address. With only two edge hosts, neither may ever detect it.
 CUT_OFF_S = 4.0
-# How a report calls the computer that carries the machines.
+# The name of the hypervisor in reports.
 HERE = "this computer"
 
 
 @dataclass(frozen=True, slots=True)
 class Observations:
-    """What was seen from the first to the last second; times are seconds of the drill's clock.
+    """Everything observed during a drill. Times are seconds of the drill's clock.
 
-    - ``moments``: roles, alarms and milestones, sorted. ``violations``: two holders of what one may hold.
-    - ``overlaps``: the same where no host could know better; they are among the moments, too.
+    - ``moments``: roles, alarms and milestones, sorted. ``violations``: an exclusive role had two holders.
+    - ``overlaps``: two holders within the role's grace period. These also appear in ``moments``.
     - ``phases_s``: seconds from the fault to ``detect``, ``elect``, ``promote``, ``route`` of the database.
-    - ``journals``: member's name → its units' journal as text, secrets masked.
+    - ``journals``: the journal text of each member's units by member name, with secrets masked.
     """
 
     moments: tuple[Moment, ...]
@@ -59,11 +59,11 @@ class Observations:
 
 
 class Monitor:
-    """Watches a cluster while the block runs: roles several times a second, health every few seconds.
+    """A context manager that polls a cluster's roles several times a second, and its health every few seconds.
 
-    ``connect`` opens a wire to a place; ``hypervisor``: the computer that carries the machines watches the wire too.
-    ``hidden``: secret value → name, for the journals. ``clock``: the drill's. ``status``: the cluster as it was
-    judged last (every ``status_period_s``), None before the block began.
+    ``connect`` opens a wire to a place. ``hypervisor``: also observe the network from the computer that runs the
+    machines. ``hidden`` maps secret values to names, to mask the journals. ``clock`` is the drill's clock.
+    ``status`` is the latest cluster status, updated every ``status_period_s``; None before the block is entered.
     """
 
     def __init__(
@@ -97,9 +97,9 @@ class Monitor:
         }
 
     async def __aenter__(self) -> Self:
-        """Open every stream; return when all hosts that answer were heard once."""
-        self._tasks = [asyncio.create_task(each.keep()) for each in self._machines.values()]
-        await asyncio.gather(*(self._first_word(each) for each in self._machines.values()))
+        """Open every stream, and wait for the first answers of all reachable hosts."""
+        self._tasks = [asyncio.create_task(machine.keep()) for machine in self._machines.values()]
+        await asyncio.gather(*(self._first_word(machine) for machine in self._machines.values()))
         self._begun_s = self._clock()
         await self._round()
         self._tasks.append(asyncio.create_task(self._rounds()))
@@ -110,28 +110,29 @@ class Monitor:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await asyncio.gather(*(each.close() for each in self._machines.values()), return_exceptions=True)
+        await asyncio.gather(*(machine.close() for machine in self._machines.values()), return_exceptions=True)
 
     async def pause(self) -> None:
-        """Ask nobody for their health for `PAUSE_S`; return when a round that is under way is over."""
+        """Wait for the current round of health probes to finish, then suspend the probes for `PAUSE_S`."""
         async with self._looking:
             self.extend_pause()
 
     def extend_pause(self) -> None:
-        """Begin the pause again, from now: what is to be measured begins only now."""
+        """Restart the pause from now, when the interval to be measured begins."""
         self._paused_until_s = self._clock() + PAUSE_S
 
     async def gather(self, fault_s: float | None = None, healed_s: float | None = None) -> Observations:
-        """End watching and return what was seen; call it once, inside the block.
+        """Stop monitoring and return the observations. Call this once, inside the block.
 
-        ``fault_s``: when the first fault was injected, None without one. ``healed_s``: when the last one was undone,
-        None when it was over at once: what comes later is no answer to the fault and is left out of ``phases_s``.
+        ``fault_s``: when the first fault was injected, or None without a fault. ``healed_s``: when the last fault was
+        undone, or None if it was instantaneous. Later milestones are not caused by the fault, so ``phases_s`` omits
+        them.
         """
         end_s = self._clock()
         entries = await self._journals()
-        await asyncio.gather(*(each.end() for each in self._machines.values()))
-        within = None if fault_s is None else (fault_s, end_s if healed_s is None else healed_s)
-        return self._seen(end_s, within, entries)
+        await asyncio.gather(*(machine.end() for machine in self._machines.values()))
+        fault_window = None if fault_s is None else (fault_s, end_s if healed_s is None else healed_s)
+        return self._seen(end_s, fault_window, entries)
 
     def _request(self, place: str) -> Data:
         watches = self._watches.get(place, {})
@@ -139,10 +140,10 @@ class Monitor:
         return {
             "period_s": self._period_s,
             "address": (spec.at(spec.host(place).site) if place else spec).entry.vip or "",
-            # A provider's router may answer ARP for it, and would count as a second holder.
+            # A provider's router may answer ARP for the address, and would count as a second holder.
             "routed": spec.entry.moved_by_provider,
             "watches": [
-                {"key": key, "argv": list(each.argv), "question": each.question} for key, each in watches.items()
+                {"key": key, "argv": list(watch.argv), "question": watch.question} for key, watch in watches.items()
             ],
             "probes": probes_to_run(self._design, self._design.on(place)) if place in self._watches else [],
         }
@@ -167,7 +168,7 @@ class Monitor:
             await asyncio.sleep(max(begun_s + self._status_period_s - self._clock(), self._status_period_s / 4))
 
     async def _round(self) -> None:
-        """Ask all hosts for their state at one moment, as ``status`` does, and judge it; who is silent has none."""
+        """Probe all hosts at once, as ``status`` does, and record the resulting cluster status."""
         self._number += 1
         begun_s = self._clock()
         hosts = list(self._watches)
@@ -189,22 +190,22 @@ class Monitor:
 
     def _silence(self, host: str) -> Mapping[Member, Reading]:
         if self._awaited(host):
-            # It is heard, so it is not down.
-            late = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
-            return dict.fromkeys(self._design.on(host), late)
+            # The host still sends events, so it is not down.
+            timed_out = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
+            return dict.fromkeys(self._design.on(host), timed_out)
         return unreachable(self._design.on(host), self._machines[host].trouble or "no answer")
 
     async def _journals(self) -> dict[str, tuple[JournalEntry, ...]]:
         """Return the journals of all hosts that answer."""
         hosts = list(self._watches)
-        answers = await asyncio.gather(*(self._journal(host) for host in hosts), return_exceptions=True)
-        found: dict[str, tuple[JournalEntry, ...]] = {}
-        for host, answer in zip(hosts, answers, strict=True):
-            if not isinstance(answer, BaseException):
-                found[host] = answer
-            elif not isinstance(answer, (WireError, TimeoutError)):
-                raise answer
-        return found
+        results = await asyncio.gather(*(self._journal(host) for host in hosts), return_exceptions=True)
+        entries_by_host: dict[str, tuple[JournalEntry, ...]] = {}
+        for host, result in zip(hosts, results, strict=True):
+            if not isinstance(result, BaseException):
+                entries_by_host[host] = result
+            elif not isinstance(result, (WireError, TimeoutError)):
+                raise result
+        return entries_by_host
 
     async def _journal(self, host: str) -> tuple[JournalEntry, ...]:
         machine = self._machines[host]
@@ -214,57 +215,64 @@ class Monitor:
         units = dict.fromkeys(
             unit for member in self._design.on(host) for unit in journals.units_of(self._design, member)
         )
-        read = journals.read_journal(machine.wire, host, units, clock, self._begun_s)
-        return await asyncio.wait_for(read, journals.TIMEOUT_S)
+        journal_read = journals.read_journal(machine.wire, host, units, clock, self._begun_s)
+        return await asyncio.wait_for(journal_read, journals.TIMEOUT_S)
 
     def _seen(
-        self, end_s: float, within: tuple[float, float] | None, entries: Mapping[str, tuple[JournalEntry, ...]]
+        self, end_s: float, fault_window: tuple[float, float] | None, entries: Mapping[str, tuple[JournalEntry, ...]]
     ) -> Observations:
         begun_s = self._begun_s
         roles, samples = self._roles(), self._samples()
         steps = self._steps(entries, (begun_s, end_s))
-        errors_s = {place: error_of(own) for place, own in self._logs().items()}
-        doubles = violations(roles, samples, errors_s, self._period_s)
-        overlaps = tuple(each for each in doubles if each.kind == "role")
+        errors_s = {place: error_of(logs) for place, logs in self._logs().items()}
+        overlap_moments = violations(roles, samples, errors_s, self._period_s)
+        overlaps = tuple(moment for moment in overlap_moments if moment.kind == "role")
         moments = (
             *role_moments(roles, samples, begun_s, end_s),
             *overlaps,
             *alarm_moments(self._found),
             *journals.milestone_moments(steps),
         )
-        wanted = journals.failover_steps(self._design)
+        failover = journals.failover_steps(self._design)
         return Observations(
-            moments=tuple(sorted(moments, key=lambda each: each.at_s)),
-            violations=tuple(each for each in doubles if each.kind != "role"),
+            moments=tuple(sorted(moments, key=lambda moment: moment.at_s)),
+            violations=tuple(moment for moment in overlap_moments if moment.kind != "role"),
             overlaps=overlaps,
-            phases_s=_phases(steps, wanted, within),
+            phases_s=_phases(steps, failover, fault_window),
             journals=self._texts(entries),
         )
 
     def _logs(self) -> dict[str, list[Log]]:
-        return {place or HERE: each.logs for place, each in self._machines.items()}
+        return {place or HERE: machine.logs for place, machine in self._machines.items()}
 
     def _roles(self) -> tuple[Role, ...]:
-        asked: dict[tuple[str, str], set[str]] = {}
-        for host, own in self._watches.items():
-            for each in own.values():
-                asked.setdefault((each.role, each.activity), set()).add(host)
-        found = {role: Role(role, activity, asked=frozenset(hosts)) for (role, activity), hosts in asked.items()}
-        return (*found.values(), *address_roles(self._design.spec))
+        hosts_by_role: dict[tuple[str, str], set[str]] = {}
+        for host, watches in self._watches.items():
+            for watch in watches.values():
+                hosts_by_role.setdefault((watch.role, watch.activity), set()).add(host)
+        roles = {
+            role: Role(role, activity, asked=frozenset(hosts)) for (role, activity), hosts in hosts_by_role.items()
+        }
+        return (*roles.values(), *address_roles(self._design.spec))
 
     def _samples(self) -> tuple[Sample, ...]:
         logs = self._logs()
-        macs = {log.mac: place for place, own in logs.items() for log in own if log.mac}
+        macs = {log.mac: place for place, place_logs in logs.items() for log in place_logs if log.mac}
         answers = {place: Answers(self._watches.get(place, {}), ADDRESS_ROLE, macs) for place in logs}
         return tuple(
-            each for place, own in logs.items() for log in own for each in samples_of(log, place, answers[place])
+            sample
+            for place, place_logs in logs.items()
+            for log in place_logs
+            for sample in samples_of(log, place, answers[place])
         )
 
     def _steps(
         self, entries: Mapping[str, tuple[JournalEntry, ...]], window: tuple[float, float]
     ) -> tuple[tuple[Milestone, JournalEntry], ...]:
-        wanted = [step for name in self._design.components for step in journals.steps_of(self._design, name)]
-        return journals.milestones((entry for own in entries.values() for entry in own), wanted, window)
+        all_milestones = [step for name in self._design.components for step in journals.steps_of(self._design, name)]
+        return journals.milestones(
+            (entry for host_entries in entries.values() for entry in host_entries), all_milestones, window
+        )
 
     def _texts(self, entries: Mapping[str, tuple[JournalEntry, ...]]) -> dict[str, str]:
         return {
@@ -278,35 +286,39 @@ class Monitor:
 
 def address_roles(spec: Spec) -> tuple[Role, ...]:
     """Return the role of holding the floating address, if there is one."""
-    edges = [len(each.hosts_of("edge")) for each in spec.by_site if each.entry.vip]
-    if not edges:
+    edge_counts = [len(site_spec.hosts_of("edge")) for site_spec in spec.by_site if site_spec.entry.vip]
+    if not edge_counts:
         return ()
     activity = f"holds the {ADDRESS_ROLE}"
     if spec.entry.moved_by_provider:
-        # Each host speaks for itself, and each site has a holder. Two are no violation: the provider routes to one.
+        # Each host reports on itself, and each site has a holder. Two are allowed: the provider routes to only one.
         return (Role(ADDRESS_ROLE, activity, joined=not spec.sites, grace_s=inf),)
-    return (Role(ADDRESS_ROLE, activity, joined=False, grace_s=CUT_OFF_S if min(edges) > 2 else inf),)
+    return (Role(ADDRESS_ROLE, activity, joined=False, grace_s=CUT_OFF_S if min(edge_counts) > 2 else inf),)
 
 
 def _watches_on(design: Design, host: str) -> dict[str, Watch]:
-    """Return what is watched on a host, by key."""
+    """Return the watches of a host's members, by key."""
     return {
-        f"{member.name}/{each.role}": _of_its_site(each, design.contexts[member])
+        f"{member.name}/{watch.role}": _of_its_site(watch, design.contexts[member])
         for member in design.on(host)
-        for each in design.components[member.component].drills.watches(design.contexts[member])
+        for watch in design.components[member.component].drills.watches(design.contexts[member])
     }
 
 
 def _of_its_site(watch: Watch, context: Context) -> Watch:
-    """A database has one leader for both sites. Every other role exists once at each."""
+    """Add the site to a watch's role name, except for a database, which has one leader for both sites."""
     if not context.host.site or context.layer.kind == "database":
         return watch
     return replace(watch, role=f"{watch.role} at {context.host.site}")
 
 
 def _phases(
-    steps: Iterable[tuple[Milestone, JournalEntry]], wanted: Sequence[Milestone], within: tuple[float, float] | None
+    steps: Iterable[tuple[Milestone, JournalEntry]],
+    failover: Sequence[Milestone],
+    fault_window: tuple[float, float] | None,
 ) -> dict[str, float]:
-    if within is None:
+    if fault_window is None:
         return {}
-    return journals.phases([each for each in steps if each[0] in wanted and each[1].at_s <= within[1]], within[0])
+    return journals.phases(
+        [step for step in steps if step[0] in failover and step[1].at_s <= fault_window[1]], fault_window[0]
+    )
