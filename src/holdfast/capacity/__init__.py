@@ -1,1 +1,1 @@
-"""How many visitors a cluster can serve, also without any one host, and what is at its limit then."""
+"""Measure how many visitors a cluster can serve, also with one host down, and find the bottleneck."""

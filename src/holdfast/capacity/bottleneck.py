@@ -1,4 +1,4 @@
-"""What is at its limit when visitors wait too long, and the measurements that show it. Pure."""
+"""Identify the saturated resource when visitors wait too long, with the measurements that show it. Pure."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -8,17 +8,17 @@ from holdfast.capacity.ramp import Step
 from holdfast.capacity.usage import Usage, summed
 from holdfast.model.activity import Activity
 
-# Shares of the time from which on something counts as used up.
+# Shares of the time at which a resource counts as saturated.
 ASKING, DISK, BUSY, WAITING = 0.9, 0.5, 0.85, 0.8
-# One process that uses a whole processor and cannot use a second one.
+# Processors used by a single process, at which it counts as limited by one processor.
 WHOLE = 0.9
-# So many sessions at a time are at the same thing, and they are most of all sessions.
+# An activity dominates if it has this many concurrent sessions, and this share of all sessions.
 SESSIONS, MOST = 2.0, 0.5
 
 
 @dataclass(frozen=True, slots=True)
 class Bottleneck:
-    """What limits the cluster, in a sentence; what shows it; and what would help."""
+    """The limit of a cluster: a one-sentence summary (``what``), the evidence, and a remedy."""
 
     what: str
     evidence: tuple[str, ...] = ()
@@ -26,7 +26,7 @@ class Bottleneck:
 
 
 def bottleneck(step: Step, usages: Sequence[Usage]) -> Bottleneck:
-    """Return what was at its limit in a step that was too much; the first that explains it."""
+    """Return the first cause that explains why an overloaded step failed."""
     return next(_causes(step, usages), _UNKNOWN)
 
 
@@ -46,26 +46,26 @@ def _causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
             "start holdfast load from a faster computer",
         )
     yield from _disks(usages)
-    # Without a free processor sessions wait for each other as well: that comes of it.
+    # Check processors before waits: a lack of processor time also makes sessions wait for each other.
     yield from _processors(usages)
     yield from _waits(usages)
     yield from _single_processes(usages)
 
 
 def _disks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
-    slowest = max(usages, key=lambda each: each.disk, default=None)
+    slowest = max(usages, key=lambda usage: usage.disk, default=None)
     if slowest and slowest.disk >= DISK:
-        evidence = (f"on {each.host} something waits for the disk {each.disk:.0%} of the time" for each in usages)
+        evidence = (f"on {usage.host} something waits for the disk {usage.disk:.0%} of the time" for usage in usages)
         remedy = "a faster disk, or fewer writes to it"
         yield Bottleneck(f"the disk of {slowest.host}", tuple(evidence), remedy)
 
 
 def _waits(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
-    """Yield a statement at which most sessions stand without computing: for a lock, a pause, another server."""
-    found = _main_activity(usages)
-    if found and found.waits_for:
-        evidence = f"{found.sessions:.1f} sessions at a time wait for {found.waits_for}"
-        yield Bottleneck(f"{_STATEMENT}: {found.statement}", (evidence,), _SLOW)
+    """Yield a bottleneck if most sessions wait in one statement: for a lock, a sleep or another server."""
+    activity = _main_activity(usages)
+    if activity and activity.waits_for:
+        evidence = f"{activity.sessions:.1f} sessions at a time wait for {activity.waits_for}"
+        yield Bottleneck(f"{_STATEMENT}: {activity.statement}", (evidence,), _SLOW)
 
 
 _STATEMENT = "a slow statement in the database"
@@ -73,40 +73,43 @@ _SLOW = "EXPLAIN (ANALYZE, BUFFERS) shows what it does; an index often helps"
 
 
 def _main_activity(usages: Sequence[Usage]) -> Activity | None:
-    """Return what most sessions of all databases were at, if there is one such thing."""
-    found = summed(activity for each in usages for activity in each.activities)
-    least = max(SESSIONS, MOST * sum(each.sessions for each in found))
-    return found[0] if found and found[0].sessions >= least else None
+    """Return the activity that dominates the sessions of all databases, if there is one."""
+    activities = summed(activity for usage in usages for activity in usage.activities)
+    min_sessions = max(SESSIONS, MOST * sum(activity.sessions for activity in activities))
+    return activities[0] if activities and activities[0].sessions >= min_sessions else None
 
 
 def _processors(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
-    full = [each for each in usages if each.busy + each.taken >= BUSY or each.waiting >= WAITING]
-    if not full:
+    saturated = [usage for usage in usages if usage.busy + usage.taken >= BUSY or usage.waiting >= WAITING]
+    if not saturated:
         return
     units: Counter[str] = Counter()
-    for each in full:
-        units.update(each.units)
-    used = ", ".join(f"{name} {amount:.1f}" for name, amount in units.most_common(3))
+    for usage in saturated:
+        units.update(usage.units)
+    top_units = ", ".join(f"{name} {amount:.1f}" for name, amount in units.most_common(3))
     evidence = [
-        *(f"{each.host}: {each.busy:.0%} busy, something waits {each.waiting:.0%} of the time" for each in full),
-        f"processors used by {used}",
+        *(
+            f"{usage.host}: {usage.busy:.0%} busy, something waits {usage.waiting:.0%} of the time"
+            for usage in saturated
+        ),
+        f"processors used by {top_units}",
     ]
-    if taken := [f"{each.host} {each.taken:.0%}" for each in full if each.taken >= 0.1]:
-        evidence.append(f"the hypervisor steals processor time: {', '.join(taken)}")
-    statement = _main_activity(full)
-    if statement and not statement.waits_for:
-        evidence.insert(0, f"{statement.sessions:.1f} sessions at a time compute it")
-        yield Bottleneck(f"{_STATEMENT}: {statement.statement}", tuple(evidence), _SLOW)
-    hosts = ", ".join(each.host for each in full)
+    if stolen := [f"{usage.host} {usage.taken:.0%}" for usage in saturated if usage.taken >= 0.1]:
+        evidence.append(f"the hypervisor steals processor time: {', '.join(stolen)}")
+    activity = _main_activity(saturated)
+    if activity and not activity.waits_for:
+        evidence.insert(0, f"{activity.sessions:.1f} sessions at a time compute it")
+        yield Bottleneck(f"{_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW)
+    hosts = ", ".join(usage.host for usage in saturated)
     yield Bottleneck(f"the processors of {hosts}", tuple(evidence), "more or faster processors")
 
 
 def _single_processes(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
-    for each in usages:
-        name, unit, used = each.process
+    for usage in usages:
+        name, unit, used = usage.process
         if used >= WHOLE:
             yield Bottleneck(
-                f"{unit or name} on {each.host}: one process uses a whole processor, and cannot use a second",
-                (f"{name} uses {used:.2f} processors, of {each.processors}",),
+                f"{unit or name} on {usage.host}: one process uses a whole processor, and cannot use a second",
+                (f"{name} uses {used:.2f} processors, of {usage.processors}",),
                 "let it start more workers",
             )

@@ -1,4 +1,4 @@
-"""What visitors at one rate noticed, whatever happened to the servers meanwhile. Pure."""
+"""Statistics of the requests sent at one fixed rate, as visitors experienced them. Pure."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from holdfast.drills.statistics import percentile
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """One request: when it was due, and how long it took from then on; None and a ``reason`` if it failed."""
+    """One request: its scheduled time, and its latency from then on. A failed one has None and a ``reason``."""
 
     due_s: float
     took_s: float | None
@@ -18,7 +18,7 @@ class Visit:
 
 @dataclass(frozen=True, slots=True)
 class Tally:
-    """How many requests were made, how many got no good answer (by reason), and how many got theirs late."""
+    """The numbers of all, failed (also by reason) and late requests, and the latency of the successful ones."""
 
     requests: int
     failed: int
@@ -29,8 +29,10 @@ class Tally:
 
 
 def tally(visits: Sequence[Visit], limit_s: float) -> Tally:
-    """Count visits; ``limit_s``: what is in time."""
-    took_s = [each.took_s for each in visits if each.took_s is not None]
-    reasons = Counter(each.reason for each in visits if each.took_s is None)
-    late, median_s = sum(each > limit_s for each in took_s), percentile(took_s, 50) or 0.0
-    return Tally(len(visits), reasons.total(), dict(reasons.most_common()), late, median_s, max(took_s, default=0.0))
+    """Summarize visits. A response that took longer than ``limit_s`` is late."""
+    latencies_s = [visit.took_s for visit in visits if visit.took_s is not None]
+    reasons = Counter(visit.reason for visit in visits if visit.took_s is None)
+    late, median_s = sum(latency_s > limit_s for latency_s in latencies_s), percentile(latencies_s, 50) or 0.0
+    return Tally(
+        len(visits), reasons.total(), dict(reasons.most_common()), late, median_s, max(latencies_s, default=0.0)
+    )

@@ -1,22 +1,22 @@
-"""Which rate is tried next, until the highest one is known that is served in time. Pure."""
+"""Choose the request rates to try in the search for the highest rate that is served in time. Pure."""
 
 import math
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-# As long as all is well the rate grows by this factor; in the end the knee is known to within `PRECISION`.
+# The rate grows by this factor until a step fails. The search ends when the limit is known to within `PRECISION`.
 GROWTH, PRECISION = 1.6, 1.1
-# One bad moment is no limit: a rate is too much when it failed so often.
+# A single failure may be chance: a rate counts as too high only after this many.
 TRIES = 3
 LOWEST_PER_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A rate that was held for some seconds, and whether it was served in time.
+    """A request rate that was held for some seconds. ``kept`` is true if it was served in time.
 
-    ``slow_s``: what 95 of 100 answers did not exceed. ``asking``: the share of a processor that asking took here.
+    ``slow_s`` is the 95th percentile of the latency. ``asking`` is the load generator's share of one processor.
     """
 
     rate_per_s: float
@@ -28,19 +28,19 @@ class Step:
 
 def knee(steps: Sequence[Step]) -> float:
     """Return the highest rate that was served in time; 0 when none was."""
-    return max((each.rate_per_s for each in steps if each.kept), default=0.0)
+    return max((step.rate_per_s for step in steps if step.kept), default=0.0)
 
 
 def next_rate(steps: Sequence[Step], first_per_s: float) -> float | None:
-    """Return the rate to be tried next (per second), None when the knee is known."""
+    """Return the next rate to try (per second), or None when the search is finished."""
     if not steps:
         return first_per_s
     best = knee(steps)
-    missed = Counter(each.rate_per_s for each in steps if not each.kept and each.rate_per_s > best)
-    if not missed:
+    failures = Counter(step.rate_per_s for step in steps if not step.kept and step.rate_per_s > best)
+    if not failures:
         return best * GROWTH
-    lowest = min(missed)
-    if missed[lowest] < TRIES:
+    lowest = min(failures)
+    if failures[lowest] < TRIES:
         return lowest
     if not best:
         return lowest / 2 if lowest / 2 >= LOWEST_PER_S else None

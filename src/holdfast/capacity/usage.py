@@ -1,4 +1,4 @@
-"""What each host was busy with while a rate was held: the difference of two looks at its counters. Pure."""
+"""The resource usage of a host during one step: the difference between two samples of its counters. Pure."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,13 +10,13 @@ from holdfast.model.activity import Activity
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What a host was busy with. Shares are from 0 to 1 of the time.
+    """The resource usage of a host. Shares range from 0 to 1.
 
-    ``processors``: how many it has; ``busy``: the share of them that worked, for anybody; ``taken``: the share that
-    the host below gave to others. ``used``: how many processors its own processes used. ``waiting``: the share of the
-    time in which something waited for a processor. ``disk``: the same for the disk.
-    ``units``: how many processors each unit used. ``process``: the largest single process, its unit, and how many
-    processors it used. ``activities``: what sessions of its engines did.
+    ``processors``: their number. ``busy``: the share of their time spent on any work. ``taken``: the share stolen by
+    the hypervisor. ``used``: the number of processors used by the host's own processes. ``waiting`` and ``disk``: the
+    share of the time in which some process waited for a processor, or for the disk.
+    ``units``: the processors used, by unit. ``process``: the name, unit and processors used of the busiest process.
+    ``activities``: the work of its engines' sessions.
     """
 
     host: str
@@ -35,46 +35,52 @@ def usage_between(
     host: str, before: Mapping[str, Any], after: Mapping[str, Any], activities: tuple[Activity, ...]
 ) -> Usage:
     """Return the usage of a host between two answers of `runner.onhost.usage`."""
-    length_s = max(after["at_s"] - before["at_s"], 1e-3)
-    share = length_s * after["processors"]
-    spent = {
-        pid: (each, (each["spent_s"] - _earlier(before, pid, each)) / length_s)
-        for pid, each in after["processes"].items()
+    interval_s = max(after["at_s"] - before["at_s"], 1e-3)
+    available_cpu_s = interval_s * after["processors"]
+    process_usage = {
+        pid: (process, (process["spent_s"] - _earlier(before, pid, process)) / interval_s)
+        for pid, process in after["processes"].items()
     }
     units: Counter[str] = Counter()
-    for each, used in spent.values():
-        units[each["unit"] or each["name"]] += used
-    largest, most = max(spent.values(), key=lambda found: found[1], default=({"name": "", "unit": ""}, 0.0))
+    for process, used in process_usage.values():
+        units[process["unit"] or process["name"]] += used
+    busiest, busiest_used = max(
+        process_usage.values(), key=lambda entry: entry[1], default=({"name": "", "unit": ""}, 0.0)
+    )
     return Usage(
         host=host,
         processors=after["processors"],
-        busy=(after["busy_s"] - before["busy_s"]) / share,
-        taken=(after["taken_s"] - before["taken_s"]) / share,
-        waiting=(after["waited_s"] - before["waited_s"]) / length_s,
-        disk=(after["disk_waited_s"] - before["disk_waited_s"]) / length_s,
+        busy=(after["busy_s"] - before["busy_s"]) / available_cpu_s,
+        taken=(after["taken_s"] - before["taken_s"]) / available_cpu_s,
+        waiting=(after["waited_s"] - before["waited_s"]) / interval_s,
+        disk=(after["disk_waited_s"] - before["disk_waited_s"]) / interval_s,
         units=dict(units.most_common(5)),
-        process=(largest["name"], largest["unit"], most),
+        process=(busiest["name"], busiest["unit"], busiest_used),
         used=units.total(),
         activities=activities,
     )
 
 
-def merged(looks: Sequence[tuple[Activity, ...]]) -> tuple[Activity, ...]:
-    """Return what sessions did in several looks of equal length as one, those that most were at first."""
-    found = summed(each for look in looks for each in look)
-    return tuple(replace(each, sessions=each.sessions / len(looks)) for each in found)
+def merged(samples: Sequence[tuple[Activity, ...]]) -> tuple[Activity, ...]:
+    """Average the session counts over samples of equal length. The activity with the most sessions is first."""
+    totals = summed(activity for sample in samples for activity in sample)
+    return tuple(replace(activity, sessions=activity.sessions / len(samples)) for activity in totals)
 
 
 def summed(activities: Iterable[Activity]) -> tuple[Activity, ...]:
-    """Return activities with equal ones as one, those that most sessions were at first."""
-    found: dict[tuple[str, str], float] = {}
-    for each in activities:
-        what = each.statement, each.waits_for
-        found[what] = found.get(what, 0.0) + each.sessions
-    return tuple(Activity(*what, found[what]) for what in sorted(found, key=lambda what: -found[what]))
+    """Add up the sessions of equal activities. The activity with the most sessions is first."""
+    sessions: dict[tuple[str, str], float] = {}
+    for activity in activities:
+        key = activity.statement, activity.waits_for
+        sessions[key] = sessions.get(key, 0.0) + activity.sessions
+    return tuple(Activity(*key, sessions[key]) for key in sorted(sessions, key=lambda key: -sessions[key]))
 
 
-def _earlier(before: Mapping[str, Any], pid: str, now: Mapping[str, Any]) -> float:
-    """Return what a process had used before; its number may have been another one's then."""
-    then = before["processes"].get(pid, {"spent_s": 0.0, "name": ""})
-    return float(then["spent_s"]) if then["name"] == now["name"] and then["spent_s"] <= now["spent_s"] else 0.0
+def _earlier(before: Mapping[str, Any], pid: str, process: Mapping[str, Any]) -> float:
+    """Return the processor time of a process in the earlier sample, or 0 if it is new or its PID was reused."""
+    previous = before["processes"].get(pid, {"spent_s": 0.0, "name": ""})
+    return (
+        float(previous["spent_s"])
+        if previous["name"] == process["name"] and previous["spent_s"] <= process["spent_s"]
+        else 0.0
+    )
