@@ -1,1 +1,1 @@
-"""How safe a running cluster is: what an auditor asks, with evidence and remedy for each finding."""
+"""Security audit of a running cluster, with evidence and a remedy for each finding."""

@@ -1,4 +1,4 @@
-"""Who may log in, and who can read secrets. Pure."""
+"""Audit of accounts, SSH settings and the permissions of files with secrets. Pure."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -16,7 +16,7 @@ RSA_BITS = 2048
 
 def secret_files(design: Design, host: str) -> dict[str, File]:
     """Return the files of a host that hold secrets, by path."""
-    names = {each.name for each in design.secrets()}
+    names = {secret.name for secret in design.secrets()}
     return {
         part.path: part
         for member in design.on(host)
@@ -26,76 +26,78 @@ def secret_files(design: Design, host: str) -> dict[str, File]:
     }
 
 
-def judge(host: str, facts: Facts, wanted: Mapping[str, File]) -> Iterator[AuditFinding]:
-    """Yield what is wrong on one host; ``wanted``: its files with secrets, as they shall be."""
-    yield from _files(host, facts, wanted)
+def judge(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
+    """Yield the access findings of one host. ``designed_files`` is the result of `secret_files`."""
+    yield from _files(host, facts, designed_files)
     yield from _accounts(host, facts.accounts)
     yield from _ssh(host, facts.ssh)
 
 
-def _files(host: str, facts: Facts, wanted: Mapping[str, File]) -> Iterator[AuditFinding]:
-    for path, found in facts.secrets.items():
-        part, mode = wanted[path], found.mode
-        if found.open:
-            severity, what = Severity.HIGH, "can be read by every user and service of the server"
-        elif mode & ~part.mode or found.owner != part.owner:
-            severity, what = Severity.MEDIUM, "has wider permissions than it should"
+def _files(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
+    for path, actual in facts.secrets.items():
+        part, mode = designed_files[path], actual.mode
+        if actual.open:
+            severity, summary = Severity.HIGH, "can be read by every user and service of the server"
+        elif mode & ~part.mode or actual.owner != part.owner:
+            severity, summary = Severity.MEDIUM, "has wider permissions than it should"
         else:
             continue
-        evidence = f"{found.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
+        evidence = f"{actual.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
         yield AuditFinding(
-            SECRETS, path, severity, f"{path} {what}", evidence, "holdfast apply corrects them", (host,)
+            SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects them", (host,)
         )
-    for path in set(facts.open_keys) - wanted.keys():
-        what = f"the private key {path} can be read by every user and service of the server"
+    for path in set(facts.open_keys) - designed_files.keys():
+        summary = f"the private key {path} can be read by every user and service of the server"
         remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
         yield AuditFinding(
-            SECRETS, path, Severity.HIGH, what, "everybody may read the file and enter its folder", remedy, (host,)
+            SECRETS, path, Severity.HIGH, summary, "everybody may read the file and enter its folder", remedy, (host,)
         )
 
 
 def _accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
-    for each in accounts:
-        user = each.user
-        if not each.uid and user != "root":
+    for account in accounts:
+        user = account.user
+        if not account.uid and user != "root":
             remedy = f"userdel {user}, unless you know why it is there"
             yield AuditFinding(
                 ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, (host,)
             )
-        if each.no_password:
-            what, remedy = f"{user} has an empty password", f"passwd --lock {user}"
-            yield AuditFinding(ACCOUNTS, f"password of {user}", Severity.HIGH, what, "/etc/shadow", remedy, (host,))
-        for key in each.keys:
+        if account.no_password:
+            summary, remedy = f"{user} has an empty password", f"passwd --lock {user}"
+            yield AuditFinding(
+                ACCOUNTS, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, (host,)
+            )
+        for key in account.keys:
             if key.kind == "ssh-dss" or 0 < key.bits < RSA_BITS:
-                what = f"{user} has an authorized key that is too weak"
+                summary = f"{user} has an authorized key that is too weak"
                 remedy = "make a new one (ssh-keygen -t ed25519), and remove this one from authorized_keys"
-                yield AuditFinding(ACCOUNTS, key.fingerprint, Severity.MEDIUM, what, _key(key), remedy, (host,))
+                yield AuditFinding(ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _key(key), remedy, (host,))
 
 
 def unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
-    """Yield the keys that may log in though the cluster file lists its operators, and not them."""
-    listed = set(map(fingerprint, ssh.operators.values()))
-    for each in facts.accounts if listed else ():
-        severity = Severity.HIGH if each.user == ssh.user or not each.uid else Severity.MEDIUM
-        what = f"{each.user} has an authorized key that is not in ssh.operators"
+    """Yield a finding for each authorized key that is not in ``ssh.operators``, unless that list is empty."""
+    operator_keys = set(map(fingerprint, ssh.operators.values()))
+    for account in facts.accounts if operator_keys else ():
+        severity = Severity.HIGH if account.user == ssh.user or not account.uid else Severity.MEDIUM
+        summary = f"{account.user} has an authorized key that is not in ssh.operators"
         remedy = (
-            "holdfast apply removes it" if each.user == ssh.user else "remove it from that user's authorized_keys"
+            "holdfast apply removes it" if account.user == ssh.user else "remove it from that user's authorized_keys"
         )
-        for key in each.keys:
-            if key.fingerprint not in listed:
+        for key in account.keys:
+            if key.fingerprint not in operator_keys:
                 yield AuditFinding(
-                    ACCOUNTS, f"{key.fingerprint} of {each.user}", severity, what, _key(key), remedy, (host,)
+                    ACCOUNTS, f"{key.fingerprint} of {account.user}", severity, summary, _key(key), remedy, (host,)
                 )
 
 
 def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
-    empty = settings.get("permitemptypasswords") == "yes"
-    ways = [
+    permits_empty = settings.get("permitemptypasswords") == "yes"
+    methods = [
         name for name in ("passwordauthentication", "kbdinteractiveauthentication") if settings.get(name) == "yes"
     ]
-    if ways:
-        severity = Severity.HIGH if empty else Severity.MEDIUM
-        evidence = f"sshd -T says {' and '.join(ways)} yes"
+    if methods:
+        severity = Severity.HIGH if permits_empty else Severity.MEDIUM
+        evidence = f"sshd -T says {' and '.join(methods)} yes"
         yield AuditFinding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY, (host,))
 
 
@@ -105,25 +107,27 @@ def _key(key: Key) -> str:
 
 
 def logins(facts: Mapping[str, Facts]) -> tuple[Login, ...]:
-    """Return every way to log in, and where it is open."""
-    found: dict[tuple[str, str], list[str]] = {}
-    for host, each in sorted(facts.items()):
-        for account in each.accounts:
-            ways = [_key(key) for key in account.keys]
-            ways += ["a password"] if account.password else []
-            for way in dict.fromkeys(ways):
-                found.setdefault((account.user, way), []).append(host)
-    return tuple(Login(user, way, tuple(hosts)) for (user, way), hosts in sorted(found.items()))
+    """Return each combination of user and key or password, with the hosts that accept it."""
+    hosts_by_login: dict[tuple[str, str], list[str]] = {}
+    for host, host_facts in sorted(facts.items()):
+        for account in host_facts.accounts:
+            methods = [_key(key) for key in account.keys]
+            methods += ["a password"] if account.password else []
+            for method in dict.fromkeys(methods):
+                hosts_by_login.setdefault((account.user, method), []).append(host)
+    return tuple(Login(user, method, tuple(hosts)) for (user, method), hosts in sorted(hosts_by_login.items()))
 
 
 def checks(facts: Mapping[str, Facts]) -> Iterator[Check | Unknown]:
-    """Yield what was looked at, and what nobody could tell."""
-    files = sum(len(each.secrets) for each in facts.values())
-    accounts = {account.user for each in facts.values() for account in each.accounts}
-    keys = {key.fingerprint for each in facts.values() for account in each.accounts for key in account.keys}
-    yield Check(SECRETS, f"{files} files of the design, and private keys elsewhere")
+    """Yield the scope of each check, and an `Unknown` for each host whose search for private keys timed out."""
+    file_count = sum(len(host_facts.secrets) for host_facts in facts.values())
+    accounts = {account.user for host_facts in facts.values() for account in host_facts.accounts}
+    keys = {
+        key.fingerprint for host_facts in facts.values() for account in host_facts.accounts for key in account.keys
+    }
+    yield Check(SECRETS, f"{file_count} files of the design, and private keys elsewhere")
     yield Check(ACCOUNTS, f"users who may log in: {len(accounts)}, different keys: {len(keys)}")
     yield Check(SSH, f"the effective settings on {len(facts)} servers")
-    for host, each in facts.items():
-        if not each.searched:
+    for host, host_facts in facts.items():
+        if not host_facts.searched:
             yield Unknown(SECRETS, "the search for private keys timed out", (host,))

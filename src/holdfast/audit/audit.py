@@ -1,4 +1,4 @@
-"""An audit from the first question to the last. It changes nothing, here or there."""
+"""Run a complete audit. It changes nothing on this computer or on the servers."""
 
 import asyncio
 from collections.abc import Iterable, Mapping
@@ -16,7 +16,7 @@ from holdfast.runner.agent import AskError
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.wire.base import Wire
 
-# Question to a server → the check that misses its answer.
+# Query on the server → the check that is incomplete if the query fails.
 ASKED_FOR = {
     "ssh": access.SSH,
     "sockets": ports.NAME,
@@ -27,24 +27,33 @@ ASKED_FOR = {
 
 
 async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now: datetime) -> Audit:
-    """Look at every host that answers, from all sides. ``authority``: the file of the cluster's own CA."""
-    handshakes = asyncio.create_task(asyncio.to_thread(tls.handshake_all, tls.endpoints(design), authority))
-    facts, silent = await each_host(fleet, lambda host, wire: _facts(design, host, wire))
-    heard = {host: {each.port for each in own.listening if each.protocol == "tcp"} for host, own in facts.items()}
-    tried, lame = await ports.try_ports(design, fleet, heard)
-    answered = await handshakes
-    of_ports = ports.judge(design, {host: each.listening for host, each in facts.items()}, tried)
-    said: list[Check | Unknown] = [*_checks(facts, lists, now), *ports.checks(tried, lame), *tls.checks(answered)]
-    unknown = [each for each in said if isinstance(each, Unknown)]
-    absent = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
-    unknown += [Unknown(SERVERS, why, (host,)) for host, why in {**absent, **fleet.unreachable, **silent}.items()]
+    """Audit every reachable host, from inside and outside. ``authority`` is the cluster's CA certificate file."""
+    handshake_task = asyncio.create_task(asyncio.to_thread(tls.handshake_all, tls.endpoints(design), authority))
+    facts, host_errors = await each_host(fleet, lambda host, wire: _facts(design, host, wire))
+    listening_ports = {
+        host: {listener.port for listener in host_facts.listening if listener.protocol == "tcp"}
+        for host, host_facts in facts.items()
+    }
+    scan, scan_errors = await ports.try_ports(design, fleet, listening_ports)
+    handshake_results = await handshake_task
+    port_findings = ports.judge(design, {host: host_facts.listening for host, host_facts in facts.items()}, scan)
+    coverage: list[Check | Unknown] = [
+        *_checks(facts, lists, now),
+        *ports.checks(scan, scan_errors),
+        *tls.checks(handshake_results),
+    ]
+    unknown = [entry for entry in coverage if isinstance(entry, Unknown)]
+    skipped = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
+    unknown += [
+        Unknown(SERVERS, reason, (host,)) for host, reason in {**skipped, **fleet.unreachable, **host_errors}.items()
+    ]
     return Audit(
         cluster=design.spec.name,
         holdfast=__version__,
         digest=design.digest,
         at=now.isoformat(timespec="seconds"),
-        checks=tuple(each for each in said if isinstance(each, Check)),
-        findings=ranked([*_findings(design, facts, lists), *of_ports, *tls.judge(answered, now)]),
+        checks=tuple(entry for entry in coverage if isinstance(entry, Check)),
+        findings=ranked([*_findings(design, facts, lists), *port_findings, *tls.judge(handshake_results, now)]),
         unknown=gathered(unknown),
         logins=access.logins(facts),
     )
@@ -61,12 +70,14 @@ async def _facts(design: Design, host: str, wire: Wire) -> Facts:
 def _checks(facts: Mapping[str, Facts], lists: Lists, now: datetime) -> Iterable[Check | Unknown]:
     yield from packages.checks(facts, lists, now)
     yield from access.checks(facts)
-    for host, each in facts.items():
-        yield from (Unknown(ASKED_FOR.get(name, SERVERS), why, (host,)) for name, why in each.failed.items())
+    for host, host_facts in facts.items():
+        yield from (
+            Unknown(ASKED_FOR.get(name, SERVERS), reason, (host,)) for name, reason in host_facts.failed.items()
+        )
 
 
 def _findings(design: Design, facts: Mapping[str, Facts], lists: Lists) -> Iterable[AuditFinding]:
-    for host, each in facts.items():
-        yield from packages.judge(host, each, lists)
-        yield from access.judge(host, each, access.secret_files(design, host))
-        yield from access.unlisted_keys(host, each, design.spec.ssh)
+    for host, host_facts in facts.items():
+        yield from packages.judge(host, host_facts, lists)
+        yield from access.judge(host, host_facts, access.secret_files(design, host))
+        yield from access.unlisted_keys(host, host_facts, design.spec.ssh)

@@ -1,4 +1,4 @@
-"""Tells each server its vulnerabilities, so that its status and alerts name them until it is patched."""
+"""Send each server its vulnerabilities, so that its status and alerts report them until it is patched."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -21,12 +21,14 @@ class Installed:
 
 
 def exposure(installed: Installed, lists: Lists) -> dict[str, Any]:
-    """Return by source package its version, and its exploited and remotely exploitable vulnerabilities."""
+    """Return, by source package, the version and its exploited and remotely exploitable vulnerabilities."""
     return {
         source: {
             "version": installed.kernel if source == "linux" else version,
-            "exploited": sorted(each.name for each in vulnerabilities if each.name in lists.exploited),
-            "remote": sorted(each.name for each in vulnerabilities if each.remote),
+            "exploited": sorted(
+                vulnerability.name for vulnerability in vulnerabilities if vulnerability.name in lists.exploited
+            ),
+            "remote": sorted(vulnerability.name for vulnerability in vulnerabilities if vulnerability.remote),
             "as_of": f"{min(lists.of.values()):%Y-%m-%d}",
         }
         for source, version, vulnerabilities in urgent_vulnerabilities(installed.packages, installed.kernel, lists)
@@ -34,12 +36,12 @@ def exposure(installed: Installed, lists: Lists) -> dict[str, Any]:
 
 
 async def tell_exposure(wire: Wire, lists: Lists) -> dict[str, Any]:
-    """Tell a server its vulnerabilities and return them; without a list it keeps what it knew.
+    """Send a server its vulnerabilities and return them. Without the tracker's list, its last report stays.
 
     Raises AskError, WireError, and ValidationError for an unreadable answer.
     """
     if TRACKER_FILE not in lists.of:
         return {}
-    found = exposure(TypeAdapter(Installed).validate_json(await ask(wire, "installed", {})), lists)
-    await ask(wire, "holes", found)
-    return found
+    report = exposure(TypeAdapter(Installed).validate_json(await ask(wire, "installed", {})), lists)
+    await ask(wire, "holes", report)
+    return report

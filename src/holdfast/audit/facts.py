@@ -1,4 +1,4 @@
-"""What a server told of itself. A server may be taken over: its answer is checked before anybody reads it."""
+"""The facts that a server reports for an audit. They are validated first, since the server may be compromised."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -8,7 +8,7 @@ from pydantic import TypeAdapter, ValidationError
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """A port on which others are heard, and the program that listens ("" when that is unknown)."""
+    """A port that listens on a non-loopback address, and its program ("" if unknown)."""
 
     protocol: str
     port: int
@@ -17,7 +17,7 @@ class Listener:
 
 @dataclass(frozen=True, slots=True)
 class Owned:
-    """Whose a file is; ``open``: every user of the server can read it."""
+    """The owner and mode of a file. ``open`` is true if every user of the server can read it."""
 
     owner: str
     mode: int
@@ -26,7 +26,7 @@ class Owned:
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key that may log in; ``bits``: of RSA only."""
+    """An authorized SSH key. ``bits`` is the length of an RSA key, and 0 for other kinds."""
 
     kind: str
     bits: int
@@ -36,7 +36,7 @@ class Key:
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A user who may log in. ``password``: there is one; ``no_password``: it is empty, so anybody has it."""
+    """A user who can log in. ``password``: the password is not locked. ``no_password``: it is empty."""
 
     user: str
     uid: int
@@ -47,7 +47,7 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class InstalledPackage:
-    """A package, and the source that it was built from."""
+    """An installed package, and the source package that it was built from."""
 
     source: str
     source_version: str
@@ -57,7 +57,11 @@ class InstalledPackage:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The answer of one server; see `runner.onhost.audit`."""
+    """The report of one server; see `runner.onhost.audit`.
+
+    ``failed``: errors by query. ``open_keys``: world-readable private keys. ``searched``: the search for them
+    finished. ``lists_s``: the Unix time of apt's lists, or 0. ``debians``: installed packages that come from Debian.
+    """
 
     failed: dict[str, str]
     listening: tuple[Listener, ...]
@@ -77,9 +81,9 @@ _ADAPTER = TypeAdapter(Facts)
 
 
 def read_facts(answer: Any) -> Facts:
-    """Return what a server answered. Raises ValueError when it is not what was asked for."""
+    """Validate a server's response and return it as `Facts`. Raises ValueError if it is malformed."""
     try:
         return _ADAPTER.validate_python(answer)
     except ValidationError as error:
-        first = error.errors()[0]
-        raise ValueError(f"{'.'.join(map(str, first['loc']))}: {first['msg']}") from error
+        first_error = error.errors()[0]
+        raise ValueError(f"{'.'.join(map(str, first_error['loc']))}: {first_error['msg']}") from error

@@ -1,4 +1,4 @@
-"""Vulnerability lists: fetched by this computer, or read from a folder. The last good ones are kept."""
+"""Vulnerability lists, downloaded by this computer or read from a folder. The last valid copies are kept."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -14,7 +14,7 @@ from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
 
 TRACKER_FILE, EXPLOITED = "trixie", "known_exploited_vulnerabilities.json"
-# File → site, path there, and who reads it. Servers are never asked to fetch anything.
+# File name → site, URL path and parser. Servers never download these lists.
 SOURCES: Mapping[str, tuple[str, str, Callable[[bytes], object]]] = {
     TRACKER_FILE: ("https://security-tracker.debian.org", "/tracker/debsecan/release/1/trixie", read_vulnerabilities),
     EXPLOITED: ("https://www.cisa.gov", f"/sites/default/files/feeds/{EXPLOITED}", read_exploited),
@@ -25,9 +25,9 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Lists:
-    """Vulnerabilities by source package, and names of those that are known to be exploited.
+    """Vulnerabilities by source package, and the names of those that are known to be exploited.
 
-    ``of``: by file, until when it is known; a file that is missing is not there. ``why``: what went wrong, by file.
+    ``of`` has the modification time of each file that could be read. ``why`` has the error of each file that failed.
     """
 
     vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = field(default_factory=dict)
@@ -36,53 +36,56 @@ class Lists:
     why: Mapping[str, str] = field(default_factory=dict)
 
 
-def read_lists(folder: Path, why: Mapping[str, str]) -> Lists:
-    """Return what the files of a folder say; ``why``: what is known already of those that could not be fetched."""
-    of, wrong = {}, dict(why)
+def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> Lists:
+    """Parse the lists in a folder. ``fetch_errors`` has the errors of failed downloads, by file name."""
+    dates, errors = {}, dict(fetch_errors)
 
-    def read(name: str, reader: Callable[[bytes], T], nothing: T) -> T:
+    def read(name: str, parse: Callable[[bytes], T], default: T) -> T:
         path = folder / name
         try:
-            found = reader(path.read_bytes())
-            of[name] = datetime.fromtimestamp(path.stat().st_mtime, UTC)
+            parsed = parse(path.read_bytes())
+            dates[name] = datetime.fromtimestamp(path.stat().st_mtime, UTC)
         except FileNotFoundError:
-            wrong.setdefault(name, f"{path} is not there")
-            return nothing
+            errors.setdefault(name, f"{path} is not there")
+            return default
         except (OSError, ValueError) as error:
-            wrong[name] = f"{path}: {error}"
-            return nothing
-        return found
+            errors[name] = f"{path}: {error}"
+            return default
+        return parsed
 
-    none: Mapping[str, tuple[Vulnerability, ...]] = {}
+    no_vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = {}
     return Lists(
-        read(TRACKER_FILE, read_vulnerabilities, none), read(EXPLOITED, read_exploited, frozenset()), of, wrong
+        read(TRACKER_FILE, read_vulnerabilities, no_vulnerabilities),
+        read(EXPLOITED, read_exploited, frozenset()),
+        dates,
+        errors,
     )
 
 
 async def fetch(folder: Path) -> dict[str, str]:
-    """Fetch all lists into a folder; a former one stays where that fails. Return by file why it failed."""
-    failed = {}
-    for name, (site, path, reader) in SOURCES.items():
-        door = HttpDoor(site, connect_timeout_s=CONNECT_S)
+    """Download all lists into a folder and return the errors by file name. A failed download keeps the old file."""
+    errors = {}
+    for name, (site, path, parse) in SOURCES.items():
+        client = HttpDoor(site, connect_timeout_s=CONNECT_S)
         try:
-            answer = await door.ask("GET", path, timeout_s=FETCH_S)
-            if answer.status != HTTPStatus.OK:
-                raise ValueError(f"status {answer.status}")
-            # A page of some proxy must not take the place of what was known.
-            reader(answer.body)
+            response = await client.ask("GET", path, timeout_s=FETCH_S)
+            if response.status != HTTPStatus.OK:
+                raise ValueError(f"status {response.status}")
+            # Parse first: a proxy's error page must not replace a valid list.
+            parse(response.body)
         except (NotSentError, UnansweredError, ValueError) as error:
-            failed[name] = f"{site}: {error}"
+            errors[name] = f"{site}: {error}"
             continue
         finally:
-            await door.close()
-        files.replace(folder.resolve() / name, answer.body)
-    return failed
+            await client.close()
+        files.replace(folder.resolve() / name, response.body)
+    return errors
 
 
-async def newest_lists(cluster_file: Path, carried: Path | None) -> Lists:
-    """Return the lists of a carried folder, or else the newest that this computer can get."""
-    if carried:
-        return read_lists(carried, {})
+async def newest_lists(cluster_file: Path, offline_folder: Path | None) -> Lists:
+    """Return the lists in ``offline_folder`` if it is given, or else the newest that this computer can get."""
+    if offline_folder:
+        return read_lists(offline_folder, {})
     folder = cluster_file.resolve().parent / FOLDER / "lists"
     private_folder(folder)
     return read_lists(folder, await fetch(folder))

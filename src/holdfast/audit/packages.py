@@ -1,4 +1,4 @@
-"""Packages: missing updates, known vulnerabilities, and what does not come from Debian. Pure."""
+"""Audit of packages: missing updates, known vulnerabilities and third-party packages. Pure."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
@@ -17,104 +17,106 @@ REMEDY = "holdfast patch installs security updates, host by host; with --all, th
 
 
 def judge(host: str, facts: Facts, lists: Lists) -> Iterator[AuditFinding]:
-    """Yield what is wrong with the packages of one host."""
-    updates = [each for each in read_updates(facts.updates) if each.old]
-    source_of = {each.name: each.source for each in facts.packages}
-    told = set()
+    """Yield the package findings of one host."""
+    updates = [update for update in read_updates(facts.updates) if update.old]
+    source_of = {package.name: package.source for package in facts.packages}
+    reported_sources = set()
     for source, version, vulnerabilities in urgent_vulnerabilities(facts.packages, facts.kernel, lists):
-        told.add(source)
+        reported_sources.add(source)
         yield _finding(host, source, version, vulnerabilities, lists)
-    others = []
+    other_updates = []
     for update in updates:
         if not update.security:
-            others.append(update.name)
-        elif source_of.get(update.name) not in told:
-            what = f"{update.name} is missing a security update"
+            other_updates.append(update.name)
+        elif source_of.get(update.name) not in reported_sources:
+            summary = f"{update.name} is missing a security update"
             evidence = f"{update.old} is installed, {update.new} is available"
-            yield AuditFinding(UPDATES, update.name, Severity.MEDIUM, what, evidence, REMEDY, (host,))
-    if others:
-        evidence = several(others)
+            yield AuditFinding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, (host,))
+    if other_updates:
+        evidence = several(other_updates)
         yield AuditFinding(
             UPDATES, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, (host,)
         )
-    yield from _third_party(host, facts, {each.name for each in updates if DEBIAN in each.origin})
+    yield from _third_party(host, facts, {update.name for update in updates if DEBIAN in update.origin})
 
 
 def urgent_vulnerabilities(
     packages: Iterable[InstalledPackage], kernel: str, lists: Lists
 ) -> Iterator[tuple[str, str, list[Vulnerability]]]:
-    """Yield source, version and vulnerabilities, where these have an update or are known to be exploited."""
+    """Yield each source package with its version and its vulnerabilities that have an update or are exploited."""
     for source, version in sources(packages, kernel).items():
-        vulnerabilities = [each for each in lists.vulnerabilities.get(source, ()) if each.affects(version)]
-        if urgent := [each for each in vulnerabilities if each.has_update or each.name in lists.exploited]:
+        vulnerabilities = [entry for entry in lists.vulnerabilities.get(source, ()) if entry.affects(version)]
+        if urgent := [entry for entry in vulnerabilities if entry.has_update or entry.name in lists.exploited]:
             yield source, version, urgent
 
 
-def _finding(host: str, source: str, version: str, found: list[Vulnerability], lists: Lists) -> AuditFinding:
-    exploited = [each for each in found if each.name in lists.exploited]
+def _finding(host: str, source: str, version: str, urgent: list[Vulnerability], lists: Lists) -> AuditFinding:
+    exploited = [entry for entry in urgent if entry.name in lists.exploited]
     if exploited:
-        severity, what = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
-    elif any(each.remote for each in found):
-        severity, what = Severity.HIGH, "has remotely exploitable vulnerabilities"
+        severity, summary = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
+    elif any(entry.remote for entry in urgent):
+        severity, summary = Severity.HIGH, "has remotely exploitable vulnerabilities"
     else:
-        severity, what = Severity.MEDIUM, "has known vulnerabilities"
-    worst_first = sorted(found, key=lambda each: (each not in exploited, not each.remote, each.name))
-    evidence = f"version {version}: {several(each.name for each in worst_first)}"
-    remedy = REMEDY if any(each.has_update for each in found) else "Debian has no update yet: stop or firewall it"
-    return AuditFinding(VULNERABILITIES, source, severity, f"{source} {what}", evidence, remedy, (host,))
+        severity, summary = Severity.MEDIUM, "has known vulnerabilities"
+    worst_first = sorted(urgent, key=lambda entry: (entry not in exploited, not entry.remote, entry.name))
+    evidence = f"version {version}: {several(entry.name for entry in worst_first)}"
+    remedy = REMEDY if any(entry.has_update for entry in urgent) else "Debian has no update yet: stop or firewall it"
+    return AuditFinding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, (host,))
 
 
 def _third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[AuditFinding]:
-    """Yield packages that Debian does not have, neither in this version nor in a newer one."""
+    """Yield a finding for each package that Debian has neither in the installed version nor in a newer one."""
     if not facts.debians:
         return
-    known = {*facts.debians, *updated}
-    for each in facts.packages:
-        if each.name not in known:
+    debian_packages = {*facts.debians, *updated}
+    for package in facts.packages:
+        if package.name not in debian_packages:
             yield AuditFinding(
                 ELSEWHERE,
-                each.name,
+                package.name,
                 Severity.LOW,
-                f"{each.name} is not from Debian, so its vulnerabilities are not tracked",
-                f"no Debian repository has version {each.version}",
+                f"{package.name} is not from Debian, so its vulnerabilities are not tracked",
+                f"no Debian repository has version {package.version}",
                 "use Debian's package, or follow its vendor's security advisories",
                 (host,),
             )
 
 
 def checks(facts: Mapping[str, Facts], lists: Lists, now: datetime) -> Iterator[Check | Unknown]:
-    """Yield what was looked at, and what is unknown since when."""
-    count = sum(len(each.packages) for each in facts.values())
+    """Yield the scope of each check, and an `Unknown` for each list that is missing or outdated."""
+    count = sum(len(host_facts.packages) for host_facts in facts.values())
     unfixed = {
         vulnerability.name
-        for each in facts.values()
-        for source, version in sources(each.packages, each.kernel).items()
+        for host_facts in facts.values()
+        for source, version in sources(host_facts.packages, host_facts.kernel).items()
         for vulnerability in lists.vulnerabilities.get(source, ())
         if not vulnerability.has_update
         and vulnerability.name not in lists.exploited
         and vulnerability.affects(version)
     }
-    more = f"; {len(unfixed)} known vulnerabilities have no update from Debian yet" if lists.vulnerabilities else ""
-    yield Check(VULNERABILITIES, f"{count} packages on {len(facts)} servers{more}")
+    unfixed_remark = (
+        f"; {len(unfixed)} known vulnerabilities have no update from Debian yet" if lists.vulnerabilities else ""
+    )
+    yield Check(VULNERABILITIES, f"{count} packages on {len(facts)} servers{unfixed_remark}")
     yield Check(UPDATES, f"{count} packages")
     yield Check(ELSEWHERE, f"{count} packages")
-    for name, what in ((TRACKER_FILE, "the list of vulnerabilities"), (EXPLOITED, "the list of exploited ones")):
+    for name, label in ((TRACKER_FILE, "the list of vulnerabilities"), (EXPLOITED, "the list of exploited ones")):
         if now - lists.of.get(name, _NEVER) > LIST_AGE:
-            yield Unknown(VULNERABILITIES, f"{what}: {_since(lists.of.get(name))}{_why(lists.why.get(name, ''))}")
-    for host, each in facts.items():
-        of = datetime.fromtimestamp(each.lists_s, UTC) if each.lists_s else None
-        if now - (of or _NEVER) > APT_AGE:
+            yield Unknown(VULNERABILITIES, f"{label}: {_since(lists.of.get(name))}{_why(lists.why.get(name, ''))}")
+    for host, host_facts in facts.items():
+        lists_date = datetime.fromtimestamp(host_facts.lists_s, UTC) if host_facts.lists_s else None
+        if now - (lists_date or _NEVER) > APT_AGE:
             remedy = " (apt-get update on the server fetches its lists)"
-            yield Unknown(UPDATES, f"available updates: {_since(of)}{remedy}", (host,))
-            if not each.debians:
-                yield Unknown(ELSEWHERE, f"origins of packages: {_since(of)}{remedy}", (host,))
+            yield Unknown(UPDATES, f"available updates: {_since(lists_date)}{remedy}", (host,))
+            if not host_facts.debians:
+                yield Unknown(ELSEWHERE, f"origins of packages: {_since(lists_date)}{remedy}", (host,))
 
 
 _NEVER = datetime.fromtimestamp(0, UTC)
 
 
-def _since(of: datetime | None) -> str:
-    return f"unknown since {of:%Y-%m-%d}" if of else "unknown"
+def _since(lists_date: datetime | None) -> str:
+    return f"unknown since {lists_date:%Y-%m-%d}" if lists_date else "unknown"
 
 
 def _why(reason: str) -> str:

@@ -1,4 +1,4 @@
-"""Open ports, tried from outside, from server to server, and as each server tells itself, against the design."""
+"""Compare open ports with the design: scanned from outside, scanned between servers, and reported by each server."""
 
 import asyncio
 import socket
@@ -17,18 +17,18 @@ from holdfast.runner.onhost.connect import OPEN, tried
 from holdfast.wire.base import Wire
 
 NAME = "open ports"
-# Tried from outside whatever servers say of themselves; what is dropped there is told by its silence.
+# These ports are scanned from outside regardless of what the servers report. A timeout means that they are filtered.
 COMMON, SILENCE_S = range(1, 1025), 1.0
-# Above, UDP ports belong to questions that a program has just asked; two others to clients of DHCP.
+# Ephemeral UDP ports belong to a program's recent queries, and two more to DHCP clients. Neither are services.
 LASTING_UDP, DHCP_CLIENTS = 32768, (68, 546)
 Target = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
 class Tried:
-    """Attempts to connect, by where they came from ("" for outside), and those that were taken.
+    """The connections that were attempted, and those accepted (``taken``), by source host ("" for outside).
 
-    ``here``: the addresses from which this computer made its own.
+    ``here`` has the source addresses that this computer used.
     """
 
     attempts: Mapping[str, tuple[Target, ...]]
@@ -37,109 +37,139 @@ class Tried:
 
 
 def _public(design: Design) -> dict[str, str]:
-    """Return the public addresses that hosts have beside their own."""
+    """Return the public address of each host that has one, by host name."""
     return {host.name: host.public for host in design.spec.hosts if host.public}
 
 
 def _admits(flow: Flow, addresses: Collection[str]) -> bool:
-    """Tell whether a flow is for any network, or for one that has one of some addresses."""
-    return not flow.networks or any(ip_address(at) in ip_network(each) for at in addresses for each in flow.networks)
+    """Return whether a flow is unrestricted, or admits at least one of ``addresses``."""
+    return not flow.networks or any(
+        ip_address(address) in ip_network(network) for address in addresses for network in flow.networks
+    )
 
 
-def expected(design: Design, source: str, here: Collection[str] = ()) -> frozenset[Target]:
-    """Return which addresses and TCP ports a host may reach by the design; for "", a stranger at ``here``."""
+def expected(design: Design, source: str, client_addresses: Collection[str] = ()) -> frozenset[Target]:
+    """Return the addresses and TCP ports that the design allows the host ``source`` to reach.
+
+    If ``source`` is "", the result is for an outside client at ``client_addresses``.
+    """
     address, public = {host.name: host.address for host in design.spec.hosts}, _public(design)
-    origins = [each[source] for each in (address, public) if source in each] if source else here
-    tcp = (each for each in design.flows if each.protocol == "tcp")
-    own = [each for each in tcp if each.source in ("", source) and _admits(each, origins)]
-    found = {(address[each.target], each.port) for each in own if each.target != source}
-    found |= {(public[each.target], each.port) for each in own if not each.source and each.target in public}
+    origins = (
+        [addresses[source] for addresses in (address, public) if source in addresses] if source else client_addresses
+    )
+    tcp = (flow for flow in design.flows if flow.protocol == "tcp")
+    flows = [flow for flow in tcp if flow.source in ("", source) and _admits(flow, origins)]
+    targets = {(address[flow.target], flow.port) for flow in flows if flow.target != source}
+    targets |= {(public[flow.target], flow.port) for flow in flows if not flow.source and flow.target in public}
     if vip := design.spec.entry.vip:
         # The floating address is on one of the edge hosts.
         edge = design.spec.hosts_of("edge")
-        found |= {(vip, each.port) for each in own if not each.source and each.target in edge}
-    return frozenset(found)
+        targets |= {(vip, flow.port) for flow in flows if not flow.source and flow.target in edge}
+    return frozenset(targets)
 
 
-def attempts(design: Design, heard: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
-    """Return what is to be tried from where; ``heard``: the ports on which each host listens."""
+def attempts(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
+    """Return the targets to scan, by source host ("" for outside). ``listening_ports`` is keyed by host."""
     address = {host.name: host.address for host in design.spec.hosts}
     vip = (design.spec.entry.vip,) if design.spec.entry.vip else ()
     public = _public(design)
-    every = (*address.items(), *public.items())
-    # Whoever connects there is taken for a member.
-    transient = [each for each in design.flows if each.transient]
-    spared = {(at, each.port) for each in transient for host, at in every if host == each.target}
-    ports = {port for own in heard.values() for port in own}
-    ports |= {each.port for each in design.flows if each.protocol == "tcp"}
-    outside = (*(address | public).values(), *vip)
-    found = {"": [(each, port) for each in outside for port in sorted({*COMMON, *ports})]}
-    for source in heard:
-        found[source] = [(at, port) for host, at in every if host != source for port in sorted(ports)]
-    return {source: tuple(each for each in own if each not in spared) for source, own in found.items()}
+    host_addresses = (*address.items(), *public.items())
+    # Skip transient ports: any client that connects there is mistaken for a member.
+    transient = [flow for flow in design.flows if flow.transient]
+    excluded = {
+        (host_address, flow.port)
+        for flow in transient
+        for host, host_address in host_addresses
+        if host == flow.target
+    }
+    ports = {port for host_ports in listening_ports.values() for port in host_ports}
+    ports |= {flow.port for flow in design.flows if flow.protocol == "tcp"}
+    external_addresses = (*(address | public).values(), *vip)
+    targets = {
+        "": [(host_address, port) for host_address in external_addresses for port in sorted({*COMMON, *ports})]
+    }
+    for source in listening_ports:
+        targets[source] = [
+            (host_address, port) for host, host_address in host_addresses if host != source for port in sorted(ports)
+        ]
+    return {
+        source: tuple(target for target in candidates if target not in excluded)
+        for source, candidates in targets.items()
+    }
 
 
-async def try_ports(design: Design, fleet: Fleet, heard: Mapping[str, Iterable[int]]) -> tuple[Tried, dict[str, str]]:
-    """Try all ports from here and from every host; return also which hosts could not, and why."""
-    targets = attempts(design, heard)
-    known = {port for own in heard.values() for port in own}
+async def try_ports(
+    design: Design, fleet: Fleet, listening_ports: Mapping[str, Iterable[int]]
+) -> tuple[Tried, dict[str, str]]:
+    """Scan the ports from this computer and from every host. Return the scan, and the errors by host."""
+    targets = attempts(design, listening_ports)
+    known_ports = {port for host_ports in listening_ports.values() for port in host_ports}
 
-    async def one(host: str, wire: Wire) -> frozenset[Target]:
+    async def scan_from_host(host: str, wire: Wire) -> frozenset[Target]:
         answer = await agent.ask(wire, "connect", {"targets": targets[host]})
-        return frozenset((address, port) for address, port, how in answer["tried"] if how == OPEN)
+        return frozenset((address, port) for address, port, outcome in answer["tried"] if outcome == OPEN)
 
-    def outside() -> frozenset[Target]:
-        # Where somebody listens, a lost packet must not hide it.
-        likely = [each for each in targets[""] if each[1] in known]
-        others = [each for each in targets[""] if each[1] not in known]
-        found = tried(likely) | tried(others, SILENCE_S)
-        return frozenset(each for each, how in found.items() if how == OPEN)
+    def scan_from_outside() -> frozenset[Target]:
+        # Ports with a known listener get the full timeout, so that a lost packet cannot hide them.
+        listening_targets = [target for target in targets[""] if target[1] in known_ports]
+        other_targets = [target for target in targets[""] if target[1] not in known_ports]
+        outcomes = tried(listening_targets) | tried(other_targets, SILENCE_S)
+        return frozenset(target for target, outcome in outcomes.items() if outcome == OPEN)
 
-    here = asyncio.create_task(asyncio.to_thread(outside))
-    asked = Fleet({host: wire for host, wire in fleet.wires.items() if host in heard}, {})
-    taken, failures = await each_host(asked, one)
+    outside_scan = asyncio.create_task(asyncio.to_thread(scan_from_outside))
+    scanning_fleet = Fleet({host: wire for host, wire in fleet.wires.items() if host in listening_ports}, {})
+    accepted, failures = await each_host(scanning_fleet, scan_from_host)
     origins = frozenset(filter(None, map(_origin_towards, {address for address, _ in targets[""]})))
-    return Tried(targets, {"": await here} | taken, origins), out_of_reach(design, await here, heard) | failures
+    return Tried(targets, {"": await outside_scan} | accepted, origins), out_of_reach(
+        design, await outside_scan, listening_ports
+    ) | failures
 
 
 def _origin_towards(address: str) -> str:
-    """Return the address of this computer on its route to another one; "" without a route. Nothing is sent."""
-    with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as line:
-        line.connect((address, 1))
-        return str(line.getsockname()[0])
+    """Return this computer's source address for reaching ``address``, or "" without a route. Nothing is sent."""
+    with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as udp_socket:
+        udp_socket.connect((address, 1))
+        return str(udp_socket.getsockname()[0])
     return ""
 
 
-def out_of_reach(design: Design, taken: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
-    """Return the hosts that took no connection from this computer, and why that is no proof of closed ports."""
-    reached = {address for address, _ in taken}
-    tried_at = {host.name: host.external_address for host in map(design.spec.host, hosts)}
-    why = "this computer reaches no port at {}, so it was not scanned from outside; is its public address set?"
-    return {host: why.format(address) for host, address in tried_at.items() if address not in reached}
+def out_of_reach(design: Design, accepted: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
+    """Return a reason for each host that accepted no connection from this computer, and so was not really scanned."""
+    reached = {address for address, _ in accepted}
+    scanned_addresses = {host.name: host.external_address for host in map(design.spec.host, hosts)}
+    reason = "this computer reaches no port at {}, so it was not scanned from outside; is its public address set?"
+    return {host: reason.format(address) for host, address in scanned_addresses.items() if address not in reached}
 
 
-def judge(design: Design, listening: Mapping[str, Iterable[Listener]], found: Tried) -> tuple[AuditFinding, ...]:
-    """Return each port that is open without a need, with who reaches it."""
-    names = {at: host.name for host in design.spec.hosts for at in (host.address, host.public) if at}
+def judge(design: Design, listening: Mapping[str, Iterable[Listener]], scan: Tried) -> tuple[AuditFinding, ...]:
+    """Return a finding for each open port that the design does not need, with the sources that reach it."""
+    host_by_address = {
+        address: host.name for host in design.spec.hosts for address in (host.address, host.public) if address
+    }
     reached: dict[tuple[str, str, int], list[str]] = {}
-    for source, taken in sorted(found.taken.items()):
-        for address, port in sorted(taken - expected(design, source, found.here)):
-            reached.setdefault((names.get(address, address), "tcp", port), []).append(source)
+    for source, accepted in sorted(scan.taken.items()):
+        for address, port in sorted(accepted - expected(design, source, scan.here)):
+            reached.setdefault((host_by_address.get(address, address), "tcp", port), []).append(source)
     programs = {
-        (host, each.protocol, each.port): each.program
-        for host, own in listening.items()
-        for each in own
-        if each.protocol == "tcp" or (each.port < LASTING_UDP and each.port not in DHCP_CLIENTS)
+        (host, listener.protocol, listener.port): listener.program
+        for host, listeners in listening.items()
+        for listener in listeners
+        if listener.protocol == "tcp" or (listener.port < LASTING_UDP and listener.port not in DHCP_CLIENTS)
     }
-    wanted = {(each.target, each.protocol, each.port) for each in design.flows}
-    # What the floating address shows is on one of the hosts, and most often found there as well.
-    own = {port for host, _, port in reached if host in names.values()}
-    strange = {
-        each for each in {*reached, *(programs.keys() - wanted)} if each[0] in names.values() or each[2] not in own
+    designed_ports = {(flow.target, flow.protocol, flow.port) for flow in design.flows}
+    # A port on the floating address belongs to one of the hosts, and is usually reported for that host already.
+    host_ports = {port for host, _, port in reached if host in host_by_address.values()}
+    unexpected = {
+        key
+        for key in {*reached, *(programs.keys() - designed_ports)}
+        if key[0] in host_by_address.values() or key[2] not in host_ports
     }
-    limited = {(each.target, str(each.protocol), each.port): each.networks for each in design.flows if each.networks}
+    allowed_networks = {
+        (flow.target, str(flow.protocol), flow.port): flow.networks for flow in design.flows if flow.networks
+    }
     return tuple(
-        _finding(port, reached.get(port, []), programs.get(port), limited.get(port, ())) for port in sorted(strange)
+        _finding(port, reached.get(port, []), programs.get(port), allowed_networks.get(port, ()))
+        for port in sorted(unexpected)
     )
 
 
@@ -147,27 +177,29 @@ def _finding(
     port: tuple[str, str, int], sources: list[str], program: str | None, networks: tuple[str, ...]
 ) -> AuditFinding:
     host, protocol, number = port
-    why = f"though it is only for {', '.join(networks)}" if networks else "and nothing in the design needs it"
+    reason = f"though it is only for {', '.join(networks)}" if networks else "and nothing in the design needs it"
     if "" in sources:
-        severity, what = Severity.HIGH, f"is open to everybody, {why}"
+        severity, summary = Severity.HIGH, f"is open to everybody, {reason}"
     elif sources:
-        severity, what = Severity.MEDIUM, f"is open to other servers, {why}"
+        severity, summary = Severity.MEDIUM, f"is open to other servers, {reason}"
     else:
-        severity, what = Severity.LOW, "has a listener that nothing needs; only the firewall blocks it"
-    who = f"{program or 'a program'} listens" if program is not None else "the server reports no listener"
-    names = [each or "outside" for each in dict.fromkeys(sources)]
-    evidence = f"{who}; it accepted a connection from {', '.join(names)}" if names else who
+        severity, summary = Severity.LOW, "has a listener that nothing needs; only the firewall blocks it"
+    listener_text = f"{program or 'a program'} listens" if program is not None else "the server reports no listener"
+    names = [source or "outside" for source in dict.fromkeys(sources)]
+    evidence = f"{listener_text}; it accepted a connection from {', '.join(names)}" if names else listener_text
     stop = () if networks else (f"stop the listener ({program or 'see ss -tulpn'})",)
     close = ("holdfast apply removes firewall rules that were added by hand",) if sources else ()
     remedy = "; ".join((*stop, *close))
     return AuditFinding(
-        NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {what}", evidence, remedy, (host,)
+        NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {summary}", evidence, remedy, (host,)
     )
 
 
-def checks(found: Tried, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
-    """Yield how much was tried, and from where nothing could be."""
-    between = sum(len(own) for source, own in found.attempts.items() if source in found.taken and source)
-    looked_at = f"{len(found.attempts[''])} ports tried from outside, {between} between servers, and every listener"
+def checks(scan: Tried, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
+    """Yield the scope of the scan, and an `Unknown` for each host where it failed."""
+    internal_count = sum(len(targets) for source, targets in scan.attempts.items() if source in scan.taken and source)
+    looked_at = (
+        f"{len(scan.attempts[''])} ports tried from outside, {internal_count} between servers, and every listener"
+    )
     yield Check(NAME, looked_at)
-    yield from (Unknown(NAME, why, (host,)) for host, why in failures.items())
+    yield from (Unknown(NAME, reason, (host,)) for host, reason in failures.items())

@@ -1,4 +1,4 @@
-"""What an audit found, and what is new since the one before. Pure."""
+"""The result of an audit, and its differences from the previous audit. Pure."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
@@ -6,7 +6,7 @@ from enum import IntEnum
 from typing import Any
 
 SCHEMA_VERSION = 1
-# The check that all others of a server depend on: whether it answers.
+# The check of whether a server responds. All other checks of that server depend on it.
 SERVERS = "servers"
 
 
@@ -26,7 +26,7 @@ class Severity(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class AuditFinding:
-    """One thing to fix. ``subject``: what it is about, the same in every audit that finds it."""
+    """A problem to fix, summarized in ``what``. ``subject`` identifies it, and stays the same between audits."""
 
     check: str
     subject: str
@@ -39,7 +39,7 @@ class AuditFinding:
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """What could not be checked, and why or since when; ``hosts``: of which servers, () for all."""
+    """A check that could not be completed, and the reason. Empty ``hosts`` means all servers."""
 
     check: str
     why: str
@@ -48,7 +48,7 @@ class Unknown:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One question of an audit, and what was looked at to answer it."""
+    """One check of an audit. ``looked_at`` describes its scope."""
 
     name: str
     looked_at: str
@@ -56,7 +56,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A way into a server: a user, and a key or password."""
+    """A way to log in to ``hosts``: a user, and in ``by`` a key or "a password"."""
 
     user: str
     by: str
@@ -65,10 +65,9 @@ class Login:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """A whole audit. ``at``: when, in ISO 8601.
+    """A complete audit. ``at`` is its time in ISO 8601, and ``former`` that of the previous audit ("" for none).
 
-    ``former``: when the last one was, "" for none; ``new``: findings that it did not have; ``gone``: those that only
-    it had.
+    ``new`` has the findings that appeared since the previous audit, and ``gone`` those that disappeared.
     """
 
     cluster: str
@@ -87,64 +86,68 @@ class Audit:
         """Return the audit as plain data."""
         data = asdict(self)
         for name in ("findings", "new", "gone"):
-            data[name] = [each | {"severity": each["severity"].word} for each in data[name]]
+            data[name] = [finding | {"severity": finding["severity"].word} for finding in data[name]]
         return {"schema_version": SCHEMA_VERSION} | data
 
 
-def several(names: Iterable[str], most: int = 12) -> str:
-    """Return names in a row; of many the rest is counted."""
-    found = list(names)
-    rest = f" and {len(found) - most} more" if len(found) > most else ""
-    return ", ".join(found[:most]) + rest
+def several(names: Iterable[str], limit: int = 12) -> str:
+    """Join the first ``limit`` names with commas, and append the number of the remaining ones."""
+    all_names = list(names)
+    rest = f" and {len(all_names) - limit} more" if len(all_names) > limit else ""
+    return ", ".join(all_names[:limit]) + rest
 
 
 def ranked(findings: Iterable[AuditFinding]) -> tuple[AuditFinding, ...]:
-    """Return findings with the worst first; what is the same on several hosts is one."""
+    """Merge findings that are identical on several hosts, and sort them with the most severe first."""
     hosts: dict[AuditFinding, set[str]] = {}
-    for each in findings:
-        hosts.setdefault(replace(each, hosts=()), set()).update(each.hosts)
-    merged = (replace(each, hosts=tuple(sorted(own))) for each, own in hosts.items())
-    return tuple(sorted(merged, key=lambda each: (-each.severity, each.check, each.subject, each.hosts)))
+    for finding in findings:
+        hosts.setdefault(replace(finding, hosts=()), set()).update(finding.hosts)
+    merged = (replace(finding, hosts=tuple(sorted(host_names))) for finding, host_names in hosts.items())
+    return tuple(
+        sorted(merged, key=lambda finding: (-finding.severity, finding.check, finding.subject, finding.hosts))
+    )
 
 
 def gathered(unknown: Iterable[Unknown]) -> tuple[Unknown, ...]:
-    """Return what is unknown, each thing once for all servers that it is about."""
+    """Merge entries that differ only in their hosts."""
     hosts: dict[Unknown, list[str]] = {}
-    for each in unknown:
-        hosts.setdefault(replace(each, hosts=()), []).extend(each.hosts)
-    return tuple(replace(each, hosts=tuple(own)) for each, own in hosts.items())
+    for entry in unknown:
+        hosts.setdefault(replace(entry, hosts=()), []).extend(entry.hosts)
+    return tuple(replace(entry, hosts=tuple(host_names)) for entry, host_names in hosts.items())
 
 
-def compared(audit: Audit, former: Mapping[str, Any]) -> Audit:
-    """Return an audit with what changed since a former one, which is given as it was kept (`Audit.as_json`)."""
-    if former.get("schema_version") != SCHEMA_VERSION:
+def compared(audit: Audit, previous: Mapping[str, Any]) -> Audit:
+    """Return ``audit`` with its differences from ``previous``, a stored result of `Audit.as_json`."""
+    if previous.get("schema_version") != SCHEMA_VERSION:
         return audit
-    before = [_finding(each) for each in former["findings"]]
-    seen, now = set(_keys(before)), set(_keys(audit.findings))
-    # What nobody could look at this time may still be there.
-    hidden = {(each.check, host) for each in audit.unknown for host in each.hosts or ("",)}
+    previous_findings = [_finding(finding) for finding in previous["findings"]]
+    previous_keys, current_keys = set(_keys(previous_findings)), set(_keys(audit.findings))
+    # A finding that could not be checked this time may still exist.
+    unchecked = {(entry.check, host) for entry in audit.unknown for host in entry.hosts or ("",)}
     gone = (
-        replace(each, hosts=tuple(host for host in each.hosts if hidden.isdisjoint(_needed(each.check, host))))
-        for each in _without(before, now)
+        replace(
+            finding, hosts=tuple(host for host in finding.hosts if unchecked.isdisjoint(_needed(finding.check, host)))
+        )
+        for finding in _without(previous_findings, current_keys)
     )
-    new = tuple(_without(audit.findings, seen))
-    return replace(audit, former=former["at"], new=new, gone=tuple(each for each in gone if each.hosts))
+    new = tuple(_without(audit.findings, previous_keys))
+    return replace(audit, former=previous["at"], new=new, gone=tuple(finding for finding in gone if finding.hosts))
 
 
 def _needed(check: str, host: str) -> set[tuple[str, str]]:
-    """Return what must be known to say that a finding of a host is gone."""
+    """Return the (check, host) pairs that must not be unknown for a host's finding to count as gone."""
     return {(check, ""), (check, host), (SERVERS, host)}
 
 
 def _keys(findings: Iterable[AuditFinding]) -> Iterable[tuple[str, str, str]]:
-    return ((each.check, each.subject, host) for each in findings for host in each.hosts)
+    return ((finding.check, finding.subject, host) for finding in findings for host in finding.hosts)
 
 
-def _without(findings: Iterable[AuditFinding], known: set[tuple[str, str, str]]) -> Iterable[AuditFinding]:
-    """Yield findings on those hosts for which they are not known."""
-    for each in findings:
-        if hosts := tuple(host for host in each.hosts if (each.check, each.subject, host) not in known):
-            yield replace(each, hosts=hosts)
+def _without(findings: Iterable[AuditFinding], known_keys: set[tuple[str, str, str]]) -> Iterable[AuditFinding]:
+    """Yield each finding, reduced to the hosts for which it is not in ``known_keys``."""
+    for finding in findings:
+        if hosts := tuple(host for host in finding.hosts if (finding.check, finding.subject, host) not in known_keys):
+            yield replace(finding, hosts=hosts)
 
 
 def _finding(data: Mapping[str, Any]) -> AuditFinding:

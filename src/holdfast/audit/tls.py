@@ -1,4 +1,4 @@
-"""TLS as visitors meet it: versions, who signed, until when."""
+"""Audit of TLS as visitors see it: protocol versions, trust chain and expiry."""
 
 import socket
 import ssl
@@ -19,14 +19,14 @@ from holdfast.model.terms import EntryTerms
 NAME = "TLS"
 TIMEOUT_S = 5.0
 AT_ONCE = 8
-# Let's Encrypt's are renewed 30 days before their end: what has less was not renewed.
+# Let's Encrypt certificates are renewed 30 days before expiry, so one with this little time left was not renewed.
 SOON = timedelta(days=14)
 OLD = {"TLS 1.0": ssl.TLSVersion.TLSv1, "TLS 1.1": ssl.TLSVersion.TLSv1_1}
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A port that speaks TLS with everybody; ``name``: that by which a visitor asks for it."""
+    """A public TLS port. ``name`` is the server name that a visitor requests."""
 
     host: str
     address: str
@@ -36,9 +36,10 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class Handshake:
-    """What an endpoint showed: its certificate's expiry, why browsers refuse it ("" if not), deprecated versions.
+    """The result of probing an endpoint. ``error`` is set if no handshake succeeded.
 
-    ``own``: the cluster's own CA signed it. ``error``: why no handshake succeeded.
+    ``refused``: the reason why browsers reject the certificate, or "". ``own``: the cluster's CA signed it.
+    ``old``: the deprecated TLS versions that the endpoint accepts.
     """
 
     endpoint: Endpoint
@@ -50,47 +51,53 @@ class Handshake:
 
 
 def endpoints(design: Design) -> tuple[Endpoint, ...]:
-    """Return every endpoint that is open to everybody, by each name of an application."""
+    """Return an endpoint for each combination of public TLS port and application name."""
     names = visited(design.spec.domains) or ((design.spec.entry.vip,) if design.spec.entry.vip else ())
-    found = {
+    public_ports = {
         (member.host, offer.port)
         for member, declared in design.declarations.items()
         for offer in declared.offers
-        # The entry has a second port without TLS, which leads to the first.
+        # The entry has a second port without TLS, which redirects to the first.
         if offer.public and not (isinstance(offer.terms, EntryTerms) and offer.port == offer.terms.live_port)
     }
     hosts = {host.name: host.external_address for host in design.spec.hosts}
     return tuple(
-        Endpoint(host, hosts[host], port, name) for host, port in sorted(found) for name in names or (hosts[host],)
+        Endpoint(host, hosts[host], port, name)
+        for host, port in sorted(public_ports)
+        for name in names or (hosts[host],)
     )
 
 
-def handshake_all(found: Iterable[Endpoint], authority: Path) -> tuple[Handshake, ...]:
-    """Try a handshake with each endpoint; ``authority``: the file of the cluster's own CA."""
+def handshake_all(targets: Iterable[Endpoint], authority: Path) -> tuple[Handshake, ...]:
+    """Try handshakes with each endpoint. ``authority`` is the cluster's CA certificate file."""
     with warnings.catch_warnings():
-        # That these versions are old is why they are tried.
+        # These versions are tried precisely because they are deprecated.
         warnings.simplefilter("ignore", DeprecationWarning)
-        old = {name: _only(version) for name, version in OLD.items()}
-    own = ssl.create_default_context(cafile=str(authority)) if authority.exists() else None
+        deprecated_contexts = {name: _only(version) for name, version in OLD.items()}
+    cluster_context = ssl.create_default_context(cafile=str(authority)) if authority.exists() else None
     with ThreadPoolExecutor(max_workers=AT_ONCE) as pool:
-        return tuple(pool.map(lambda endpoint: _handshake(endpoint, own, old), found))
+        return tuple(pool.map(lambda endpoint: _handshake(endpoint, cluster_context, deprecated_contexts), targets))
 
 
-def _handshake(endpoint: Endpoint, own: ssl.SSLContext | None, old: dict[str, ssl.SSLContext]) -> Handshake:
-    anybody = ssl.create_default_context()
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+def _handshake(
+    endpoint: Endpoint, cluster_context: ssl.SSLContext | None, deprecated_contexts: dict[str, ssl.SSLContext]
+) -> Handshake:
+    unverified = ssl.create_default_context()
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
     try:
-        certificate = x509.load_der_x509_certificate(_certificate(endpoint, anybody))
+        certificate = x509.load_der_x509_certificate(_certificate(endpoint, unverified))
     except (OSError, ValueError) as error:
         return Handshake(endpoint, error=str(error) or type(error).__name__)
     refused = _refusal(endpoint, ssl.create_default_context())
-    spoken = tuple(name for name, context in old.items() if not _refusal(endpoint, context))
-    signed = bool(refused and own and not _refusal(endpoint, own))
-    return Handshake(endpoint, "", certificate.not_valid_after_utc, refused, signed, spoken)
+    accepted_versions = tuple(
+        name for name, context in deprecated_contexts.items() if not _refusal(endpoint, context)
+    )
+    signed_by_cluster = bool(refused and cluster_context and not _refusal(endpoint, cluster_context))
+    return Handshake(endpoint, "", certificate.not_valid_after_utc, refused, signed_by_cluster, accepted_versions)
 
 
 def _only(version: ssl.TLSVersion) -> ssl.SSLContext:
-    """Return a context that speaks one version and verifies nothing."""
+    """Return a context that allows only one TLS version and verifies nothing."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_ciphers("ALL:@SECLEVEL=0")
@@ -99,7 +106,7 @@ def _only(version: ssl.TLSVersion) -> ssl.SSLContext:
 
 
 def _refusal(endpoint: Endpoint, context: ssl.SSLContext) -> str:
-    """Return why the handshake fails, "" when it succeeds."""
+    """Return the reason why the handshake fails, or "" if it succeeds."""
     try:
         _certificate(endpoint, context)
     except ssl.SSLCertVerificationError as error:
@@ -110,7 +117,7 @@ def _refusal(endpoint: Endpoint, context: ssl.SSLContext) -> str:
 
 
 def _certificate(endpoint: Endpoint, context: ssl.SSLContext) -> bytes:
-    """Shake hands; return the certificate. Raises OSError."""
+    """Perform a handshake and return the server's certificate in DER form. Raises OSError."""
     with (
         socket.create_connection((endpoint.address, endpoint.port), TIMEOUT_S) as plain,
         context.wrap_socket(plain, server_hostname=endpoint.name) as secured,
@@ -119,50 +126,50 @@ def _certificate(endpoint: Endpoint, context: ssl.SSLContext) -> bytes:
 
 
 def judge(handshakes: Iterable[Handshake], now: datetime) -> tuple[AuditFinding, ...]:
-    """Return what is wrong with handshakes."""
-    return tuple(finding for each in handshakes if not each.error for finding in _findings(each, now))
+    """Return the findings of all handshakes that succeeded."""
+    return tuple(finding for handshake in handshakes if not handshake.error for finding in _findings(handshake, now))
 
 
-def _findings(each: Handshake, now: datetime) -> Iterable[AuditFinding]:
-    endpoint, hosts = f"{each.endpoint.name}:{each.endpoint.port}", (each.endpoint.host,)
-    if each.expires and each.expires < now + SOON:
-        over = each.expires < now
+def _findings(handshake: Handshake, now: datetime) -> Iterable[AuditFinding]:
+    endpoint, hosts = f"{handshake.endpoint.name}:{handshake.endpoint.port}", (handshake.endpoint.host,)
+    if handshake.expires and handshake.expires < now + SOON:
+        expired = handshake.expires < now
         yield AuditFinding(
             NAME,
             f"end of the certificate of {endpoint}",
-            Severity.HIGH if over else Severity.MEDIUM,
-            f"the certificate of {endpoint} {'has expired' if over else 'expires soon and was not renewed'}",
-            f"valid until {each.expires.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
+            Severity.HIGH if expired else Severity.MEDIUM,
+            f"the certificate of {endpoint} {'has expired' if expired else 'expires soon and was not renewed'}",
+            f"valid until {handshake.expires.astimezone(UTC):%Y-%m-%d %H:%M} UTC",
             "holdfast status names the reason; for your own certificate, replace its file and run holdfast apply",
             hosts,
         )
-    elif each.refused:
+    elif handshake.refused:
         yield AuditFinding(
             NAME,
             f"chain of {endpoint}",
-            Severity.LOW if each.own else Severity.MEDIUM,
+            Severity.LOW if handshake.own else Severity.MEDIUM,
             f"browsers do not trust the certificate of {endpoint}",
-            f"{each.refused}{'; it is signed by the internal CA' if each.own else ''}",
+            f"{handshake.refused}{'; it is signed by the internal CA' if handshake.own else ''}",
             "set domains and acme in the cluster file, or bring your own certificate",
             hosts,
         )
-    if each.old:
+    if handshake.old:
         yield AuditFinding(
             NAME,
             f"versions of {endpoint}",
             Severity.MEDIUM,
             f"{endpoint} accepts deprecated versions of TLS",
-            f"a handshake with {' and '.join(each.old)} succeeded",
+            f"a handshake with {' and '.join(handshake.old)} succeeded",
             "holdfast diff shows who changed the edge's settings; holdfast apply restores them",
             hosts,
         )
 
 
 def checks(handshakes: Iterable[Handshake]) -> Iterable[Check | Unknown]:
-    """Yield how many endpoints were checked, and which did not answer."""
-    found = tuple(handshakes)
-    yield Check(NAME, f"{len(found)} public names and ports: versions, chain, expiry")
-    for each in found:
-        if each.error:
-            why = f"{each.endpoint.name}:{each.endpoint.port} does not answer: {each.error}"
-            yield Unknown(NAME, why, (each.endpoint.host,))
+    """Yield the number of endpoints checked, and an `Unknown` for each one that did not respond."""
+    results = tuple(handshakes)
+    yield Check(NAME, f"{len(results)} public names and ports: versions, chain, expiry")
+    for handshake in results:
+        if handshake.error:
+            reason = f"{handshake.endpoint.name}:{handshake.endpoint.port} does not answer: {handshake.error}"
+            yield Unknown(NAME, reason, (handshake.endpoint.host,))
