@@ -1,1 +1,1 @@
-"""Moving in: a dump and a folder of files, from the operator's own computer into the cluster."""
+"""Import a database dump and a folder of files from the operator's computer into the cluster."""

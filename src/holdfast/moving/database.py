@@ -1,7 +1,7 @@
-"""A dump comes into the database of an application.
+"""Import a dump into an application's database.
 
-A dump is untrusted code. It is tried by a temporary account that cannot reach the application's data. A real import
-uses such an account too, or else a transaction of the application's that the dump cannot end.
+A dump is untrusted code. A trial loads it through a temporary account that cannot reach the application's data. A
+real import uses such an account too, or else the application's account in a transaction that the dump cannot end.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
 LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
-# An estimate: the tables are as large as their dump; so are their indexes, and the log with its archive on that disk.
+# An estimate: the tables, their indexes, and the log with its archive on that disk each take the size of the dump.
 ROOM_PER_DUMP_BYTE = 3
 AS_BEFORE = "No data was changed: run the same command again"
 DOUBTFUL = "The dump may or may not have been imported: run the same command to find out"
@@ -37,7 +37,7 @@ _TABLE = re.compile(rb"\b(?:TABLE|INTO|COPY)\s+(?:IF\s+NOT\s+EXISTS\s+|ONLY\s+)?
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """How many rows each table got, and what the database would not take though the dump can do without."""
+    """The row count of each loaded table, and the optional parts of the dump that the database refused."""
 
     rows: Mapping[str, int | None]
     refused: tuple[str, ...] = ()
@@ -45,9 +45,9 @@ class Loaded:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """Where an application has its data: the layer, the way there from its hosts, its name, which is its owner's.
+    """An application's database. ``name`` is also its owner's; ``port`` leads to it on the application's ``hosts``.
 
-    ``folders``: where each host of the layer keeps the data. ``servers``: the host and port of each, by its address.
+    ``folders`` maps each host of the layer to its data directory. ``servers`` maps each address to host and port.
     """
 
     layer: str
@@ -61,7 +61,7 @@ class Database:
 
 
 def has_database(design: Design, application: str) -> bool:
-    """Tell whether a layer uses a database."""
+    """Return whether a layer uses a database."""
     context = design.contexts[design.of(design.serving(application))[0]]
     return bool(context.bound(SqlTerms) and context.bound(LocalSqlTerms))
 
@@ -77,8 +77,8 @@ def database_of(design: Design, application: str) -> Database:
     if not terms.dumps:
         raise UsageError(f"layer {layer} cannot import dumps")
     hosts = tuple(member.host for member in members)
-    folders = {each.server.host: folder for each in servers for folder in data_of(design, each.server)}
-    # Of both sites: either may be in charge.
+    folders = {binding.server.host: folder for binding in servers for folder in data_of(design, binding.server)}
+    # Include both sites, since either may be in charge.
     server_hosts = (design.contexts[member].host for member in design.of(servers[0].server.component))
     addresses = {host.address: (host.name, servers[0].offer.port) for host in server_hosts}
     account = servers[0].need.account
@@ -88,38 +88,38 @@ def database_of(design: Design, application: str) -> Database:
 def contents_of(source: InputFile, database: Database) -> Contents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
     if not database.dumps.known(source.begin()):
-        what = f"{source.path} is not a dump for layer {database.layer}"
-        raise DumpError(f"{what}. That takes {database.dumps.takes}")
+        problem = f"{source.path} is not a dump for layer {database.layer}"
+        raise DumpError(f"{problem}. That takes {database.dumps.takes}")
     sizes = list[int]()
 
-    def measured() -> Iterator[bytes]:
+    def measure_pieces() -> Iterator[bytes]:
         for piece in source.pieces():
             sizes.append(len(piece))
             yield piece
 
-    found = database.dumps.read(measured())
-    if not found.rows:
+    contents = database.dumps.read(measure_pieces())
+    if not contents.rows:
         raise DumpError(f"{source.path} has no table")
-    return replace(found, size_bytes=sum(sizes))
+    return replace(contents, size_bytes=sum(sizes))
 
 
 async def require_room(fleet: Fleet, database: Database, dump_bytes: int) -> None:
-    """Raise DumpError if the import of a dump would leave a disk nearly full: all would fill together."""
+    """Raise DumpError if importing a dump would leave a disk nearly full; all members' disks would fill together."""
     needed_bytes = ROOM_PER_DUMP_BYTE * dump_bytes
     for host in sorted(database.folders.keys() & fleet.wires.keys()):
-        done = await fleet.wires[host].run(("df", "--block-size=1", "--output=used,avail", database.folders[host]))
-        if done.exit_code:
+        result = await fleet.wires[host].run(("df", "--block-size=1", "--output=used,avail", database.folders[host]))
+        if result.exit_code:
             # A member that is being rebuilt has no such folder.
             continue
-        used, available = map(int, done.stdout.split()[-2:])
-        if (room := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
+        used, available = map(int, result.stdout.split()[-2:])
+        if (free := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
             needs = f"with indexes and log the dump takes about {needed_bytes / 1e6:,.0f} MB"
-            sizes = f"{needs}, and {host} has room for {max(room, 0) / 1e6:,.0f} MB"
+            sizes = f"{needs}, and {host} has room for {max(free, 0) / 1e6:,.0f} MB"
             raise DumpError(f"{sizes}; nothing was changed. Make room on that disk, or get a larger one")
 
 
 async def open_session(fleet: Fleet, database: Database, password: str, ca: Path) -> BulkSession:
-    """Enter a database through a host of its application. Raises WireError when none leads there."""
+    """Connect to a database through a host of its application. Raises WireError if that fails on every host."""
     reasons = []
     for host in database.hosts:
         try:
@@ -135,7 +135,7 @@ async def open_session(fleet: Fleet, database: Database, password: str, ca: Path
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """Opens sessions for an import. ``password``: the application's. ``ca``: the file with the cluster's CA."""
+    """Opens sessions for an import. ``password`` is the application's, and ``ca`` is the cluster's CA file."""
 
     fleet: Fleet
     database: Database
@@ -173,7 +173,7 @@ class Access:
             await self._drop_account(name)
 
     async def _drop_account(self, name: str) -> None:
-        """Ask every member, as the leader may have changed. What stays behind goes with the next import."""
+        """Drop the account on every member, as the leader may have changed. The next import removes leftovers."""
         argv = (*self.database.terms.import_account, "drop", name)
         wires = (self.fleet.wires[host] for host, _ in self.database.servers.values() if host in self.fleet.wires)
         await asyncio.gather(*(wire.run(argv, timeout_s=ACCOUNT_TIMEOUT_S) for wire in wires), return_exceptions=True)
@@ -196,44 +196,44 @@ def _server_address(dumps: Dumps) -> Talk[str]:
     return str(rows[0][0])
 
 
-async def converse(session: BulkSession, talk: Talk[T], when_lost: str = AS_BEFORE) -> T:
-    """Run what a talk asks for, and return its end. Raises DumpError for what the database refuses.
+async def converse(session: BulkSession, script: Talk[T], when_lost: str = AS_BEFORE) -> T:
+    """Run a script's queries and return its result. Raises DumpError if the database refuses a required query.
 
-    Raises WireError when the session is lost; ``when_lost``: what is said then of the data.
+    Raises WireError if the session is lost; ``when_lost`` then describes the state of the data in the message.
     """
     answer: Answer | None = None
     while True:
         try:
-            # A talk begins with no answer.
-            ask = talk.send(answer)  # type: ignore[arg-type]
-        except StopIteration as end:
-            result: T = end.value
+            # The first value sent to a generator must be None.
+            query = script.send(answer)  # type: ignore[arg-type]
+        except StopIteration as stop:
+            result: T = stop.value
             return result
         try:
-            answer = (await session.pour(ask.text, ask.data)).rows
+            answer = (await session.pour(query.text, query.data)).rows
         except RefusedError as error:
             answer = Refusal(str(error))
-            if not ask.may_fail:
-                talk.throw(DumpError(f"{_place(ask)}the database refuses it: {error}"))
+            if not query.may_fail:
+                script.throw(DumpError(f"{_place(query)}the database refuses it: {error}"))
         except UnansweredError as error:
-            why = f"the session with the database was lost ({error}), as when another server takes over"
-            raise WireError(f"{why}. {when_lost}") from error
+            reason = f"the session with the database was lost ({error}), as when another server takes over"
+            raise WireError(f"{reason}. {when_lost}") from error
 
 
-def _place(ask: Ask) -> str:
-    """Say where in a dump a statement is; a line alone is hard to find in a packed file."""
-    found = _TABLE.search(ask.text[:200])
-    table = ", table " + re.sub('[`"]', "", found[1].decode(errors="replace")) if found else ""
-    return f"line {ask.line}{table}: " if ask.line else ""
+def _place(query: Ask) -> str:
+    """Describe a statement's position in the dump. A line number alone is hard to find in a compressed file."""
+    match = _TABLE.search(query.text[:200])
+    table = ", table " + re.sub('[`"]', "", match[1].decode(errors="replace")) if match else ""
+    return f"line {query.line}{table}: " if query.line else ""
 
 
 async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, trial: bool) -> Loaded:
-    """Load a dump: all of it, or nothing. A ``trial`` is never put in place. Raises DumpError, WireError."""
+    """Load a dump completely or not at all. A ``trial`` is never put in place. Raises DumpError, WireError."""
     dumps, name = access.database.dumps, access.database.name
 
     async def fill(session: BulkSession, target: str) -> tuple[Talk[tuple[str, ...]], Mapping[str, int | None]]:
         in_place = await converse(session, dumps.load(source.pieces(), target, replace))
-        # Now, while no application can see the tables and write to them.
+        # Count now, while no application can see or write to the tables.
         return in_place, await converse(session, dumps.count(target, tables))
 
     if trial:
@@ -255,7 +255,7 @@ async def load(access: Access, source: InputFile, tables: Iterable[str], replace
 
 async def _clean(access: Access) -> None:
     if clean := access.database.dumps.clean:
-        # Without the database it stays until the next import, and only takes space.
+        # If the database is unreachable, the leftovers only take up space until the next import.
         with suppress(WireError, DumpError, TimeoutError):
             async with asyncio.timeout(CLEAN_TIMEOUT_S), access.as_application() as session:
                 await converse(session, clean(access.database.name))
@@ -264,11 +264,11 @@ async def _clean(access: Access) -> None:
 async def _put_in_place(
     session: BulkSession, in_place: Talk[tuple[str, ...]], rows: Mapping[str, int | None]
 ) -> Loaded:
-    ending = asyncio.create_task(converse(session, in_place, DOUBTFUL))
+    switch_task = asyncio.create_task(converse(session, in_place, DOUBTFUL))
     try:
-        return Loaded(rows, await asyncio.shield(ending))
+        return Loaded(rows, await asyncio.shield(switch_task))
     except asyncio.CancelledError:
-        # Half of this would be worse than all or nothing of it.
+        # Finish despite the cancellation: a partial switch would be worse than a complete one or none.
         with suppress(DumpError, WireError):
-            await ending
+            await switch_task
         raise

@@ -1,18 +1,18 @@
-"""How long a move takes: by a rule of thumb at first, by the clock once it has been rehearsed."""
+"""Estimate how long a move takes: by rule of thumb at first, and from the measured time after a rehearsal."""
 
 from dataclasses import dataclass
 
-# Rules of thumb. An import is bounded by a line of 50 Mbit/s or by one database session, which are about as fast.
+# Rules of thumb. An import is limited by a 50 Mbit/s link or by one database session, which are about equally fast.
 IMPORT_BYTES_PER_S = 5e6
 # Exporting and downloading, as a share of the import's time: they build no indexes and wait for no replica.
 FETCH_SHARE = 0.5
-# Checking the new site, and waiting for DNS records that live for five minutes.
+# Time to check the new site, and to wait for DNS records with a TTL of five minutes.
 SWITCH_S = 900.0
 
 
 @dataclass(frozen=True, slots=True)
 class Rehearsal:
-    """An import of a dump, or of uploads, that ran to its end on real servers."""
+    """A completed import of a dump or of uploads on real servers."""
 
     day: str
     size_bytes: int
@@ -21,14 +21,14 @@ class Rehearsal:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """The database or the uploads. ``size_bytes``: 0 if nobody has said."""
+    """The transfer of the database or of the uploads. ``size_bytes`` is 0 if the size is unknown."""
 
     size_bytes: float = 0
     rehearsal: Rehearsal | None = None
 
     @property
     def import_s(self) -> float:
-        """How long its import takes; 0 if nothing is known."""
+        """The estimated duration of the import; 0 without a size or a rehearsal."""
         if self.rehearsal:
             return self.rehearsal.took_s * max(1.0, self.size_bytes / max(self.rehearsal.size_bytes, 1))
         return self.size_bytes / IMPORT_BYTES_PER_S
@@ -36,12 +36,12 @@ class Transfer:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """What one application brings along."""
+    """The data that moves with one application."""
 
     dump: Transfer = Transfer()
     files: Transfer = Transfer()
 
 
 def outage_s(*transfers: Transfer) -> float:
-    """Return how long the site is closed if these are copied meanwhile."""
-    return SWITCH_S + (1 + FETCH_SHARE) * sum(each.import_s for each in transfers)
+    """Return how long the site is closed if these transfers run during the outage."""
+    return SWITCH_S + (1 + FETCH_SHARE) * sum(transfer.import_s for transfer in transfers)

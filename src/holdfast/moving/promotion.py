@@ -1,7 +1,7 @@
-"""Code comes back from a staging copy into the user's source folder.
+"""Bring code back from a staging copy into the user's source folder.
 
-It is a stranger's: whoever ran on the copy chose every name, size and byte. Only plain files come, never hidden ones
-(.git/hooks, .envrc and the like run on the operator's computer), and nothing is written through a link.
+The code is untrusted: anything that ran on the copy could choose every name, size and byte. Only regular files are
+accepted, never hidden ones (.git/hooks or .envrc would run on the operator's computer), and no link is followed.
 """
 
 import base64
@@ -21,13 +21,13 @@ from holdfast.runner.errors import RunError
 FILE_BYTES_MAX, ALL_BYTES_MAX = 2**28, 2**30
 VENV_MARKER = "pyvenv.cfg"
 DIGEST = re.compile("[0-9a-f]{64}")
-# What a site leaves while it runs, or updates itself.
+# Files that a site leaves behind while it runs or updates itself.
 _LITTER = re.compile(r"(^|/)(wp-content/upgrade(-temp-backup)?/|error_log$)|\.(log|pyc)$")
 
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The digests and sizes of a copy's code at its last promotion, and now. ``why``: what keeps it from running."""
+    """Digests and sizes of a copy's files at the last promotion and now. ``why``: the reason the copy cannot run."""
 
     before: dict[str, tuple[str, int]]
     now: dict[str, tuple[str, int]]
@@ -36,7 +36,7 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A file that differs: its digests ("" for none), and its size now. ``left_out``: why it cannot be promoted."""
+    """A file that differs: its digests ("" if absent) and current size. ``left_out``: why it cannot be promoted."""
 
     name: str
     before: str
@@ -46,38 +46,38 @@ class Change:
 
     @property
     def kind(self) -> str:
-        """What has happened to it, in one word."""
+        """The kind of change: "new", "changed" or "removed"."""
         return "removed" if not self.now else "changed" if self.before else "new"
 
 
 def read_listing(text: str) -> Listing:
-    """Read what a copy says of its code. Raises RunError."""
+    """Parse the file listing that a staging copy sent. Raises RunError."""
     try:
-        found = records.parse(Listing, text)
+        listing = records.parse(Listing, text)
     except ValueError as error:
         raise RunError(f"the copy's list of files cannot be read: {error}") from None
-    if len(found.now) > MAX_SOURCE_FILES:
+    if len(listing.now) > MAX_SOURCE_FILES:
         raise RunError(f"the copy has more than {MAX_SOURCE_FILES} files: is a folder missing under files?")
-    return found
+    return listing
 
 
 def changes(listing: Listing, below: Sequence[str] = ()) -> tuple[Change, ...]:
-    """Return what differs, sorted; ``below``: only at these paths."""
-    found, nothing = [], ("", 0)
+    """Return the changed files, sorted by name. If ``below`` is given, include only files under those paths."""
+    differences, absent = [], ("", 0)
     for name in sorted(listing.before.keys() | listing.now.keys()):
-        (before, _), (now, size_bytes) = listing.before.get(name, nothing), listing.now.get(name, nothing)
+        (before, _), (now, size_bytes) = listing.before.get(name, absent), listing.now.get(name, absent)
         is_wanted = not below or any(map(PurePosixPath(name).is_relative_to, below))
         if before != now and is_wanted and not _LITTER.search(name):
-            found.append(Change(name, before, now, size_bytes, _why_not(name, (before, now), size_bytes)))
-    return tuple(found)
+            differences.append(Change(name, before, now, size_bytes, _why_not(name, (before, now), size_bytes)))
+    return tuple(differences)
 
 
 def _why_not(name: str, digests: Iterable[str], size_bytes: int) -> str:
     parts = name.split("/")
-    # To some file systems \ and : divide paths, and GIT~1 is .git.
+    # On some file systems \ and : separate paths, and GIT~1 is .git.
     if not name.isprintable() or re.search(r"[\\:]|~\d", name) or not all(parts):
         return "its name is unsafe"
-    if any(each.startswith(".") for each in parts[:-1]) or (parts[-1].startswith(".") and parts[-1] != ".htaccess"):
+    if any(part.startswith(".") for part in parts[:-1]) or (parts[-1].startswith(".") and parts[-1] != ".htaccess"):
         return "it is hidden"
     if parts[-1].upper() == "HEAD":
         return "git would take its folder for a repository, and run what that says"
@@ -87,25 +87,28 @@ def _why_not(name: str, digests: Iterable[str], size_bytes: int) -> str:
         return "no release has such a folder"
     if not 0 <= size_bytes <= FILE_BYTES_MAX:
         return f"it has more than {FILE_BYTES_MAX >> 20} MB"
-    return "" if all(DIGEST.fullmatch(each) for each in digests if each) else "it is no plain file"
+    return "" if all(DIGEST.fullmatch(digest) for digest in digests if digest) else "it is no plain file"
 
 
-def conflicts(source: Path, wanted: Sequence[Change], private: Private, is_built: bool) -> Iterator[str]:
-    """Say which changes would destroy something in a source folder. ``is_built``: a build adds files to it."""
-    removed = {source / each.name for each in wanted if not each.now}
-    for each in (one for one in wanted if one.now or os.path.lexists(source / one.name)):
-        path = source / each.name
-        above = [folder for folder in path.parents if folder.is_relative_to(source) and folder not in removed]
-        if any(one.is_symlink() or (one.exists() and not one.is_dir()) for one in above) or path.is_symlink():
-            yield f"{each.name}: there is a link or a file on its way"
+def conflicts(source: Path, selected: Sequence[Change], private: Private, is_built: bool) -> Iterator[str]:
+    """Yield a message for each change that would destroy local data. With ``is_built``, a build adds files."""
+    removed = {source / change.name for change in selected if not change.now}
+    for change in (item for item in selected if item.now or os.path.lexists(source / item.name)):
+        path = source / change.name
+        ancestors = [folder for folder in path.parents if folder.is_relative_to(source) and folder not in removed]
+        if (
+            any(parent.is_symlink() or (parent.exists() and not parent.is_dir()) for parent in ancestors)
+            or path.is_symlink()
+        ):
+            yield f"{change.name}: there is a link or a file on its way"
         elif any((folder / VENV_MARKER).exists() for folder in path.parents if folder.is_relative_to(source)):
-            yield f"{each.name}: that is in a Python environment, which would run it on this computer"
-        elif path.is_dir() and not removed.issuperset(one for one in path.rglob("*") if not one.is_dir()):
-            yield f"{each.name}: you have a folder of that name"
+            yield f"{change.name}: that is in a Python environment, which would run it on this computer"
+        elif path.is_dir() and not removed.issuperset(entry for entry in path.rglob("*") if not entry.is_dir()):
+            yield f"{change.name}: you have a folder of that name"
         elif path.is_file() and (path.stat().st_dev, path.stat().st_ino) in private:
-            yield f"{each.name}: that is the cluster file, or one of its keys"
-        elif (own := _local_digest(path)) not in (each.before, each.now) and (own or not is_built):
-            yield f"{each.name}: you have {'changed' if own else 'removed'} it, too"
+            yield f"{change.name}: that is the cluster file, or one of its keys"
+        elif (local := _local_digest(path)) not in (change.before, change.now) and (local or not is_built):
+            yield f"{change.name}: you have {'changed' if local else 'removed'} it, too"
 
 
 def _local_digest(path: Path) -> str:
@@ -113,46 +116,48 @@ def _local_digest(path: Path) -> str:
     return sha256(path.read_bytes()).hexdigest() if path.is_file() else ""
 
 
-def require_room(source: Path, wanted: Sequence[Change]) -> None:
-    """Raise RunError for more than code usually is, or than fits."""
-    size_bytes = sum(each.size_bytes for each in wanted)
+def require_room(source: Path, selected: Sequence[Change]) -> None:
+    """Raise RunError if the changes are too large to be code, or for the free disk space."""
+    size_bytes = sum(change.size_bytes for change in selected)
     if size_bytes > min(ALL_BYTES_MAX, shutil.disk_usage(source).free // 2):
         raise RunError(f"the changes have {size_bytes >> 20:,} MB, which is too much: name the folders that you want")
 
 
-async def receive(lines: AsyncIterable[str], wanted: Sequence[Change], folder: Path) -> None:
-    """Keep files in a folder, each called like its digest. Raises RunError unless they are those that were shown."""
-    left, content = [*reversed(wanted)], bytearray()
+async def receive(lines: AsyncIterable[str], selected: Sequence[Change], folder: Path) -> None:
+    """Save the received files in ``folder``, named by digest. Raises RunError unless they match the listing."""
+    pending, content = [*reversed(selected)], bytearray()
     async for line in lines:
         try:
             content += b"" if line == "." else base64.b64decode(line, validate=True)
         except ValueError:
             break
-        if not left or len(content) > left[-1].size_bytes:
+        if not pending or len(content) > pending[-1].size_bytes:
             break
         if line == ".":
-            if sha256(content).hexdigest() != left[-1].now:
+            if sha256(content).hexdigest() != pending[-1].now:
                 break
-            (folder / left.pop().now).write_bytes(content)
+            (folder / pending.pop().now).write_bytes(content)
             content.clear()
-    if left:
-        raise RunError(f"{left[-1].name} has changed since it was listed; nothing was promoted: try again")
+    if pending:
+        raise RunError(f"{pending[-1].name} has changed since it was listed; nothing was promoted: try again")
 
 
-def put(source: Path, wanted: Sequence[Change], folder: Path) -> None:
-    """Make the changes in a source folder, each file whole; ``folder`` has what was received. It may be repeated."""
-    for each in sorted(wanted, key=lambda each: bool(each.now)):
-        path = source / each.name
-        if each.now:
+def put(source: Path, selected: Sequence[Change], folder: Path) -> None:
+    """Apply changes to a source folder, each file atomically. ``folder`` has the received files. Idempotent."""
+    for change in sorted(selected, key=lambda change: bool(change.now)):
+        path = source / change.name
+        if change.now:
             files.replace(
-                path, (folder / each.now).read_bytes(), path.stat().st_mode & 0o777 if path.exists() else 0o644
+                path, (folder / change.now).read_bytes(), path.stat().st_mode & 0o777 if path.exists() else 0o644
             )
         elif path.is_file():
             files.remove(path)
-            for above in (one for one in path.parents if source in one.parents):
-                files.remove_empty(above)
+            for ancestor in (parent for parent in path.parents if source in parent.parents):
+                files.remove_empty(ancestor)
 
 
-def noted(wanted: Sequence[Change]) -> bytes:
-    """Return what tells a copy that changes are promoted."""
-    return json.dumps({each.name: (each.now, each.size_bytes) if each.now else None for each in wanted}).encode()
+def noted(selected: Sequence[Change]) -> bytes:
+    """Return the message that reports the promoted changes to the staging copy."""
+    return json.dumps(
+        {change.name: (change.now, change.size_bytes) if change.now else None for change in selected}
+    ).encode()

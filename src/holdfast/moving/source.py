@@ -1,4 +1,4 @@
-"""A file of the operator, unpacked as it is read: never all of it is in memory, or on the disk a second time."""
+"""Read an operator's file, decompressing it as a stream: it is never held in memory or copied to disk in full."""
 
 import bz2
 import gzip
@@ -22,13 +22,13 @@ DAMAGED = (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile, zipfile.BadZi
 
 @dataclass(frozen=True, slots=True)
 class InputFile:
-    """A file; ``heard`` learns how many bytes of it, as it lies there, have been read."""
+    """A possibly compressed file. ``heard`` is called with the number of bytes read from disk so far."""
 
     path: Path
     heard: Callable[[int], None] = lambda _: None
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield the content from its beginning. Raises DumpError for a file that is damaged or cut off."""
+        """Yield the decompressed content from the start. Raises DumpError if the file is damaged or truncated."""
         with self.path.open("rb", buffering=0) as file:
             try:
                 with unpacked(file) as content:
@@ -39,17 +39,17 @@ class InputFile:
                 raise DumpError(f"{self.path} is damaged or truncated ({error}): copy it again") from error
 
     def begin(self) -> bytes:
-        """Return how the content begins."""
+        """Return the first piece of the content."""
         return next(self.pieces(), b"")
 
 
 def unpacked(file: IO[bytes]) -> AbstractContextManager[IO[bytes]]:
-    """Return the content of a file, whatever packed it."""
-    begin = file.read(8)
+    """Return a context manager for a file's decompressed content, detecting the compression format."""
+    header = file.read(8)
     file.seek(0)
-    for magic, opened in _OPENERS.items():
-        if begin.startswith(magic):
-            return opened(file)
+    for magic, opener in _OPENERS.items():
+        if header.startswith(magic):
+            return opener(file)
     return nullcontext(file)
 
 
@@ -60,7 +60,7 @@ def open_zip(file: IO[bytes]) -> Iterator[zipfile.ZipFile]:
         members = archive.infolist()
         if all(member.header_offset for member in members):
             raise zipfile.BadZipFile("it ends with the index of another archive, which is one of its files")
-        # Python sets no limit to what one piece becomes with the other methods.
+        # With the other methods, Python does not limit the decompressed size of one piece.
         if any(member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for member in members):
             raise DumpError("the zip archive is not compressed with deflate: unpack it first")
         yield archive
@@ -69,8 +69,8 @@ def open_zip(file: IO[bytes]) -> Iterator[zipfile.ZipFile]:
 @contextmanager
 def _only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
     with open_zip(file) as archive:
-        # Some systems put notes of their own beside.
-        names = [each for each in archive.namelist() if not each.endswith("/") and not each.startswith("__MACOSX/")]
+        # Ignore directories, and the metadata that macOS adds.
+        names = [name for name in archive.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
         if len(names) != 1:
             raise DumpError(f"the archive has {len(names)} files: unpack it, and give the one with the dump")
         with archive.open(names[0]) as content:
@@ -79,22 +79,22 @@ def _only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
 
 @contextmanager
 def _by_program(file: IO[bytes]) -> Iterator[IO[bytes]]:
-    """Unpack what Python itself cannot."""
+    """Decompress with the zstd program, since Python cannot read that format."""
     try:
-        unpacking = subprocess.Popen(("zstd", "-dcq"), stdin=file, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        process = subprocess.Popen(("zstd", "-dcq"), stdin=file, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     except OSError as error:
         raise DumpError("it needs the program zstd, which is not on this computer: install it") from error
-    with unpacking:
-        assert unpacking.stdout
+    with process:
+        assert process.stdout
         try:
-            yield unpacking.stdout
-            if unpacking.wait():
+            yield process.stdout
+            if process.wait():
                 raise EOFError("zstd cannot read it")
         finally:
-            unpacking.kill()
+            process.kill()
 
 
-# By what files begin with, whatever they are called.
+# Keyed by magic bytes; the file's name is irrelevant.
 _OPENERS: Mapping[bytes, Callable[[IO[bytes]], AbstractContextManager[Any]]] = {
     b"\x1f\x8b": gzip.open,
     b"\xfd7zXZ": lzma.open,

@@ -1,10 +1,10 @@
 """Copying an old site's files into a folder of the application, with rsync.
 
-Only files whose size or time differs are sent. They wait in a hidden folder, where an interrupted import finds them
-again, and `service/publish.py` puts them in place when all have arrived.
+Only files whose size or time differs are sent. They are staged in a hidden folder, so an interrupted import can
+resume, and `service/publish.py` puts them in place once all have arrived.
 
-Creating files in a shared folder is slow. So those for one are first sent to a *spool* on the host's own disk, and a
-bulk load makes the hidden folder from that.
+Creating files in a shared folder is slow. Files for a shared folder are therefore first sent to a *spool* on the
+host's own disk, and a bulk load creates the hidden folder from that.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire, WireError, once
 
-# In a shared folder each file waits for several round trips and disks. sshd allows a connection ten sessions.
+# In a shared folder each file waits for several round trips and disks. sshd allows ten sessions per connection.
 MAX_STREAMS, FILES_PER_STREAM = 6, 50
 STALL_TIMEOUT_S = 300
 SLOW_WAY = "the files are copied one by one, which is slower"
@@ -55,24 +55,26 @@ def require_program() -> None:
         raise UsageError("importing files needs the program rsync, which is not on this computer: install it")
 
 
-async def changed_files(wire: Wire, place: UploadFolder, tree: FileTree) -> FileTree:
+async def changed_files(wire: Wire, folder: UploadFolder, tree: FileTree) -> FileTree:
     """Return the files that the folder lacks, or has with another size or time. Raises WireError."""
-    items = _rsync(wire, place, tree.root, list(tree.sizes), ".", "--dry-run")
+    items = _rsync(wire, folder, tree.root, list(tree.sizes), ".", "--dry-run")
     unchanged = {name async for name, differs in items if not differs}
     return tree.only(name for name in tree.sizes if name not in unchanged)
 
 
 async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, FileTree]]) -> None:
-    """Raise RunError unless the changed files for all folders of a host fit beside the present ones there.
+    """Raise RunError unless each host has space for the changed files of all its folders, beside the existing files.
 
     Raises WireError.
     """
     for host, wire in fleet.wires.items():
-        on_host = [(place, tree) for place, tree in imports if place.member.host == host]
+        on_host = [(folder, tree) for folder, tree in imports if folder.member.host == host]
         needed_bytes = sum(tree.size.size_bytes for _, tree in on_host)
-        available_bytes = min([await free_bytes(wire, place) for place, _ in on_host], default=0)
+        available_bytes = min([await free_bytes(wire, folder) for folder, _ in on_host], default=0)
         if needed_bytes > available_bytes:
-            needed_bytes = sum([(await changed_files(wire, place, tree)).size.size_bytes for place, tree in on_host])
+            needed_bytes = sum(
+                [(await changed_files(wire, folder, tree)).size.size_bytes for folder, tree in on_host]
+            )
         if needed_bytes > available_bytes:
             raise RunError(
                 f"the new files have {needed_bytes / 1e6:,.0f} MB, and {host} has room for "
@@ -81,30 +83,30 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
             )
 
 
-async def deliver(wire: Wire, place: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
-    """Bring files into the folder for incoming files, by a bulk load if that is possible. Raises WireError."""
-    if place.bulk_load:
-        spool_path = f"{place.bulk_load.spool}/{Path(place.bulk_load.target).name}"
-        # What an interrupted import has left in the folder itself is continued there.
-        is_fresh = (await wire.run(place.inside(("test", "-e", INCOMING)))).exit_code != 0
-        is_loaded = is_fresh and tree.sizes and await _bulk_load(wire, place, spool_path, tree, reporter)
+async def deliver(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
+    """Copy files into the folder for incoming files, with a bulk load if possible. Raises WireError."""
+    if folder.bulk_load:
+        spool_path = f"{folder.bulk_load.spool}/{Path(folder.bulk_load.target).name}"
+        # If an interrupted import left files in the folder itself, resume there instead.
+        is_fresh = (await wire.run(folder.inside(("test", "-e", INCOMING)))).exit_code != 0
+        is_loaded = is_fresh and tree.sizes and await _bulk_load(wire, folder, spool_path, tree, reporter)
         await _run_to_end(wire, ("rm", "-rf", spool_path))
         if is_loaded:
             return
-    await send(wire, place, tree, reporter)
+    await send(wire, folder, tree, reporter)
 
 
-async def _bulk_load(wire: Wire, place: UploadFolder, spool_path: str, tree: FileTree, reporter: Reporter) -> bool:
-    """Send files to the spool, and load them from there. Returns False, and says why, if that is not possible."""
-    assert place.bulk_load
-    await _run_to_end(wire, ("install", "-d", "-m", "700", place.bulk_load.spool, spool_path))
-    spool = UploadFolder(place.member, ".", lambda argv: ("env", f"STATE_DIRECTORY={spool_path}", *argv))
+async def _bulk_load(wire: Wire, folder: UploadFolder, spool_path: str, tree: FileTree, reporter: Reporter) -> bool:
+    """Send files to the spool and load them from there. If that is impossible, report why and return False."""
+    assert folder.bulk_load
+    await _run_to_end(wire, ("install", "-d", "-m", "700", folder.bulk_load.spool, spool_path))
+    spool = UploadFolder(folder.member, ".", lambda argv: ("env", f"STATE_DIRECTORY={spool_path}", *argv))
     # The spool and this host's copy of the shared folder may be on one disk.
     if await free_bytes(wire, spool) < 2 * tree.size.size_bytes:
-        reporter.notice(f"{SLOW_WAY}: {place.member.host} has no space for a temporary copy")
+        reporter.notice(f"{SLOW_WAY}: {folder.member.host} has no space for a temporary copy")
         return False
     await send(wire, spool, tree, reporter)
-    argv = (*place.bulk_load.command, f"{spool_path}/{INCOMING}", f"{place.bulk_load.target}/{INCOMING}")
+    argv = (*folder.bulk_load.command, f"{spool_path}/{INCOMING}", f"{folder.bulk_load.target}/{INCOMING}")
     try:
         with reporter.progress("files to the shared folder", tree.size.size_bytes) as on_progress:
             async for line in wire.lines(argv, once(b"")):
@@ -117,40 +119,40 @@ async def _bulk_load(wire: Wire, place: UploadFolder, spool_path: str, tree: Fil
     return True
 
 
-async def send(wire: Wire, place: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
-    """Copy files into the folder for incoming files, except those that an earlier run has copied.
+async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
+    """Copy files into the folder for incoming files, skipping files that an earlier run has copied.
 
     Raises WireError.
     """
     names, done_bytes = list(tree.sizes), 0
 
-    async def copy(share: Sequence[str], on_progress: Callable[[int], None]) -> None:
+    async def copy(batch: Sequence[str], on_progress: Callable[[int], None]) -> None:
         nonlocal done_bytes
         # --inplace saves a rename. An unfinished file has the wrong time, so the next run continues it.
-        async with aclosing(_rsync(wire, place, tree.root, share, f"{INCOMING}/", "--inplace")) as items:
+        async with aclosing(_rsync(wire, folder, tree.root, batch, f"{INCOMING}/", "--inplace")) as items:
             async for name, _ in items:
                 done_bytes += tree.sizes.get(name, 0)
                 on_progress(done_bytes)
 
-    # Of two rsyncs that create it at the same time, one fails.
-    await _run_to_end(wire, place.inside(("mkdir", "-p", INCOMING)))
-    stream_count = MAX_STREAMS if place.is_shared else 1
-    share_length = max(FILES_PER_STREAM, len(names) // stream_count + 1)
+    # If two rsync processes create the folder at the same time, one fails.
+    await _run_to_end(wire, folder.inside(("mkdir", "-p", INCOMING)))
+    stream_count = MAX_STREAMS if folder.is_shared else 1
+    batch_size = max(FILES_PER_STREAM, len(names) // stream_count + 1)
     try:
-        with reporter.progress(f"files to {place.member.host}", tree.size.size_bytes) as on_progress:
+        with reporter.progress(f"files to {folder.member.host}", tree.size.size_bytes) as on_progress:
             async with asyncio.TaskGroup() as streams:
-                for start in range(0, len(names), share_length):
-                    streams.create_task(copy(names[start : start + share_length], on_progress))
+                for start in range(0, len(names), batch_size):
+                    streams.create_task(copy(names[start : start + batch_size], on_progress))
     except* WireError as failures:
         raise failures.exceptions[0] from None
 
 
-async def publish(wire: Wire, place: UploadFolder, wanted: FileTree, sent: FileTree) -> Size:
+async def publish(wire: Wire, folder: UploadFolder, wanted: FileTree, sent: FileTree) -> Size:
     """Put the ``sent`` files in place, and delete all that are not ``wanted``.
 
-    Returns what the folder has then. Raises WireError.
+    Returns the folder's resulting size. Raises WireError.
     """
-    argv = place.inside(("python3", "-I", "-c", program("holdfast.moving", "publish"), INCOMING))
+    argv = folder.inside(("python3", "-I", "-c", program("holdfast.moving", "publish"), INCOMING))
     lists = {"wanted": list(wanted.sizes), "sent": list(sent.sizes)}
     return Size(*map(int, (await _run_to_end(wire, argv, json.dumps(lists).encode())).split()))
 
@@ -161,11 +163,11 @@ async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> st
 
 
 async def _rsync(
-    wire: Wire, place: UploadFolder, source: Path, names: Sequence[str], target: str, *options: str
+    wire: Wire, folder: UploadFolder, source: Path, names: Sequence[str], target: str, *options: str
 ) -> AsyncGenerator[tuple[str, bool]]:
     """Run rsync; yield the name of each file, and whether it differs. Raises WireError."""
-    own_end, rsync_end = socket.socketpair()
-    with own_end, rsync_end, TemporaryFile() as listing, TemporaryFile() as stderr:
+    local_end, rsync_end = socket.socketpair()
+    with local_end, rsync_end, TemporaryFile() as listing, TemporaryFile() as stderr:
         # Without "./", a name that begins with "#" would be a comment.
         listing.writelines(b"./" + os.fsencode(name) + b"\0" for name in names)
         listing.seek(0)
@@ -179,7 +181,7 @@ async def _rsync(
             *argv, stdin=listing, stdout=asyncio.subprocess.PIPE, stderr=stderr, pass_fds=[rsync_end.fileno()]
         )
         rsync_end.close()
-        server = asyncio.create_task(_run_server(wire, place, own_end))
+        server = asyncio.create_task(_run_server(wire, folder, local_end))
         try:
             assert process.stdout
             async for line in process.stdout:
@@ -192,7 +194,7 @@ async def _rsync(
                     server_error = await asyncio.wait_for(server, 5)
                 stderr.seek(0)
                 reason = server_error or stderr.readline().decode(errors="replace").strip()
-                raise WireError(f"files for {place.folder} on {place.member.host} were not copied: {reason}")
+                raise WireError(f"files for {folder.folder} on {folder.member.host} were not copied: {reason}")
         finally:
             with suppress(ProcessLookupError):
                 process.kill()
@@ -201,9 +203,9 @@ async def _rsync(
             await process.wait()
 
 
-async def _run_server(wire: Wire, place: UploadFolder, link: socket.socket) -> str:
-    """Run the command that rsync asks for on the host, and connect the two. Returns its error, "" for none."""
-    reader, writer = await asyncio.open_unix_connection(sock=link)
+async def _run_server(wire: Wire, folder: UploadFolder, rsync_socket: socket.socket) -> str:
+    """Run rsync's server command on the host, connected to the local rsync. Returns its error message, or ""."""
+    reader, writer = await asyncio.open_unix_connection(sock=rsync_socket)
 
     async def requests() -> AsyncIterator[bytes]:
         while chunk := await reader.read(PIECE_BYTES):
@@ -211,14 +213,14 @@ async def _run_server(wire: Wire, place: UploadFolder, link: socket.socket) -> s
 
     try:
         argv = (await reader.readline()).decode().split()
-        async with aclosing(wire.pipe(place.inside(argv), requests())) as answers:
-            async for chunk in answers:
+        async with aclosing(wire.pipe(folder.inside(argv), requests())) as responses:
+            async for chunk in responses:
                 writer.write(chunk)
                 await writer.drain()
     except WireError as error:
         return str(error)
     except ConnectionError:
-        # rsync has ended here, and says why itself.
+        # The local rsync has exited, and reports the reason itself.
         pass
     finally:
         writer.close()

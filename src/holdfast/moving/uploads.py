@@ -1,4 +1,4 @@
-"""Files of an old site: out of a folder, a tar or a zip archive, into a folder of the application."""
+"""Import an old site's files from a folder, a tar archive or a zip archive into a folder of the application."""
 
 import os
 import secrets
@@ -28,21 +28,21 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.vault import private_folder
 from holdfast.wire.base import Wire, WireError
 
-# Hears the name of what is neither a file nor a folder.
+# Called with the name of each entry that is neither a regular file nor a folder.
 Skip = Callable[[str], None]
-# The parts of each file's name, and its size.
+# The path components and size of each file.
 Listing = list[tuple[list[str], int]]
 _HEADER_BYTES_MAX = 2**24
-# The Unix time of 1981. Zip archives cannot say less than 1980.
+# The Unix time of 1981. Zip archives cannot store dates before 1980.
 _NO_TIME_UNTIL_S = 347155200
-# In the application's folder: the files of an import that has not ended.
+# The subfolder of the application's folder that holds the files of an unfinished import.
 INCOMING = ".import-new"
 # These scripts run as the application, in its folder. $1: a mark, $2: the host.
-# What Holdfast keeps there (.released) is none of the site's files.
+# Holdfast's own file there (.released) does not count as one of the site's files.
 _COUNT = """find . -path './.import-*' -prune -o -type f ! -name .released -printf '%s\\n' |
     awk '{ files++; bytes += $1 } END { printf "%.0f %.0f\\n", files, bytes }'
 """
-# A host that sees the mark of another one has the same folder, and prints nothing.
+# A host that sees another host's mark shares its folder, and prints nothing.
 _MARK = """for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
 mkdir ".import-$1-$2"
 echo marked
@@ -56,7 +56,7 @@ _CLEAN = 'rm -rf ".import-$1-"*'
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """How many files there are, and how many bytes in them."""
+    """A number of files and their total size."""
 
     files: int = 0
     size_bytes: int = 0
@@ -74,10 +74,10 @@ class Upload:
 
 @dataclass(frozen=True, slots=True)
 class OldUploads:
-    """The files of an old site. ``links``: what is left out, as it is neither a file nor a folder.
+    """The files of an old site. ``links`` names the skipped entries, which are neither files nor folders.
 
-    ``prefix``: the folders with which the names in an archive begin, and which are cut off: wp-content/uploads. Files
-    elsewhere are meant for another folder.
+    ``prefix`` is the leading path that is stripped from names in an archive, such as wp-content/uploads. Files
+    outside it belong to another folder.
     """
 
     path: Path
@@ -88,13 +88,13 @@ class OldUploads:
 
 @dataclass(frozen=True, slots=True)
 class FileTree:
-    """Files in a folder of this computer. ``sizes``: the bytes of each, by its path below ``root``."""
+    """Files in a local folder. ``sizes`` maps each path below ``root`` to its size in bytes."""
 
     root: Path
     sizes: Mapping[str, int]
 
     def only(self, names: Iterable[str]) -> "FileTree":
-        """Return the tree with some of its files."""
+        """Return a tree with only the named files."""
         return FileTree(self.root, {name: self.sizes[name] for name in names})
 
     @property
@@ -105,9 +105,9 @@ class FileTree:
 
 @dataclass(frozen=True, slots=True)
 class BulkLoad:
-    """The fast way into a shared folder.
+    """The settings for fast loading into a shared folder.
 
-    ``command``: see `SharedFolderTerms`. ``target``: the folder's path. ``spool``: where files wait on the host.
+    For ``command``, see `SharedFolderTerms`. ``target`` is the folder's path; ``spool`` stages files on the host.
     """
 
     command: tuple[str, ...]
@@ -117,7 +117,7 @@ class BulkLoad:
 
 @dataclass(frozen=True, slots=True)
 class UploadFolder:
-    """A folder of an application on one of its hosts, and how a host's program is run there as the application."""
+    """An application's folder on one host. ``command`` wraps a host's command so that it runs as the application."""
 
     member: Member
     folder: str
@@ -136,43 +136,48 @@ class UploadFolder:
 
 
 def upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
-    """Return the folder that is meant on every host; "": the only shared one. Raises UsageError if unclear."""
+    """Return ``folder`` on each host; "" selects the only shared one. Raises UsageError if it is ambiguous."""
     options = SiteOptions.of(design.spec.layers[application])
-    known = options.files
-    if not known:
+    declared = options.files
+    if not declared:
         hint = "write `files: [uploads]` there, and holdfast apply"
         raise UsageError(f"layer {application} has no folder of files: {hint}")
-    likely = tuple(options.shared_files(design.spec)) or known
-    if folder not in known and (folder or len(likely) > 1):
-        raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(known)}")
+    candidates = tuple(options.shared_files(design.spec)) or declared
+    if folder not in declared and (folder or len(candidates) > 1):
+        raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(declared)}")
     component = design.components[design.serving(application)]
 
-    def place(member: Member) -> UploadFolder:
-        make, context = component.releases.host_command, design.contexts[member]
-        name = folder or likely[0]
+    def make_folder(member: Member) -> UploadFolder:
+        host_command, context = component.releases.host_command, design.contexts[member]
+        name = folder or candidates[0]
         path = shared(context.spec, context.layer).get(name, "")
         loaders = [binding.offer.terms.bulk_load for binding in context.bound(SharedFolderTerms)]
         bulk_load = BulkLoad(loaders[0], path) if path and loaders else None
-        return UploadFolder(member, name, lambda argv: make(context, argv) if make else argv, bool(path), bulk_load)
+        return UploadFolder(
+            member, name, lambda argv: host_command(context, argv) if host_command else argv, bool(path), bulk_load
+        )
 
-    return tuple(place(member) for member in design.of(design.serving(application)))
+    return tuple(make_folder(member) for member in design.of(design.serving(application)))
 
 
 def spread(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
-    """Return the files for each of several folders; nothing if their names do not tell. Raises as `examine`.
+    """Assign the files to several folders; return {} if their paths are inconclusive. Raises as `examine`.
 
-    They tell if all lie in these folders, as those of an export do, or in one that is called like one of them.
+    The paths are conclusive if all lie in these folders, as in an export, or in a folder named like one of them.
     """
-    found, links = _listing(path)
-    prefixes = sorted((Path(each).parts for each in folders if each != "."), key=len, reverse=True)
+    listing, links = _listing(path)
+    prefixes = sorted((Path(folder).parts for folder in folders if folder != "."), key=len, reverse=True)
     sizes: dict[tuple[str, ...], list[int]] = {}
-    for parts, size in found:
-        sizes.setdefault(next((each for each in prefixes if _is_below(parts, each)), ()), []).append(size)
+    for parts, size in listing:
+        sizes.setdefault(next((prefix for prefix in prefixes if _is_below(parts, prefix)), ()), []).append(size)
     if () not in sizes:
-        return {"/".join(at): OldUploads(path, Size(len(own), sum(own)), at, links) for at, own in sizes.items()}
-    around = (path.resolve().name,) if path.is_dir() else _common(found)
-    named = [each for each in folders if Path(each).name in around]
-    return {named[0]: examine(path, named[0])} if len(named) == 1 else {}
+        return {
+            "/".join(prefix): OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, links)
+            for prefix, file_sizes in sizes.items()
+        }
+    enclosing = (path.resolve().name,) if path.is_dir() else _common(listing)
+    matching = [folder for folder in folders if Path(folder).name in enclosing]
+    return {matching[0]: examine(path, matching[0])} if len(matching) == 1 else {}
 
 
 def _is_below(parts: Sequence[str], prefix: tuple[str, ...]) -> bool:
@@ -184,44 +189,44 @@ def examine(path: Path, folder: str) -> OldUploads:
 
     Raises OSError, and DumpError for an archive that cannot be read or has no file: that would empty the folder.
     """
-    found, links = _listing(path)
-    shared, own = _common(found), Path(folder).name
-    prefix = shared[: shared.index(own) + 1] if own in shared and not path.is_dir() else ()
-    return OldUploads(path, Size(len(found), sum(size for _, size in found)), prefix, links)
+    listing, links = _listing(path)
+    common, folder_name = _common(listing), Path(folder).name
+    prefix = common[: common.index(folder_name) + 1] if folder_name in common and not path.is_dir() else ()
+    return OldUploads(path, Size(len(listing), sum(size for _, size in listing)), prefix, links)
 
 
 def size_of(path: Path) -> Size:
     """Read a whole archive, and count its files. Raises DumpError when it cannot be read."""
-    with _entries(path, lambda _name: None) as every:
-        sizes = [each.size_bytes for each in every]
+    with _entries(path, lambda _name: None) as entries:
+        sizes = [entry.size_bytes for entry in entries]
     return Size(len(sizes), sum(sizes))
 
 
 def _listing(path: Path) -> tuple[Listing, tuple[str, ...]]:
-    """Return the files, and the names of what is left out."""
+    """Return the files, and the names of the skipped entries."""
     links: list[str] = []
-    with _entries(path, links.append) as every:
-        found = [(_parts(each.name), each.size_bytes) for each in every]
-    if not found:
+    with _entries(path, links.append) as entries:
+        listing = [(_parts(entry.name), entry.size_bytes) for entry in entries]
+    if not listing:
         hint = f", only links such as {links[0]}: pack what they lead to (tar --dereference)" if links else ""
         raise DumpError(f"{path} has no file{hint}")
-    return found, tuple(links)
+    return listing, tuple(links)
 
 
-def _common(found: Listing) -> tuple[str, ...]:
-    return Path(os.path.commonpath([Path(*parts[:-1]) for parts, _ in found])).parts
+def _common(listing: Listing) -> tuple[str, ...]:
+    return Path(os.path.commonpath([Path(*parts[:-1]) for parts, _ in listing])).parts
 
 
 @contextmanager
 def uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
-    """Yield the files, by the names that they get in the folder. Raises as `examine`."""
-    with _entries(old.path, lambda _name: None) as every:
-        own = (each for each in every if _is_below(_parts(each.name), old.prefix))
-        yield (replace(each, name="/".join(_parts(each.name)[len(old.prefix) :])) for each in own)
+    """Yield an iterator over the files, named relative to the target folder. Raises as `examine`."""
+    with _entries(old.path, lambda _name: None) as entries:
+        selected = (entry for entry in entries if _is_below(_parts(entry.name), old.prefix))
+        yield (replace(entry, name="/".join(_parts(entry.name)[len(old.prefix) :])) for entry in selected)
 
 
 class _Header(tarfile.TarInfo):
-    """`tarfile` takes a missing or damaged header for the archive's end, and reads names of any size into memory."""
+    """A stricter header: `tarfile` treats a missing or damaged one as the end, and reads names of any size."""
 
     @classmethod
     def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
@@ -245,7 +250,7 @@ def _entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
         return
     try:
         with path.open("rb", buffering=0) as file:
-            # Not by its end, as `zipfile.is_zipfile` does: the last file of a tar archive may be a zip archive.
+            # Not `zipfile.is_zipfile`, which checks the end: the last file of a tar archive may be a zip archive.
             if os.pread(file.fileno(), len(ZIP_MAGIC), 0) == ZIP_MAGIC:
                 with open_zip(file) as archive:
                     yield _of_zip(archive, skip)
@@ -260,19 +265,21 @@ def _entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
 
 
 def refuse(error: OSError) -> None:
-    """For `os.walk`, which takes a folder that it cannot read for an empty one."""
+    """Raise an error from `os.walk`, which would otherwise treat an unreadable folder as empty."""
     raise error
 
 
 def _of_folder(path: Path, skip: Skip) -> Iterator[Upload]:
-    for place, folders, names in os.walk(path, onerror=refuse):
+    for parent, folders, names in os.walk(path, onerror=refuse):
         folders.sort()
-        for each in (Path(place, name) for name in sorted((*names, *folders))):
-            if each.is_file() and not each.is_symlink():
-                found = each.stat()
-                yield Upload(str(each.relative_to(path)), found.st_size, found.st_mtime, partial(_opened, each))
-            elif each.is_symlink() or not each.is_dir():
-                skip(str(each.relative_to(path)))
+        for entry in (Path(parent, name) for name in sorted((*names, *folders))):
+            if entry.is_file() and not entry.is_symlink():
+                metadata = entry.stat()
+                yield Upload(
+                    str(entry.relative_to(path)), metadata.st_size, metadata.st_mtime, partial(_opened, entry)
+                )
+            elif entry.is_symlink() or not entry.is_dir():
+                skip(str(entry.relative_to(path)))
 
 
 def _opened(path: Path) -> IO[bytes]:
@@ -280,27 +287,27 @@ def _opened(path: Path) -> IO[bytes]:
 
 
 def _of_zip(archive: zipfile.ZipFile, skip: Skip) -> Iterator[Upload]:
-    for each in archive.infolist():
-        # The upper half is the mode that a file had on Unix.
-        if not each.is_dir() and (each.external_attr >> 16) & 0o170000 in (0, 0o100000):
-            changed_s = datetime(*each.date_time).timestamp()
-            yield Upload(each.filename, each.file_size, changed_s, partial(archive.open, each))
-        elif not each.is_dir():
-            skip(each.filename)
+    for member in archive.infolist():
+        # The upper 16 bits are the file's Unix mode.
+        if not member.is_dir() and (member.external_attr >> 16) & 0o170000 in (0, 0o100000):
+            changed_s = datetime(*member.date_time).timestamp()
+            yield Upload(member.filename, member.file_size, changed_s, partial(archive.open, member))
+        elif not member.is_dir():
+            skip(member.filename)
 
 
 def _of_tar(stream: tarfile.TarFile, skip: Skip) -> Iterator[Upload]:
-    for each in stream:
-        if each.isfile():
-            yield Upload(each.name, each.size, each.mtime, partial(_content, stream, each))
-        elif not each.isdir():
-            skip(each.name)
+    for member in stream:
+        if member.isfile():
+            yield Upload(member.name, member.size, member.mtime, partial(_content, stream, member))
+        elif not member.isdir():
+            skip(member.name)
 
 
 def _content(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:
-    found = stream.extractfile(member)
-    assert found
-    return found
+    content = stream.extractfile(member)
+    assert content
+    return content
 
 
 def _parts(name: str) -> list[str]:
@@ -312,21 +319,21 @@ def _parts(name: str) -> list[str]:
 
 @contextmanager
 def on_disk(old: OldUploads, scratch_parent: Path) -> Iterator[FileTree]:
-    """Yield the files in a folder.
+    """Yield the files as a tree in a local folder.
 
     An archive is unpacked below ``scratch_parent`` while the block runs. Raises as `examine`, and UsageError if it
     does not fit there.
     """
     if old.path.is_dir():
-        with uploads(old) as found:
-            yield FileTree(old.path.joinpath(*old.prefix), {upload.name: upload.size_bytes for upload in found})
+        with uploads(old) as entries:
+            yield FileTree(old.path.joinpath(*old.prefix), {upload.name: upload.size_bytes for upload in entries})
         return
     private_folder(scratch_parent)
     if shutil.disk_usage(scratch_parent).free < old.size.size_bytes:
         raise UsageError(f"{scratch_parent} has no space to unpack {old.path}: unpack it elsewhere, and import that")
     with files.scratch(scratch_parent) as scratch:
-        with uploads(old) as found:
-            sizes = {upload.name: _unpack(upload, scratch / upload.name) for upload in found}
+        with uploads(old) as entries:
+            sizes = {upload.name: _unpack(upload, scratch / upload.name) for upload in entries}
         yield FileTree(scratch, sizes)
 
 
@@ -334,44 +341,44 @@ def _unpack(upload: Upload, path: Path) -> int:
     path.parent.mkdir(parents=True, exist_ok=True)
     with upload.open() as content, path.open("wb") as file:
         shutil.copyfileobj(content, file)
-    # Some programs give all files of an archive the earliest possible time. They must not pass for unchanged.
+    # Some programs give all files in an archive the earliest possible time. Such files must not look unchanged.
     if upload.changed_s > _NO_TIME_UNTIL_S:
         os.utime(path, (upload.changed_s, upload.changed_s))
     return upload.size_bytes
 
 
-async def distinct_folders(fleet: Fleet, places: tuple[UploadFolder, ...]) -> list[UploadFolder]:
-    """Return the places, but only one of those that share a folder. Raises WireError."""
+async def distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> list[UploadFolder]:
+    """Return the folders, keeping only one of each group that is shared between hosts. Raises WireError."""
     mark, distinct = secrets.token_hex(8), list[UploadFolder]()
-    for place in places:
-        if place.member.host not in fleet.wires:
-            raise WireError(f"{fleet.unreachable[place.member.host]}: its files would be missing there")
+    for folder in folders:
+        if folder.member.host not in fleet.wires:
+            raise WireError(f"{fleet.unreachable[folder.member.host]}: its files would be missing there")
     try:
-        for place in places:
-            if await _run(fleet.wires[place.member.host], place, _MARK, mark):
-                distinct.append(place)
+        for folder in folders:
+            if await _run(fleet.wires[folder.member.host], folder, _MARK, mark):
+                distinct.append(folder)
     finally:
-        for place in distinct:
-            await _run(fleet.wires[place.member.host], place, _CLEAN, mark)
+        for folder in distinct:
+            await _run(fleet.wires[folder.member.host], folder, _CLEAN, mark)
     return distinct
 
 
-async def free_bytes(wire: Wire, place: UploadFolder) -> int:
-    """Return how much an import may put beside the files that are there. Raises WireError."""
-    used, available, staged = (1024 * int(kb) for kb in (await _run(wire, place, _ROOM)).split())
+async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
+    """Return how many bytes an import may add beside the existing files. Raises WireError."""
+    used, available, staged = (1024 * int(kb) for kb in (await _run(wire, folder, _ROOM)).split())
     # A shared folder does not count the databases' reserve as available.
-    reserve = 0 if place.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
+    reserve = 0 if folder.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
     return max(0, available + staged - reserve)
 
 
-async def count(wire: Wire, place: UploadFolder) -> Size:
-    """Return what a folder has. Raises WireError."""
-    return Size(*map(int, (await _run(wire, place, _COUNT)).split()))
+async def count(wire: Wire, folder: UploadFolder) -> Size:
+    """Return the number and total size of the files in a folder. Raises WireError."""
+    return Size(*map(int, (await _run(wire, folder, _COUNT)).split()))
 
 
-async def _run(wire: Wire, place: UploadFolder, script: str, mark: str = "") -> str:
-    result = await run_data_command(wire, place.run(script, mark))
+async def _run(wire: Wire, folder: UploadFolder, script: str, mark: str = "") -> str:
+    result = await run_data_command(wire, folder.run(script, mark))
     if result.exit_code:
         reason = " / ".join(result.stderr.strip().splitlines()[-3:])
-        raise WireError(f"{place.member.host}: folder {place.folder} of the application cannot be read: {reason}")
+        raise WireError(f"{folder.member.host}: folder {folder.folder} of the application cannot be read: {reason}")
     return result.stdout

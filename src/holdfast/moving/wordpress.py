@@ -1,4 +1,4 @@
-"""An old WordPress site: what its folder and dump say, and its copy for a cluster. The old folder is only read."""
+"""Inspect an old WordPress site's folder and dump, and copy the site for a cluster. The old folder is only read."""
 
 import json
 import os
@@ -27,42 +27,42 @@ from holdfast.moving.uploads import refuse
 
 HEADING = "# Written by `holdfast move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
-# The layer, its folder beside the cluster file, and where servers have its live release.
+# The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
 LAYER, SOURCE, LIVE = "app", "site", "/opt/holdfast/app/current"
 CONFIG, PATIENT_DATABASE, OBJECT_CACHE = "wp-config.php", "wp-content/db.php", "wp-content/object-cache.php"
 BY_HAND = "docs/how-to/move-in.md shows how to move it step by step"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
-# Where WordPress and its plugins write the path of the site.
+# Files in which WordPress and its plugins store the site's path.
 _SETTINGS = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
-# Tools on the operator's computer run what hidden files say, so only those are copied that sites are known to need.
+# Tools on the operator's computer execute commands from hidden files, so only those that sites need are copied.
 # With HEAD any folder can be a repository, and with pyvenv.cfg a Python environment.
 _HIDDEN_OF_SITES = r"(ht[\w.-]*|user\.ini|well-known|vite|gitignore|gitkeep)(/|$)"
 _TOOLS = re.compile(rf"(?is)(.*?/)??(\.(?!{_HIDDEN_OF_SITES})[^/]+|HEAD$|pyvenv\.cfg$)")
-# A rule with its conditions, and comments between them. cPanel puts a backslash before most signs.
+# A rule with its conditions, and comments between them. cPanel escapes most punctuation with a backslash.
 _REDIRECT = re.compile(
     r"(?im)(?:^[ \t]*RewriteCond\b.*\n(?:[ \t\r]*(?:#.*)?\n)*+)++"
     r"[ \t]*RewriteRule\s+\S+\s+\"?https?\\?:(?:\\?/){2}(?P<host>www\.%\{HTTP_HOST}|[\w.\\-]+).*"
 )
 _OTHER_NAMES = re.compile(r"(?im)^\s*RewriteCond\s+\"?%\{(HTTP_HOST|SERVER_NAME)}\"?\s+\"?!")
-# A rule that asks for more than name and scheme, or is for some paths only, may keep visitors out.
+# A rule that tests more than host name and scheme, or matches only some paths, may be an access restriction.
 _GUARD = re.compile(
     r"(?im)^\s*(RewriteCond\s++\"?+(?!%\{(HTTP_HOST|HTTPS|HTTP:X-Forwarded-Proto|SERVER_NAME|SERVER_PORT)}"
     r"|%\{REQUEST_URI}\s+!)|RewriteRule\s+\S*\w)"
 )
 _THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
-# The site's folder on the old server. Its first word tells it from the path of a URL.
+# The site's folder on the old server. The first component distinguishes it from the path of a URL.
 _FOLDER = re.compile(
     rb"(?<![\w/.-])(/(?:bitnami|customers|data|home\w*|hosting|kunden|mnt|nas|opt|srv|usr|var|web\w*|www)"
     rb"(?:/[\w.@-]+)+?)/(?:wp-content\b|wp-load\.php|wordfence-waf\.php)"
 )
 _TOP = re.compile(r"https?://([a-z0-9][a-z0-9.-]*(?::[0-9]+)?)/?")
-# The GUID of a post is no link. If it changed, feed readers and newsletters would bring all old posts again.
+# A post's GUID is not a link. If it changed, feed readers and newsletters would deliver all old posts again.
 _GUID = re.compile(rb"https?://[^/\s]+/\?(?:p|page_id|post_type)=\S+")
 
 
 @dataclass(frozen=True, slots=True)
 class OldSite:
-    """A site's folder. ``names``: of its files. ``links``: of what is left out. ``prefix``: of its tables."""
+    """A site's folder, with its file ``names``, its skipped ``links`` and special files, and its table ``prefix``."""
 
     folder: Path
     names: tuple[str, ...]
@@ -72,35 +72,35 @@ class OldSite:
 
     @property
     def written(self) -> tuple[str, ...]:
-        """The folders that it writes to. One whose name the cluster file would refuse stays with the code."""
-        return tuple(each for each in written_folders(self.names) if re.fullmatch("[A-Za-z0-9._/-]+", each))
+        """The folders that the site writes to. A folder whose name the cluster file would refuse counts as code."""
+        return tuple(folder for folder in written_folders(self.names) if re.fullmatch("[A-Za-z0-9._/-]+", folder))
 
     @property
     def code(self) -> tuple[str, ...]:
-        """The files that belong into a release. The object cache would look for a server of the old hoster's."""
-        data = tuple(f"{each}/" for each in self.written)
-        own = (name for name in self.names if not name.startswith(data) and name != OBJECT_CACHE)
-        return tuple(name for name in own if not _TOOLS.match(name) and not is_site_backup(name))
+        """The files that belong in a release. The object cache is omitted: it would use the old hoster's server."""
+        data_prefixes = tuple(f"{folder}/" for folder in self.written)
+        candidates = (name for name in self.names if not name.startswith(data_prefixes) and name != OBJECT_CACHE)
+        return tuple(name for name in candidates if not _TOOLS.match(name) and not is_site_backup(name))
 
     @property
     def backups(self) -> tuple[str, ...]:
-        """The archives and dumps that lie among its code. They have its keys, and visitors could download them."""
-        data = tuple(f"{each}/" for each in self.written)
-        return tuple(name for name in self.names if is_site_backup(name) and not name.startswith(data))
+        """The archives and dumps among the site's code. They contain its keys, and visitors could download them."""
+        data_prefixes = tuple(f"{folder}/" for folder in self.written)
+        return tuple(name for name in self.names if is_site_backup(name) and not name.startswith(data_prefixes))
 
     @property
     def tools(self) -> tuple[str, ...]:
-        """The repositories and settings of developers' tools, which are no part of its code."""
-        return tuple(sorted({found[0] for found in map(_TOOLS.match, self.names) if found}))
+        """The repositories and settings of development tools, which are not part of the site's code."""
+        return tuple(sorted({match[0] for match in map(_TOOLS.match, self.names) if match}))
 
     def brings(self, folder: str) -> bool:
-        """Tell whether a folder has files to import. Those of a cache have the old address, and are made again."""
+        """Return whether a folder has files to import. Caches contain the old address, and are regenerated."""
         return not folder.endswith("cache") and any(name.startswith(f"{folder}/") for name in self.names)
 
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Where a site was: its addresses (``host[:port]``, the one in use first), and its folders on old servers."""
+    """A site's old addresses (``host[:port]``, the one in use first), and its folders on the old servers."""
 
     hosts: tuple[str, ...]
     folders: tuple[str, ...]
@@ -108,9 +108,9 @@ class Origin:
 
 @dataclass(frozen=True, slots=True)
 class Wishes:
-    """Where a site is to go; without ``servers``, into a lab. ``host``: its address. ``mail``: its mail service.
+    """The destination of a site; a lab if ``servers`` is None. ``host`` is its address, ``mail`` its mail service.
 
-    ``rehearsal``: the old site still runs, so this one's cron must not. In a lab it never does.
+    ``rehearsal`` means that the old site still runs, so the new site's cron must not. In a lab, cron never runs.
     """
 
     servers: Servers | None = None
@@ -120,7 +120,7 @@ class Wishes:
     rehearsal: bool = False
 
     def over(self, former: "Wishes") -> "Wishes":
-        """Return these, and the former ones where these say nothing."""
+        """Return these options, with unset values taken from ``former``."""
         return Wishes(
             self.servers or former.servers,
             self.host or former.host,
@@ -133,8 +133,8 @@ class Wishes:
 def old_site(folder: Path) -> OldSite:
     """Read a site's folder. Raises KnownError unless it is an ordinary WordPress site."""
     names, links = list[str](), list[str]()
-    for place, below, own in os.walk(folder, onerror=refuse):
-        for path in (Path(place, each) for each in (*own, *below)):
+    for parent, folder_names, file_names in os.walk(folder, onerror=refuse):
+        for path in (Path(parent, name) for name in (*file_names, *folder_names)):
             # A link could lead to any file of this computer, which the site would then serve.
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
                 links.append(path.relative_to(folder).as_posix())
@@ -154,12 +154,12 @@ def old_site(folder: Path) -> OldSite:
 
 
 def _text(path: Path) -> str:
-    """Return a file so that every byte of it can be written back."""
+    """Read a file as Latin-1, so that every byte can be written back unchanged."""
     return path.read_bytes().decode("latin-1")
 
 
 def origin_of(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
-    """Find out where a site was. Raises KnownError for the dump of another site, and a site below a path."""
+    """Find a site's old addresses and folders. Raises KnownError for another site's dump, or a site in a subpath."""
     assert dumps.texts
     table, urls, folders = f"{site.prefix}options", dict[bytes, str](), set[bytes]()
     for name, text in pairwise(dumps.texts(dump.pieces(), table)):
@@ -168,38 +168,38 @@ def origin_of(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
             urls.setdefault(name, text.decode(errors="replace"))
     if b"home" not in urls:
         raise KnownError(f"{dump.path} has no table {table} with the site's address: is it the dump of this site?")
-    fixed = (site.constants.get(name, "") for name in ("WP_HOME", "WP_SITEURL"))
+    configured_urls = (site.constants.get(name, "") for name in ("WP_HOME", "WP_SITEURL"))
     hosts = dict[str, None]()
     for url in (
-        *(each for each in fixed if re.fullmatch(r"https?://[\w.:/-]+", each)),
+        *(value for value in configured_urls if re.fullmatch(r"https?://[\w.:/-]+", value)),
         *(urls[name] for name in sorted(urls)),
     ):
-        if not (found := _TOP.fullmatch(url.lower())):
+        if not (match := _TOP.fullmatch(url.lower())):
             raise KnownError(f"WordPress is at {shown(url)}, not at the top of a domain: {BY_HAND}")
-        hosts[found[1]] = None
-    for each in filter(_SETTINGS.fullmatch, site.code):
-        folders.update(_FOLDER.findall((site.folder / each).read_bytes()))
-    return Origin(tuple(hosts), tuple(sorted(each.decode() for each in folders - {LIVE.encode()})))
+        hosts[match[1]] = None
+    for settings_file in filter(_SETTINGS.fullmatch, site.code):
+        folders.update(_FOLDER.findall((site.folder / settings_file).read_bytes()))
+    return Origin(tuple(hosts), tuple(sorted(folder.decode() for folder in folders - {LIVE.encode()})))
 
 
 def copy_code(site: OldSite, origin: Origin, target: Path) -> tuple[str, ...]:
-    """Make the source of a release, whole or not at all; return the files that differ from the old ones."""
+    """Create the source folder of a release atomically; return the files that differ from the old site's."""
     changed = {name: text for name in filter(_SETTINGS.fullmatch, site.code) if (text := _moved(site, origin, name))}
     if PATIENT_DATABASE not in site.names:
         changed[PATIENT_DATABASE] = _text(_EXAMPLE / PATIENT_DATABASE)
-    with files.scratch(target.resolve().parent) as fresh:
+    with files.scratch(target.resolve().parent) as temp_dir:
         for name in {*site.code, *changed}:
-            (fresh / name).parent.mkdir(parents=True, exist_ok=True)
+            (temp_dir / name).parent.mkdir(parents=True, exist_ok=True)
             if name in changed:
-                (fresh / name).write_bytes(changed[name].encode("latin-1"))
+                (temp_dir / name).write_bytes(changed[name].encode("latin-1"))
             else:
-                shutil.copyfile(site.folder / name, fresh / name)
-        files.move(fresh, target.resolve())
+                shutil.copyfile(site.folder / name, temp_dir / name)
+        files.move(temp_dir, target.resolve())
     return tuple(sorted(changed))
 
 
 def _moved(site: OldSite, origin: Origin, name: str) -> str:
-    """Return a file of settings for the cluster; "" if it stays as it is."""
+    """Return a settings file rewritten for the cluster, or "" if it needs no change."""
     old = _text(site.folder / name)
     if name.endswith(".php"):
         new = wp_config.with_own_folder(old, origin.folders, len(PurePosixPath(name).parts) - 1)
@@ -212,46 +212,46 @@ def _moved(site: OldSite, origin: Origin, name: str) -> str:
 
 
 def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
-    """Comment out the rules of a `.htaccess` file that send all other names to one of ``hosts``, or to www.
+    """Comment out the `.htaccess` rules that redirect all other names to one of ``hosts``, or to www.
 
-    They would lead away from a new address and from a staging copy. WordPress redirects to its own name anyway.
+    They would redirect away from a new address or a staging copy. WordPress redirects to its own name anyway.
     """
     targets = {*hosts, "www.%{http_host}"}
 
-    def changed(rule: re.Match[str]) -> str:
+    def comment_out(rule: re.Match[str]) -> str:
         leads_home = rule["host"].replace("\\", "").lower() in targets
         if not leads_home or not _OTHER_NAMES.search(rule[0]) or _GUARD.search(rule[0]):
             return rule[0]
         return "".join(f"# {line}" for line in ("WordPress does this:\n", *rule[0].splitlines(keepends=True)))
 
-    return _REDIRECT.sub(changed, text)
+    return _REDIRECT.sub(comment_out, text)
 
 
 def is_copy(folder: Path) -> bool:
-    """Tell whether `copy_code` has made a folder."""
+    """Return whether `copy_code` created this folder."""
     return (folder / CONFIG).is_file() and wp_config.MARK in _text(folder / CONFIG)
 
 
 def mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str]:
-    """Yield the settings and files of themes that name an address, as FILE:LINE."""
-    sought = re.compile(r"(?im)^(?!# ).*?" + re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."))
+    """Yield FILE:LINE for each settings or theme file that mentions ``host``."""
+    pattern = re.compile(r"(?im)^(?!# ).*?" + re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."))
     for name in names:
         if (_SETTINGS.fullmatch(name) or _THEME.fullmatch(name)) and (folder / name).is_file():
             text = _text(folder / name)
-            if found := sought.search(text):
-                line = text.count("\n", 0, found.start()) + 1
+            if match := pattern.search(text):
+                line = text.count("\n", 0, match.start()) + 1
                 yield f"{name}:{line}"
 
 
 class Rewriting:
-    """Gives the texts of a dump the new address and folder, and counts by table what it ``changed`` and ``left``."""
+    """Rewrites a dump's texts for the new address and folder; counts by table those ``changed`` and ``left``."""
 
     def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
         self._relocated, self._posts = Relocation(origin.hosts, host, origin.folders, LIVE), f"{site.prefix}posts"
         self.changed, self.left = Counter[str](), Counter[str]()
 
     def __call__(self, table: str, text: bytes, fits: Fits) -> bytes:
-        """Return a text as it is loaded."""
+        """Return the text to load: rewritten, or unchanged if the result would be corrupt or would not fit."""
         new = text if table == self._posts and _GUID.fullmatch(text) else self._relocated(text)
         if new != text:
             new = new if new and fits(new) else None
@@ -259,10 +259,10 @@ class Rewriting:
         return new or text
 
 
-def cluster_file(name: str, site: OldSite, wishes: Wishes) -> str:
+def cluster_file(name: str, site: OldSite, options: Wishes) -> str:
     """Return the text of the cluster file for a site."""
-    servers, host = wishes.servers or lab_servers(FEWEST), wishes.host or LAB_VIP
-    edge = (f"{key}: {_quoted(text)}" for key, text in (("vip", servers.vip), ("acme", wishes.acme)) if text)
+    servers, host = options.servers or lab_servers(FEWEST), options.host or LAB_VIP
+    edge = (f"{key}: {_quoted(text)}" for key, text in (("vip", servers.vip), ("acme", options.acme)) if text)
     names = sorted(servers.hosts)
     return render(
         __package__,
@@ -270,10 +270,10 @@ def cluster_file(name: str, site: OldSite, wishes: Wishes) -> str:
         heading=HEADING,
         name=name,
         servers=servers,
-        mail={key: _quoted(text) for key, text in wishes.mail.items() if text},
+        mail={key: _quoted(text) for key, text in options.mail.items() if text},
         edge=f"{{{', '.join(edge)}}}",
         source=SOURCE,
-        rehearsal=REHEARSAL if wishes.rehearsal or not wishes.servers else "",
+        rehearsal=REHEARSAL if options.rehearsal or not options.servers else "",
         address=host,
         domains=_domains(host),
         folders=map(_quoted, site.written),
@@ -284,7 +284,7 @@ def cluster_file(name: str, site: OldSite, wishes: Wishes) -> str:
 
 
 def _domains(host: str) -> tuple[str, ...]:
-    """Return the names of a site: with and without www, of which WordPress redirects one. None for an IP address."""
+    """Return a site's names with and without www (WordPress redirects one of them); none for an IP address."""
     if re.fullmatch(r"[\d.]+", host):
         return ()
     if host.startswith("www."):

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Collection
 from pathlib import Path
 
-# At the top of the folder, names that begin so are Holdfast's own.
+# At the top of the folder, names with these prefixes belong to Holdfast.
 OWN_PREFIXES = (".import-", ".released")
 
 
@@ -26,7 +26,7 @@ def remove(path: Path) -> None:
 
 
 def is_directory(path: Path) -> bool:
-    """Tell whether a path is a directory, and no link to one."""
+    """Return whether a path is a directory and not a link to one."""
     return path.is_dir() and not path.is_symlink()
 
 
@@ -36,7 +36,7 @@ def prune(root: Path, names: Collection[str]) -> list[int]:
     Returns the sizes of the files that remain, in bytes.
     """
     folders = {name.rpartition("/")[0] for name in names}
-    kept = {*names, *folders, *(str(parent) for folder in folders for parent in Path(folder).parents)}
+    retained = {*names, *folders, *(str(parent) for folder in folders for parent in Path(folder).parents)}
     pending, sizes = [""], []
     while pending:
         prefix = pending.pop()
@@ -44,7 +44,7 @@ def prune(root: Path, names: Collection[str]) -> list[int]:
             name = prefix + entry.name
             if name.startswith(OWN_PREFIXES):
                 continue
-            if name not in kept:
+            if name not in retained:
                 remove(root / name)
             elif entry.is_dir(follow_symlinks=False):
                 pending.append(f"{name}/")
@@ -74,9 +74,9 @@ def flush() -> None:
 def main(incoming: Path) -> None:
     """Publish the incoming files, then delete the unwanted ones. Nothing changes before all input has arrived."""
     lists = json.load(sys.stdin)
-    # From here on it does not need the operator's connection.
-    for number in (signal.SIGHUP, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)
+    # From here on, finish even if the operator's connection breaks.
+    for signal_number in (signal.SIGHUP, signal.SIGTERM):
+        signal.signal(signal_number, signal.SIG_IGN)
     incoming.mkdir(exist_ok=True)
     # An interrupted import of another source may have left files.
     prune(incoming, lists["sent"])
