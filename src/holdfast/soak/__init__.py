@@ -1,1 +1,4 @@
-"""The soak test: seeded operations and faults on one standing cluster in a lab."""
+"""The soak test: a seeded sequence of operations and faults on one long-running lab cluster.
+
+Its workload is the *till*, a small checkout application that stores orders and uploads.
+"""

@@ -1,4 +1,4 @@
-"""How a soak test fails."""
+"""The errors of a soak test."""
 
 from holdfast.model.errors import Exit, KnownError
 
@@ -8,6 +8,6 @@ class SoakError(KnownError):
 
 
 class UnsafeError(SoakError):
-    """Something that was acknowledged is lost, or two members led at once."""
+    """Acknowledged data was lost, or two members were leaders at the same time."""
 
     exit = Exit.UNSAFE

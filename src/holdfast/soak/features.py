@@ -9,7 +9,7 @@ from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import BackupOptions
 
 Pair = tuple[str, str]
-# By factor. A file may have none of a factor, or several, such as two database engines.
+# Features by factor. A file may have no feature of a factor, or several, such as two database engines.
 Features = dict[str, list[str]]
 
 
@@ -28,28 +28,28 @@ def runtime_of(application: Layer) -> Runtime:
 
 
 def features_of(spec: Spec) -> Features:
-    """Return the features of a file. The record has their names, so a renamed one counts as untried."""
-    size = len(spec.by_site[0].hosts)
+    """Return the features of a file. The record stores their names, so a renamed feature counts as untested."""
+    host_count = len(spec.by_site[0].hosts)
     network = "provider's address" if spec.entry.moved_by_provider else "private network"
     return {
-        "database": sorted({each.engine for each in spec.of_kind("database")}),
-        "application": sorted({runtime_of(each).value for each in spec.of_kind("app")}),
+        "database": sorted({layer.engine for layer in spec.of_kind("database")}),
+        "application": sorted({runtime_of(layer).value for layer in spec.of_kind("app")}),
         "sites": ["two sites"] if spec.sites else [],
         "network": ["WireGuard" if spec.wireguard else network],
         "backups": sorted(set(_storages(spec))),
-        "cache": sorted({each.engine for each in spec.of_kind("cache")}),
+        "cache": sorted({layer.engine for layer in spec.of_kind("cache")}),
         "files": ["shared files"] if spec.of_kind("files") else [],
         "monitoring": [kind for kind in ("logs", "metrics") if spec.of_kind(kind)],
-        "size": ["1-2 hosts" if size < 3 else "3 hosts" if size == 3 else "4+ hosts"],
+        "size": ["1-2 hosts" if host_count < 3 else "3 hosts" if host_count == 3 else "4+ hosts"],
     }
 
 
 def _storages(spec: Spec) -> Iterator[str]:
     for layer in spec.of_kind("backup"):
-        off_site = ["S3" if each.s3 else "SFTP" for each in BackupOptions.of(layer).to if each.elsewhere]
+        off_site = ["S3" if storage.s3 else "SFTP" for storage in BackupOptions.of(layer).to if storage.elsewhere]
         yield from off_site or ["backups on hosts"]
 
 
 def pairs_of(features: Features) -> list[Pair]:
-    """Return every two features of different factors."""
-    return [pair for one, other in combinations(features.values(), 2) for pair in product(one, other)]
+    """Return all pairs of features that belong to different factors."""
+    return [pair for first, second in combinations(features.values(), 2) for pair in product(first, second)]

@@ -1,4 +1,4 @@
-"""Leaks: what a cluster uses more of after many steps, although it does the same work."""
+"""Detect leaks: resource usage that grows over many steps although the workload stays the same."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -10,9 +10,9 @@ from holdfast.soak.cluster_file import PREFIX
 from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import Operator
 
-# Within their retention, a step leaves WAL or binlog, journal, releases and backups behind.
+# Each step adds WAL or binlog, journal entries, releases and backups, which stay until their retention ends.
 DISK_PER_STEP_MIB = 100
-# Caches fill.
+# Allows for caches filling up.
 MEMORY_FACTOR = 1.5
 # The slot of a host that has left stays for half an hour (member_slots_ttl), counted from the last failover.
 _RETAINED_SLOT = PREFIX.replace("-", "_")
@@ -25,9 +25,9 @@ find /etc/systemd/system -maxdepth 1 -type f -printf '%f\n'
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What the fullest host uses, since roles move between hosts.
+    """The highest resource usage of any host. The maximum is used because roles move between hosts.
 
-    ``units``: unit files that the design lacks. ``slots``: replication slots that nobody reads.
+    ``units``: unit files that are not in the design. ``slots``: inactive replication slots.
     """
 
     disk_mib: int
@@ -40,25 +40,25 @@ class Usage:
 
 
 def measure(operator: Operator, ledger: Ledger) -> Usage:
-    """Return what a healthy cluster uses. Raises SoakError."""
-    answers = [operator.shell(host, _MEASURE).split() for host in operator.hosts]
-    parts = [part for each in make_design(operator.spec).parts.values() for part in each]
+    """Measure the resource usage of a healthy cluster. Raises SoakError."""
+    outputs = [operator.shell(host, _MEASURE).split() for host in operator.hosts]
+    parts = [part for member_parts in make_design(operator.spec).parts.values() for part in member_parts]
     designed = {part.name for part in parts if isinstance(part, Unit)}
     designed |= {PurePosixPath(part.path).name for part in parts if isinstance(part, File)}
     return Usage(
-        disk_mib=max(int(each[0]) for each in answers),
-        memory_mib=max(int(each[1]) for each in answers),
-        units=frozenset(unit for each in answers for unit in each[2:]) - designed,
+        disk_mib=max(int(fields[0]) for fields in outputs),
+        memory_mib=max(int(fields[1]) for fields in outputs),
+        units=frozenset(unit for fields in outputs for unit in fields[2:]) - designed,
         slots=frozenset(slot for till in ledger.orders for slot in ledger.ask(till, "/slots")),
     )
 
 
-def leaks(before: Usage, now: Usage, steps: int) -> Iterator[str]:
-    """Say what has grown by more than so many steps explain."""
-    if now.disk_mib > before.disk_mib + steps * DISK_PER_STEP_MIB:
-        yield f"disk usage has grown from {before.disk_mib} to {now.disk_mib} MiB"
-    if now.memory_mib > before.memory_mib * MEMORY_FACTOR:
-        yield f"memory usage has grown from {before.memory_mib} to {now.memory_mib} MiB"
-    yield from (f"the unit {name} is left over" for name in sorted(now.units - before.units))
-    slots = (name for name in sorted(now.slots - before.slots) if not name.startswith(_RETAINED_SLOT))
+def leaks(baseline: Usage, current: Usage, steps: int) -> Iterator[str]:
+    """Yield a message for each resource that has grown by more than this number of ``steps`` explains."""
+    if current.disk_mib > baseline.disk_mib + steps * DISK_PER_STEP_MIB:
+        yield f"disk usage has grown from {baseline.disk_mib} to {current.disk_mib} MiB"
+    if current.memory_mib > baseline.memory_mib * MEMORY_FACTOR:
+        yield f"memory usage has grown from {baseline.memory_mib} to {current.memory_mib} MiB"
+    yield from (f"the unit {name} is left over" for name in sorted(current.units - baseline.units))
+    slots = (name for name in sorted(current.slots - baseline.slots) if not name.startswith(_RETAINED_SLOT))
     yield from (f"the replication slot {name} is left over" for name in slots)

@@ -1,4 +1,4 @@
-"""Clients that order and upload through the edge for the whole of a soak test, and all that they were told."""
+"""Clients that order and upload through the edge during a soak test, and the record of what was acknowledged."""
 
 import asyncio
 import secrets
@@ -32,24 +32,24 @@ from holdfast.wire.http import HttpDoor
 T = TypeVar("T")
 ORDER_EVERY_S, UPLOAD_EVERY_S = 0.5, 4.0
 READ_TIMEOUT_S, SERVED_TIMEOUT_S = 60.0, 120.0
-# OSError: the certificate of the CA is away while the operator changes computers.
+# OSError: the CA certificate is missing while the operator moves to another computer.
 _TROUBLE = (*NOT_ACKNOWLEDGED, OSError)
 
 
 class Ledger:
-    """The acknowledged ``orders`` and ``uploads`` of each till. ``addresses``: those of the edge."""
+    """The acknowledged ``orders`` and ``uploads`` of each till. ``addresses`` are the edge's addresses."""
 
     def __init__(self, addresses: Sequence[str], authority: Path, tills: Sequence[str], has_uploads: bool) -> None:
         self._addresses, self._authority = addresses, authority
-        self.orders: dict[str, list[Receipt]] = {each: [] for each in tills}
-        self.uploads: dict[str, list[Receipt]] = {each: [] for each in tills if has_uploads}
+        self.orders: dict[str, list[Receipt]] = {till: [] for till in tills}
+        self.uploads: dict[str, list[Receipt]] = {till: [] for till in tills if has_uploads}
         self._taken_back: set[str] = set()
         self._written_off: set[Receipt] = set()
         self._last_refusal = ""
 
     def __str__(self) -> str:
         orders, uploads = (
-            sum(len(self._due(found)) for found in each.values()) for each in (self.orders, self.uploads)
+            sum(len(self._due(receipts)) for receipts in by_till.values()) for by_till in (self.orders, self.uploads)
         )
         return f"{orders} orders and {uploads} uploads"
 
@@ -58,22 +58,22 @@ class Ledger:
         """Order and upload while the block runs. Raises SoakError."""
         for till in self.orders:
             self.sql(till, *TABLES)
-        work: list[tuple[str, Request, list[Receipt], float]] = [
-            *((till, order, found, ORDER_EVERY_S) for till, found in self.orders.items()),
-            *((till, upload, found, UPLOAD_EVERY_S) for till, found in self.uploads.items()),
+        workloads: list[tuple[str, Request, list[Receipt], float]] = [
+            *((till, order, receipts, ORDER_EVERY_S) for till, receipts in self.orders.items()),
+            *((till, upload, receipts, UPLOAD_EVERY_S) for till, receipts in self.uploads.items()),
         ]
-        over = threading.Event()
-        with ThreadPoolExecutor(len(work)) as threads:
-            running = [threads.submit(self._client, *each, over) for each in work]
+        stop = threading.Event()
+        with ThreadPoolExecutor(len(workloads)) as pool:
+            futures = [pool.submit(self._client, *workload, stop) for workload in workloads]
             try:
                 yield
             finally:
-                over.set()
-                for each in running:
-                    each.result()
+                stop.set()
+                for future in futures:
+                    future.result()
 
     def ask(self, till: str, path: str, data: object = ()) -> list[str]:
-        """Return the answer of a till to a request that is safe to repeat. Raises SoakError."""
+        """Send an idempotent request to a till, with retries, and return the response. Raises SoakError."""
         request = partial(post, path=path, data=data, timeout_s=READ_TIMEOUT_S)
         try:
             return retried(lambda: self._send(till, request), _TROUBLE, SERVED_TIMEOUT_S, 1.0)
@@ -81,35 +81,42 @@ class Ledger:
             raise SoakError(f"{till} does not answer {path}: {error}") from None
 
     def sql(self, till: str, *statements: str) -> list[str]:
-        """Have a till commit statements; return the first column of the last answer. Raises SoakError."""
+        """Commit statements through a till and return the first column of the last result. Raises SoakError."""
         return self.ask(till, "/sql", statements)
 
     def wait_until_served(self, uploads: bool = True) -> None:
         """Wait until every client has had a new request acknowledged. Raises SoakError."""
-        begun_s, every = time.time(), (*self.orders.values(), *(self.uploads.values() if uploads else ()))
-        if not holds_within(lambda: all(each and each[-1].sent_s > begun_s for each in every), SERVED_TIMEOUT_S):
+        started_s, streams = time.time(), (*self.orders.values(), *(self.uploads.values() if uploads else ()))
+        if not holds_within(
+            lambda: all(stream and stream[-1].sent_s > started_s for stream in streams), SERVED_TIMEOUT_S
+        ):
             raise SoakError(f"clients were not served for {SERVED_TIMEOUT_S:g} s: {self._last_refusal}")
 
     def write_off(self, receipts: Iterable[Receipt]) -> None:
-        """Stop expecting what Holdfast has said may be lost."""
+        """Stop expecting requests that Holdfast has declared as possibly lost."""
         self._written_off.update(receipts)
 
     def check_orders(self, till: str, rewind: Rewind | None = None) -> set[str]:
-        """Return the orders that a till must have, and has. ``rewind``: a restore just now. Raises UnsafeError."""
+        """Verify a till's orders and return the acknowledged ones that exist. Raises UnsafeError.
+
+        ``rewind`` describes the restore that has just happened, if any.
+        """
         orders = self._due(self.orders[till])
-        there = set(self.sql(till, "SELECT name FROM orders"))
-        if wrong := wrong_orders(there, (), orders, rewind):
-            raise UnsafeError(f"orders of {till}: {wrong}")
-        if back := there & self._taken_back:
-            raise UnsafeError(f"orders of {till} that a restore had taken back are there again: {few(sorted(back))}")
-        names = {each.name for each in orders}
-        self._taken_back |= names - there
-        return names & there
+        stored = set(self.sql(till, "SELECT name FROM orders"))
+        if problems := wrong_orders(stored, (), orders, rewind):
+            raise UnsafeError(f"orders of {till}: {problems}")
+        if reappeared := stored & self._taken_back:
+            raise UnsafeError(
+                f"orders of {till} that a restore had taken back are there again: {few(sorted(reappeared))}"
+            )
+        names = {receipt.name for receipt in orders}
+        self._taken_back |= names - stored
+        return names & stored
 
     def check(self) -> None:
-        """Read back all that was ever acknowledged. Raises UnsafeError for a loss, else SoakError."""
-        for till, found in self.uploads.items():
-            acknowledged = {f"{each.name} {each.note}" for each in self._due(found)}
+        """Verify all acknowledged requests. Raises UnsafeError if data is lost, and SoakError for other failures."""
+        for till, receipts in self.uploads.items():
+            acknowledged = {f"{receipt.name} {receipt.note}" for receipt in self._due(receipts)}
             if lost := acknowledged.difference(self.ask(till, "/digests")):
                 raise UnsafeError(f"uploads of {till} are lost or damaged: {few(sorted(lost))}")
         for till in self.orders:
@@ -117,35 +124,39 @@ class Ledger:
                 raise SoakError(f"the worker of {till} has not done its jobs within {SERVED_TIMEOUT_S:g} s")
 
     def _due(self, receipts: Iterable[Receipt]) -> list[Receipt]:
-        return [each for each in receipts if each.name not in self._taken_back and each not in self._written_off]
+        return [
+            receipt
+            for receipt in receipts
+            if receipt.name not in self._taken_back and receipt not in self._written_off
+        ]
 
     def _are_shipped(self, till: str, orders: set[str]) -> bool:
         return orders.issubset(self.sql(till, "SELECT name FROM shipments"))
 
     def _client(
-        self, till: str, request: Request, receipts: list[Receipt], every_s: float, over: threading.Event
+        self, till: str, request: Request, receipts: list[Receipt], interval_s: float, stop: threading.Event
     ) -> None:
-        visit, numbers = secrets.token_hex(4), count()
+        client_id, numbers = secrets.token_hex(4), count()
 
-        async def next_request(door: HttpDoor) -> Receipt:
+        async def next_request(client: HttpDoor) -> Receipt:
             sent_s, number = time.time(), next(numbers)
-            name, note = await request(door, f"{visit}-{number}", number)
-            return Receipt(name, sent_s, time.time(), note)
+            name, detail = await request(client, f"{client_id}-{number}", number)
+            return Receipt(name, sent_s, time.time(), detail)
 
-        while not over.wait(every_s):
+        while not stop.wait(interval_s):
             try:
                 receipts.append(self._send(till, next_request))
             except _TROUBLE as error:
                 self._last_refusal = f"{till}: {error}"
 
     def _send(self, till: str, request: Callable[[HttpDoor], Awaitable[T]]) -> T:
-        """Each request has its own connection, and reads the CA again: a rotation replaces it."""
+        """Send a request on a new connection. The CA is read each time, because a rotation replaces it."""
 
         async def send() -> T:
-            door = HttpDoor(f"https://{secrets.choice(self._addresses)}", self._authority, name=domain(till))
+            client = HttpDoor(f"https://{secrets.choice(self._addresses)}", self._authority, name=domain(till))
             try:
-                return await request(door)
+                return await request(client)
             finally:
-                await door.close()
+                await client.close()
 
         return asyncio.run(send())

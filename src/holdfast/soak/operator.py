@@ -1,4 +1,4 @@
-"""The operator of a soak test, who gives the commands of a person, each in a process that can be killed."""
+"""The simulated operator of a soak test. It runs Holdfast's commands, each in a process that can be killed."""
 
 import json
 import os
@@ -25,16 +25,16 @@ from holdfast.runner.state import KEY_VARIABLE
 from holdfast.soak.cluster_file import Document
 from holdfast.soak.errors import SoakError, UnsafeError
 
-# These only end a wait for what will never come. A soak test judges no speed.
+# These limits only catch hangs: a soak test does not judge speed.
 COMMAND_TIMEOUT_S, HEALTHY_TIMEOUT_S = 1800.0, 300.0
-# The lock of a command that was killed ends after 30 s of silence.
+# The lock of a killed command expires after 30 s without a heartbeat.
 LOCK_TIMEOUT_S = 90.0
 Done = subprocess.CompletedProcess[str]
 
 
 @dataclass(frozen=True, slots=True)
 class Operator:
-    """``log``: gets every command and what it said. ``lab``: returns the machines of the file as it is now."""
+    """Runs commands on the cluster ``file`` and appends their output to ``log``. ``lab`` returns the current lab."""
 
     file: Path
     log: Path
@@ -42,22 +42,22 @@ class Operator:
 
     @property
     def spec(self) -> Spec:
-        """The cluster file as it is now."""
+        """The current contents of the cluster file."""
         return load(self.file)
 
     @property
     def hosts(self) -> list[str]:
-        """The names of its hosts."""
-        return [each.name for each in self.spec.hosts]
+        """The names of the hosts in the cluster file."""
+        return [host.name for host in self.spec.hosts]
 
     @property
     def newer(self) -> Path:
-        """A package in this folder is used instead of the installed Holdfast."""
+        """The folder for an upgraded Holdfast package, which takes precedence over the installed one."""
         return self.log.parent / "newer"
 
     @property
     def last_output(self) -> str:
-        """The last command, and what it said."""
+        """The last command line and its output."""
         return self.log.read_text().rpartition(" $ holdfast ")[2]
 
     def edit(self, change: Callable[[Document], Document]) -> None:
@@ -69,76 +69,78 @@ class Operator:
             yaml.dump(document, file)
 
     @contextmanager
-    def started(self, *words: str, env: Mapping[str, str] | None = None) -> Iterator["subprocess.Popen[bytes]"]:
-        """Give a command, and kill it when the block ends."""
-        variables = _environment() | dict(env or {})
+    def started(self, *args: str, env: Mapping[str, str] | None = None) -> Iterator["subprocess.Popen[bytes]"]:
+        """Start a command, and kill it when the block ends."""
+        environment = _environment() | dict(env or {})
         with self.log.open("a") as log:
-            print(f"\n{time.strftime('%T', time.gmtime())} $ holdfast {' '.join(words)}", file=log, flush=True)
-            argv = self._argv(*words)
-            with subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=variables) as process:
+            print(f"\n{time.strftime('%T', time.gmtime())} $ holdfast {' '.join(args)}", file=log, flush=True)
+            argv = self._argv(*args)
+            with subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment) as process:
                 try:
                     yield process
                 finally:
                     process.kill()
 
-    def run(self, *words: str, env: Mapping[str, str] | None = None) -> None:
-        """Give a command. Raises SoakError unless it succeeds."""
+    def run(self, *args: str, env: Mapping[str, str] | None = None) -> None:
+        """Run a command, retrying while the cluster is locked. Raises SoakError unless it succeeds."""
         for _ in polls(LOCK_TIMEOUT_S, 5.0):
-            with self.started(*words, env=env) as process:
-                code = ends_within(process, COMMAND_TIMEOUT_S)
-            if code != Exit.LOCKED:
+            with self.started(*args, env=env) as process:
+                exit_code = ends_within(process, COMMAND_TIMEOUT_S)
+            if exit_code != Exit.LOCKED:
                 break
-        if code != Exit.OK:
-            raise self.failure(words, code)
+        if exit_code != Exit.OK:
+            raise self.failure(args, exit_code)
 
-    def failure(self, words: tuple[str, ...], code: int | None) -> SoakError:
-        """Return the error for the last command, with the end of what it said."""
-        how = "did not end" if code is None else f"ended with exit code {code}"
-        return SoakError("\n".join((f"holdfast {' '.join(words)} {how}:", *self.last_output.splitlines()[1:][-15:])))
+    def failure(self, args: tuple[str, ...], exit_code: int | None) -> SoakError:
+        """Return the error for the last command, with the end of its output. ``exit_code`` is None for a timeout."""
+        outcome = "did not end" if exit_code is None else f"ended with exit code {exit_code}"
+        return SoakError(
+            "\n".join((f"holdfast {' '.join(args)} {outcome}:", *self.last_output.splitlines()[1:][-15:]))
+        )
 
-    def ask(self, *words: str) -> Done:
-        """Give a command that changes nothing, and return how it ended. Raises SoakError if it does not."""
-        return _captured(self._argv(*words))
+    def ask(self, *args: str) -> Done:
+        """Run a read-only command and return its result. Raises SoakError on timeout."""
+        return _captured(self._argv(*args))
 
-    def shell(self, host: str, script: str, *words: str) -> str:
+    def shell(self, host: str, script: str, *args: str) -> str:
         """Run a script in a machine, without SSH, and return its output. Raises SoakError."""
-        done = _captured(self.lab().shell_argv(host, ("sh", "-ec", script, "sh", *words)))
-        if done.returncode:
-            raise SoakError(f"a script of the soak test failed on {host}: {done.stderr.strip()}")
-        return done.stdout
+        result = _captured(self.lab().shell_argv(host, ("sh", "-ec", script, "sh", *args)))
+        if result.returncode:
+            raise SoakError(f"a script of the soak test failed on {host}: {result.stderr.strip()}")
+        return result.stdout
 
     def status(self) -> Any:
         """Return ``holdfast status`` as JSON data. Raises SoakError."""
-        done = self.ask("status", "-o", "json")
-        if not done.stdout:
-            raise SoakError(f"holdfast status failed: {done.stderr.strip()}")
-        return json.loads(done.stdout)
+        result = self.ask("status", "-o", "json")
+        if not result.stdout:
+            raise SoakError(f"holdfast status failed: {result.stderr.strip()}")
+        return json.loads(result.stdout)
 
     def complaints(self, timeout_s: float = HEALTHY_TIMEOUT_S) -> list[str]:
-        """Wait until the cluster is healthy; return what is still wrong. Raises UnsafeError."""
+        """Wait until the cluster is healthy; on timeout, return the remaining problems. Raises UnsafeError."""
         for _ in polls(timeout_s, 3.0):
-            done = self.ask("status", "-o", "json")
-            status = json.loads(done.stdout or "{}")
+            result = self.ask("status", "-o", "json")
+            status = json.loads(result.stdout or "{}")
             if status.get("health") == HEALTHY:
                 return []
             if status.get("health") == UNSAFE:
                 raise UnsafeError("; ".join(status["violations"]))
-        return [*_ailments(status)] or [done.stderr]
+        return [*_ailments(status)] or [result.stderr]
 
     def leaders(self, layer: str) -> list[str]:
         """Return the hosts that lead a layer."""
         design = make_design(self.spec)
         engine, members = design.serving(layer), self.status()["members"]
         roles = design.components[engine].leading.roles
-        return [each["host"] for each in members if each["component"] == engine and each["role"] in roles]
+        return [member["host"] for member in members if member["component"] == engine and member["role"] in roles]
 
-    def _argv(self, *words: str) -> list[str]:
+    def _argv(self, *args: str) -> list[str]:
         path = os.pathsep.join((str(self.newer), *sys.path))
-        return ["env", f"PYTHONPATH={path}", sys.executable, "-m", "holdfast", *words, "--file", str(self.file)]
+        return ["env", f"PYTHONPATH={path}", sys.executable, "-m", "holdfast", *args, "--file", str(self.file)]
 
 
 def ends_within(process: "subprocess.Popen[bytes]", timeout_s: float) -> int | None:
-    """Return the exit code of a process; None if it still runs after so long."""
+    """Return the exit code of a process, or None if it is still running after ``timeout_s``."""
     try:
         return process.wait(timeout_s)
     except subprocess.TimeoutExpired:
@@ -147,7 +149,7 @@ def ends_within(process: "subprocess.Popen[bytes]", timeout_s: float) -> int | N
 
 def _environment() -> dict[str, str]:
     # A recovery key in the environment would be that of production.
-    return {name: text for name, text in os.environ.items() if name != KEY_VARIABLE}
+    return {name: value for name, value in os.environ.items() if name != KEY_VARIABLE}
 
 
 def _captured(argv: list[str]) -> Done:
@@ -160,6 +162,9 @@ def _captured(argv: list[str]) -> Done:
 
 
 def _ailments(status: Mapping[str, Any]) -> Iterator[str]:
-    for each in status.get("members", ()):
-        if each["state"] not in ("ok", "unavailable") or each["warning"]:
-            yield f"{each['name']} is {each['state']}: {'; '.join(filter(None, (each['reason'], each['warning'])))}"
+    for member in status.get("members", ()):
+        if member["state"] not in ("ok", "unavailable") or member["warning"]:
+            yield (
+                f"{member['name']} is {member['state']}: "
+                f"{'; '.join(filter(None, (member['reason'], member['warning'])))}"
+            )

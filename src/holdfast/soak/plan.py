@@ -1,4 +1,4 @@
-"""From a seed to the steps of a soak test. It repeats the plan, not the timing."""
+"""Derive the steps of a soak test from a seed. The seed reproduces the plan, but not the timing."""
 
 import random
 from collections import Counter
@@ -16,7 +16,7 @@ DISTURBED_SHARE = 1 / 3
 
 
 class Kind(StrEnum):
-    """What happens to a cluster over the years."""
+    """A kind of step: an operation or fault that a cluster goes through over the years."""
 
     RELEASE = "release"
     ROLLBACK = "rollback"
@@ -39,7 +39,7 @@ class Kind(StrEnum):
 
 
 class Disturbance(StrEnum):
-    """What hits the command of a step."""
+    """A fault that interrupts the command of a step."""
 
     KILL = "the command is killed"
     POWER_CUT = "a host loses power"
@@ -54,7 +54,7 @@ _NEED_QUORUM = (Kind.ADD_HOST, Kind.REMOVE_HOST, Kind.REPLACE_HOST, Kind.SWITCHO
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One step. ``share``: when it is disturbed, from 0 to 1 of its command's usual time. ``draw``: see `pick`."""
+    """One step. ``share``: when it is disturbed, as a fraction of its command's usual time. ``draw``: see `pick`."""
 
     number: int
     kind: Kind
@@ -63,7 +63,7 @@ class Step:
     draw: int
 
     def pick(self, names: Collection[str]) -> str:
-        """Return the host or the database that this step is about."""
+        """Choose the host or database for this step from ``names``, by the random number ``draw``."""
         return sorted(names)[self.draw % len(names)]
 
     def __str__(self) -> str:
@@ -71,12 +71,12 @@ class Step:
 
 
 def obstacle(kind: Kind, spec: Spec) -> str:
-    """Say why a cluster cannot take a kind of step; "" if it can."""
+    """Return the reason why a cluster cannot run a kind of step, or "" if it can."""
     if kind is Kind.STAGING and till_runtime(spec) is Runtime.CONTAINER:
         return "a container has no staging copy"
     if kind in _NEED_BACKUPS and not spec.of_kind("backup"):
         return "it needs a backup layer"
-    if kind in _NEED_QUORUM and any(len(each.hosts) < 3 for each in spec.by_site[0].of_kind("database")):
+    if kind in _NEED_QUORUM and any(len(layer.hosts) < 3 for layer in spec.by_site[0].of_kind("database")):
         return "it needs three hosts for each database"
     if kind in _NEED_SITES and not spec.sites:
         return "it needs two sites"
@@ -86,32 +86,41 @@ def obstacle(kind: Kind, spec: Spec) -> str:
 
 
 def plan(seed: int, kinds: Sequence[Kind], count: int, tried: Collection[tuple[str, str]] = ()) -> tuple[Step, ...]:
-    """Return so many steps, each kind about equally often. A shorter plan is the beginning of a longer one.
+    """Return ``count`` steps, with each kind about equally often. A shorter plan is a prefix of a longer one.
 
-    ``tried``: pairs of kinds that have followed each other before. They come again only if no new pair can.
+    ``tried`` has the pairs of consecutive kinds from earlier runs. They are repeated only if no new pair is possible.
     Raises UsageError when none of the kinds can come next.
     """
-    dice, steps, done = random.Random(seed), list[Step](), Counter[Kind]()  # noqa: S311
+    rng, steps, counts = random.Random(seed), list[Step](), Counter[Kind]()  # noqa: S311
     for number in range(1, count + 1):
-        # One more host at a time, and only that one leaves: the file's own may be named in its layers.
-        barred = Kind.ADD_HOST if done[Kind.ADD_HOST] > done[Kind.REMOVE_HOST] else Kind.REMOVE_HOST
-        if not (possible := sorted(set(kinds) - {barred})):
+        # Add one host at a time and remove only that host: the file's layers may name the original hosts.
+        excluded = Kind.ADD_HOST if counts[Kind.ADD_HOST] > counts[Kind.REMOVE_HOST] else Kind.REMOVE_HOST
+        if not (candidates := sorted(set(kinds) - {excluded})):
             raise UsageError(f"{Kind.ADD_HOST} and {Kind.REMOVE_HOST} take turns: choose both")
-        seen = {*tried, *pairwise(each.kind for each in steps)}
-        new = [each for each in possible if steps and (steps[-1].kind, each) not in seen]
-        # Where no new pair can end, one should be able to begin.
-        starts = [each for each in possible if any((each, then) not in seen for then in _after(each, possible))]
-        possible = [each for each in new if each in starts] or new or starts or possible
+        seen_pairs = {*tried, *pairwise(step.kind for step in steps)}
+        ends_new_pair = [option for option in candidates if steps and (steps[-1].kind, option) not in seen_pairs]
+        # If no kind completes a new pair, prefer a kind that can start one.
+        starts_new_pair = [
+            option
+            for option in candidates
+            if any((option, next_kind) not in seen_pairs for next_kind in _after(option, candidates))
+        ]
+        candidates = (
+            [option for option in ends_new_pair if option in starts_new_pair]
+            or ends_new_pair
+            or starts_new_pair
+            or candidates
+        )
         # Not strictly in rounds, so that a kind can also follow itself.
-        least = min(done[each] for each in possible)
-        (kind,) = dice.choices(possible, [0.1 ** (done[each] - least) for each in possible])
-        is_disturbed = dice.random() < DISTURBED_SHARE and kind not in _FAULTS
-        disturbance = dice.choice(list(Disturbance)) if is_disturbed else None
-        steps.append(Step(number, kind, disturbance, dice.random(), dice.randrange(1_000_000)))
-        done[kind] += 1
+        min_count = min(counts[option] for option in candidates)
+        (kind,) = rng.choices(candidates, [0.1 ** (counts[option] - min_count) for option in candidates])
+        is_disturbed = rng.random() < DISTURBED_SHARE and kind not in _FAULTS
+        disturbance = rng.choice(list(Disturbance)) if is_disturbed else None
+        steps.append(Step(number, kind, disturbance, rng.random(), rng.randrange(1_000_000)))
+        counts[kind] += 1
     return tuple(steps)
 
 
-def _after(kind: Kind, possible: Collection[Kind]) -> set[Kind]:
-    turns = {Kind.ADD_HOST, Kind.REMOVE_HOST}
-    return set(possible) ^ turns if kind in turns else set(possible)
+def _after(kind: Kind, candidates: Collection[Kind]) -> set[Kind]:
+    alternating = {Kind.ADD_HOST, Kind.REMOVE_HOST}
+    return set(candidates) ^ alternating if kind in alternating else set(candidates)

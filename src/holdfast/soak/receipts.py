@@ -1,4 +1,4 @@
-"""The requests that a till takes, their receipts, and which orders a restore takes back."""
+"""The requests that a till accepts, their receipts, and the rules for which orders a restore undoes."""
 
 import json
 import secrets
@@ -28,7 +28,7 @@ NOT_ACKNOWLEDGED = (RefusedError, NotSentError, UnansweredError)
 
 @dataclass(frozen=True, slots=True)
 class Receipt:
-    """An acknowledged request, with wall times. ``note``: an upload's SHA-256; the mistakes that an order saw."""
+    """An acknowledged request, with Unix times. ``note``: an upload's SHA-256, or the mistakes an order counted."""
 
     name: str
     sent_s: float
@@ -38,60 +38,62 @@ class Receipt:
 
 @dataclass(frozen=True, slots=True)
 class Rewind:
-    """A database goes back to ``to_s``, before a mistake that was committed by ``mistake_s`` (wall times)."""
+    """A restore to the time ``to_s``, which undoes a mistake that was committed by ``mistake_s`` (Unix times)."""
 
     to_s: float
     mistake_s: float
 
     def takes_back(self, order: Receipt) -> bool:
-        """An order after that moment goes, unless the restored data took it: only they lack the mistake."""
+        """Return whether the restore must undo an order: one sent after ``to_s``, but not to the restored data."""
         return order.sent_s > self.to_s and not self.is_later(order)
 
     def is_later(self, order: Receipt) -> bool:
-        """Tell whether the restored data took an order."""
+        """Return whether the restored database accepted an order. Only that database lacks the mistake."""
         return order.note == "0" and order.sent_s >= self.mistake_s
 
     def keeps(self, order: Receipt) -> bool:
-        """Only an order that was under way at that very moment may stay or go."""
+        """Return whether an order must survive. An order that was in flight at ``to_s`` may survive or not."""
         return order.acknowledged_s < self.to_s or (order.sent_s > self.to_s and not self.takes_back(order))
 
 
-async def post(door: HttpDoor, path: str, data: object, timeout_s: float = ANSWER_TIMEOUT_S) -> list[str]:
-    """Return the answer of a till. Raises one of `NOT_ACKNOWLEDGED`."""
-    answer = await door.ask("POST", path, timeout_s=timeout_s, data=data)
-    if answer.status != 200:
-        raise RefusedError(f"{answer.status} {answer.body[:160].decode(errors='replace')}")
-    return list(json.loads(answer.body))
+async def post(client: HttpDoor, path: str, data: object, timeout_s: float = ANSWER_TIMEOUT_S) -> list[str]:
+    """Send ``data`` to a till and return the response. Raises one of `NOT_ACKNOWLEDGED`."""
+    response = await client.ask("POST", path, timeout_s=timeout_s, data=data)
+    if response.status != 200:
+        raise RefusedError(f"{response.status} {response.body[:160].decode(errors='replace')}")
+    return list(json.loads(response.body))
 
 
-async def order(door: HttpDoor, name: str, _number: int) -> tuple[str, str]:
+async def order(client: HttpDoor, name: str, _number: int) -> tuple[str, str]:
     """Place an order; return the name and the note of its receipt."""
     (mistakes,) = await post(
-        door,
+        client,
         "/sql",
         (f"INSERT INTO orders VALUES ('{name}')", "SELECT count(*) FROM mistakes"),  # noqa: S608
     )
     return name, mistakes
 
 
-async def upload(door: HttpDoor, name: str, number: int) -> tuple[str, str]:
+async def upload(client: HttpDoor, name: str, number: int) -> tuple[str, str]:
     """Upload a file; return the name and the note of its receipt."""
     text = secrets.token_hex(UPLOAD_BYTES[number % len(UPLOAD_BYTES)] // 2)
-    await post(door, f"/{'rename' if number % 2 else 'write'}/{name}", text)
+    await post(client, f"/{'rename' if number % 2 else 'write'}/{name}", text)
     return name, sha256(json.dumps(text).encode()).hexdigest()
 
 
 Request = Callable[[HttpDoor, str, int], Awaitable[tuple[str, str]]]
 
 
-def wrong_orders(there: set[str], before: Iterable[str], orders: Sequence[Receipt], rewind: Rewind | None) -> str:
-    """Say which orders are lost, and which have outlived a restore that was to take them back; "" for none."""
-    kept = {*before, *(each.name for each in orders if rewind is None or rewind.keeps(each))}
-    gone = {each.name for each in orders if rewind and rewind.takes_back(each)}
-    wrong = {"lost": kept - there, "not taken back": gone & there}
-    return "; ".join(f"{word}: {few(sorted(names))}" for word, names in wrong.items() if names)
+def wrong_orders(
+    stored: set[str], earlier_orders: Iterable[str], orders: Sequence[Receipt], rewind: Rewind | None
+) -> str:
+    """Describe the orders that are lost, and those that a restore failed to undo. Returns "" if there are none."""
+    must_exist = {*earlier_orders, *(receipt.name for receipt in orders if rewind is None or rewind.keeps(receipt))}
+    must_be_gone = {receipt.name for receipt in orders if rewind and rewind.takes_back(receipt)}
+    problems = {"lost": must_exist - stored, "not taken back": must_be_gone & stored}
+    return "; ".join(f"{label}: {few(sorted(names))}" for label, names in problems.items() if names)
 
 
-def few(names: Sequence[str], most: int = 8) -> str:
-    """Count things, and name the first."""
-    return f"{len(names)} × {', '.join(names[:most])}" + (", …" if len(names) > most else "")
+def few(names: Sequence[str], limit: int = 8) -> str:
+    """Return the number of names, followed by the first ``limit`` of them."""
+    return f"{len(names)} × {', '.join(names[:limit])}" + (", …" if len(names) > limit else "")

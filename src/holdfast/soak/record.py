@@ -15,7 +15,7 @@ PAGE = "docs/soak-matrix.md"
 
 @dataclass(frozen=True, slots=True)
 class SoakRun:
-    """``steps``: the kinds of those that passed, in order. ``failed``: the kind of the next one, if it did not."""
+    """One soak test. ``steps``: the kinds of the steps that passed, in order. ``failed``: the kind that failed."""
 
     seed: int
     commit: str
@@ -27,7 +27,7 @@ class SoakRun:
 
 @dataclass(frozen=True, slots=True)
 class Bug:
-    """What a seed has found. ``fix``: the commit, "" while there is none."""
+    """A bug that a seed exposed, described in ``what``. ``fix`` is the commit that fixed it, or ""."""
 
     seed: int
     what: str
@@ -36,21 +36,23 @@ class Bug:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """All of both, the oldest first."""
+    """All recorded runs and bugs, oldest first."""
 
     runs: tuple[SoakRun, ...] = ()
     bugs: tuple[Bug, ...] = ()
 
     def steps_before(self, seed: int) -> set[Pair]:
-        """Return the pairs of steps that lower seeds have run. Its own run, or a later one, changes no plan."""
-        return {pair for each in self.runs if each.seed < seed for pair in pairwise(each.steps)}
+        """Return the consecutive step pairs of lower seeds only, so that later runs never change a seed's plan."""
+        return {pair for run in self.runs if run.seed < seed for pair in pairwise(run.steps)}
 
     def untried(self, spec: Spec) -> list[Pair]:
         """Return the pairs of a file's features that no run has passed with."""
-        tried = [set(each.features) for each in self.runs if not each.failed]
-        return [pair for pair in pairs_of(features_of(spec)) if not any(each.issuperset(pair) for each in tried)]
+        tried = [set(run.features) for run in self.runs if not run.failed]
+        return [
+            pair for pair in pairs_of(features_of(spec)) if not any(features.issuperset(pair) for features in tried)
+        ]
 
 
 def read_record() -> Record:
-    """Return the record that this Holdfast came with."""
+    """Return the record that is shipped with this version of Holdfast."""
     return records.load(Record, tomllib.loads(RECORD.read_text(encoding="utf-8")))

@@ -1,4 +1,4 @@
-"""A whole soak test: set the cluster up, take the steps, and judge it after each."""
+"""Run a soak test: set up the cluster, perform the steps, and verify the cluster after each one."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -17,25 +17,25 @@ from holdfast.soak.till_source import till_runtime, write_source
 BLACKOUT_EVERY = 10
 
 
-def run_soak(operator: Operator, steps: Sequence[Step], say: Callable[[str], None]) -> None:
-    """Say a line for each step that the cluster has survived. Raises SoakError at the first that it does not."""
+def run_soak(operator: Operator, steps: Sequence[Step], report: Callable[[str], None]) -> None:
+    """Perform the steps and report a line for each one that passes. Raises SoakError at the first failure."""
     ledger = set_up(operator)
     with ledger.clients():
         judge(operator, ledger)
-        first = measure(operator, ledger)
-        say(f"the cluster is healthy, and clients are served; {first}")
+        baseline = measure(operator, ledger)
+        report(f"the cluster is healthy, and clients are served; {baseline}")
         for step in steps:
-            begun_s, scene = time.monotonic(), Scene(step, operator, ledger)
+            started_s, scene = time.monotonic(), Scene(step, operator, ledger)
             try:
                 ACTS[step.kind](scene)
                 judge(operator, ledger)
                 if step.number % BLACKOUT_EVERY == 0 or step is steps[-1]:
-                    _check_growth(scene, first)
+                    _check_growth(scene, baseline)
                     scene.notes.append("then all hosts lost power")
                     _black_out(operator, ledger)
             except SoakError as error:
                 raise type(error)(f"step {_told(scene).lstrip()}: {error}") from None
-            say(f"{_told(scene)}: {ledger} are there ({time.monotonic() - begun_s:.0f} s)")
+            report(f"{_told(scene)}: {ledger} are there ({time.monotonic() - started_s:.0f} s)")
 
 
 def set_up(operator: Operator) -> Ledger:
@@ -60,18 +60,18 @@ def set_up(operator: Operator) -> Ledger:
 
 def judge(operator: Operator, ledger: Ledger) -> None:
     """Raise SoakError unless the cluster becomes healthy by itself, has lost nothing, and has an empty plan."""
-    if complaints := operator.complaints():
-        raise SoakError("\n".join(("the cluster did not become healthy:", *complaints)))
+    if problems := operator.complaints():
+        raise SoakError("\n".join(("the cluster did not become healthy:", *problems)))
     ledger.wait_until_served()
     ledger.check()
     operator.run("plan", "--exit-code")
 
 
-def _check_growth(scene: Scene, first: Usage) -> None:
-    now = measure(scene.operator, scene.ledger)
-    scene.notes.append(str(now))
-    if found := list(leaks(first, now, scene.step.number)):
-        raise SoakError("\n".join(found))
+def _check_growth(scene: Scene, baseline: Usage) -> None:
+    current = measure(scene.operator, scene.ledger)
+    scene.notes.append(str(current))
+    if messages := list(leaks(baseline, current, scene.step.number)):
+        raise SoakError("\n".join(messages))
 
 
 def _black_out(operator: Operator, ledger: Ledger) -> None:

@@ -1,4 +1,4 @@
-"""A step at work: its command is given, disturbed, and given again."""
+"""Run the command of a step, disturb it, and run it again."""
 
 import time
 from collections.abc import Mapping
@@ -11,16 +11,16 @@ from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import COMMAND_TIMEOUT_S, Operator, ends_within
 from holdfast.soak.plan import Disturbance, Kind, Step
 
-# So long a person lets a server start before giving a command again, and longer if members are down.
-# Some faults need that command to heal.
+# The wait for a server to boot before a command is repeated; doubled if members are down.
+# It is limited because some faults heal only through that command.
 SETTLE_S = 30.0
-# The same while a site is off: then the cluster cannot become healthy.
+# The same wait while a site is off, when the cluster cannot become healthy.
 BOOT_S = 15.0
 
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """A step at work. ``notes``: what has really happened, for its line in the report. ``lost``: stay off."""
+    """A running step. ``notes``: the events for its line in the report. ``lost``: hosts that must stay off."""
 
     step: Step
     operator: Operator
@@ -30,62 +30,62 @@ class Scene:
 
     @property
     def till(self) -> str:
-        """The till that the step is about."""
+        """The till that the step targets."""
         return self.step.pick(self.ledger.orders)
 
     @property
     def database(self) -> str:
-        """That till's database."""
+        """The database of that till."""
         return cluster_file.tills(self.operator.spec)[self.till]
 
     @property
     def host(self) -> str:
-        """The host that the step is about."""
+        """The host that the step targets."""
         return self.step.pick(set(self.operator.hosts) - self.lost)
 
-    def command(self, *words: str, usual_s: float, env: Mapping[str, str] | None = None) -> bool:
-        """Give the step's command. If it fails by the step's disturbance, give it once more and return True.
+    def command(self, *args: str, usual_s: float, env: Mapping[str, str] | None = None) -> bool:
+        """Run the step's command. If the disturbance interrupts it, run it again and return True.
 
-        ``usual_s``: how long it takes with three hosts. With fewer, the disturbance must come sooner.
+        ``usual_s`` is its usual duration with three hosts. With fewer hosts, the disturbance comes sooner.
         """
-        after_s = usual_s * min(1.0, len(self.operator.hosts) / 3 + 0.1) * self.step.share
-        if self.step.disturbance and self._survives(words, after_s, env):
+        delay_s = usual_s * min(1.0, len(self.operator.hosts) / 3 + 0.1) * self.step.share
+        if self.step.disturbance and self._survives(args, delay_s, env):
             return False
         if self.step.disturbance and self.step.kind is Kind.ROLLBACK and "\nreleased." in self.operator.last_output:
-            # It was killed after its last word. Another one would go back further.
+            # The rollback was complete when it was killed. A second one would go back another release.
             return False
         try:
-            self.operator.run(*words, env=env)
+            self.operator.run(*args, env=env)
         except SoakError:
-            # A server finishes what the killed command has begun, such as an installation. The refusal is right then.
+            # A server finishes the killed command's work, such as an installation, so the plan may rightly be stale.
             if self.step.disturbance is not Disturbance.KILL or "the plan is stale:" not in self.operator.last_output:
                 raise
             self.notes.append("the next plan was stale")
-            self.operator.run(*words, env=env)
+            self.operator.run(*args, env=env)
         return bool(self.step.disturbance)
 
-    def _survives(self, words: tuple[str, ...], after_s: float, env: Mapping[str, str] | None) -> bool:
+    def _survives(self, args: tuple[str, ...], delay_s: float, env: Mapping[str, str] | None) -> bool:
         operator, lab, host = self.operator, self.operator.lab(), self.host
-        with operator.started(*words, env=env) as process:
-            if (code := ends_within(process, after_s)) == Exit.LOCKED:
+        with operator.started(*args, env=env) as process:
+            if (exit_code := ends_within(process, delay_s)) == Exit.LOCKED:
                 self.notes.append("it met the lock of the step before, and was not disturbed")
                 return False
-            if code:
-                raise operator.failure(words, code)
-            if code is not None:
+            if exit_code:
+                raise operator.failure(args, exit_code)
+            if exit_code is not None:
                 self.notes.append("it was done before the disturbance")
                 return True
             if self.step.disturbance is Disturbance.KILL:
-                self.notes.append(f"killed after {after_s:.0f} s")
+                self.notes.append(f"killed after {delay_s:.0f} s")
                 return False
-            self.notes.append(f"{host} lost power after {after_s:.0f} s")
+            self.notes.append(f"{host} lost power after {delay_s:.0f} s")
             lab.power_off(host)
             lab.power_on(host)
-            if (code := ends_within(process, COMMAND_TIMEOUT_S)) is None:
-                raise operator.failure(words, code)
+            if (exit_code := ends_within(process, COMMAND_TIMEOUT_S)) is None:
+                raise operator.failure(args, exit_code)
         if self.lost:
             time.sleep(BOOT_S)
-        elif not all(" is degraded: " in each for each in operator.complaints(SETTLE_S)):
+        elif not all(" is degraded: " in problem for problem in operator.complaints(SETTLE_S)):
             operator.complaints(SETTLE_S)
-        # A single host forgets at a boot that it may serve without the other site.
-        return code == 0 and not self.lost
+        # A reboot clears a single host's permission to serve without the other site.
+        return exit_code == 0 and not self.lost

@@ -1,4 +1,4 @@
-"""What each kind of step does to the cluster. All raise SoakError."""
+"""The action for each kind of step. All of them may raise SoakError."""
 
 import json
 import math
@@ -29,9 +29,9 @@ from holdfast.soak.receipts import Rewind
 from holdfast.soak.scene import SETTLE_S, Scene
 from holdfast.soak.updates import PUBLISH
 
-# A fault lasts from nothing to longer than a leader's lease.
+# Faults last between zero and this time, which exceeds a leader's lease.
 LONGEST_FAULT_S = 40.0
-# By then a site that has taken over must have made a backup by itself.
+# A site that has taken over must make its first automatic backup within this time.
 FIRST_BACKUP_S = 180.0
 # Small, on every host, and updated without a reboot.
 PACKAGE = "hostname"
@@ -39,9 +39,9 @@ _BALLAST = "/var/lib/soak-ballast"
 _FILL = 'fallocate --length "$(df -B1 --output=avail /var/lib | tail -1)" "$1" || true; ! cat /dev/zero >> "$1"'
 
 
-def _expect(what: str, found: object, wanted: object) -> None:
-    if found != wanted:
-        raise SoakError(f"the command succeeded, but {what} is {found} and should be {wanted}")
+def _expect(subject: str, actual: object, expected: object) -> None:
+    if actual != expected:
+        raise SoakError(f"the command succeeded, but {subject} is {actual} and should be {expected}")
 
 
 def _new_edition(scene: Scene) -> str:
@@ -74,7 +74,7 @@ def _setting(scene: Scene) -> None:
 
 def _patch(scene: Scene) -> None:
     operator, suffix = scene.operator, f"+soak{time.time():.0f}"
-    # Debian's archive would not lose power with the server.
+    # Sync the test archive: Debian's real one would not lose power together with the server.
     operator.shell(scene.host, f"{PUBLISH}sync --file-system .", PACKAGE, suffix, "")
     scene.command("patch", PACKAGE, "-y", "--lists", str(operator.log.parent), usual_s=40)
     version = operator.shell(scene.host, "dpkg-query -W -f '${Version}' \"$1\"", PACKAGE)
@@ -96,7 +96,7 @@ def _backup(scene: Scene) -> None:
 
 def _restore(scene: Scene) -> None:
     ledger, till = scene.ledger, scene.till
-    # The binlog knows whole seconds only.
+    # The binlog has a resolution of one second.
     to_s = math.ceil(time.time())
     time.sleep(1)
     ledger.wait_until_served()
@@ -105,7 +105,7 @@ def _restore(scene: Scene) -> None:
     ledger.wait_until_served()
     target = datetime.fromtimestamp(to_s, UTC).isoformat()
     if scene.command("restore", "--layer", scene.database, "--to", target, "-y", usual_s=45):
-        # If the first one had got to its end, the second one has gone back again.
+        # If the first restore had completed, the second one undid the orders placed in between.
         ledger.write_off(filter(rewind.is_later, ledger.orders[till]))
     _expect("the list of mistakes", ledger.sql(till, "SELECT id FROM mistakes"), [])
     ledger.check_orders(till, rewind)
@@ -132,7 +132,7 @@ def _replace_host(scene: Scene) -> None:
     _scrap(operator.lab(), host)
     operator.run("lab", "up")
     key = operator.shell(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
-    # It is rightly refused until the others have failed over. Without the key it changes nothing.
+    # The command is rightly refused until the other hosts have failed over. Without the key it changes nothing.
     holds_within(lambda: "cannot be replaced now" not in operator.ask("replace", host, "-y").stderr, 2 * SETTLE_S)
     scene.command("replace", host, "-y", "--host-key", key, usual_s=45)
 
@@ -146,80 +146,82 @@ def _switchover(scene: Scene) -> None:
     _lead_with_quorum(scene)
     before = scene.operator.leaders(scene.database)
     scene.command("switchover", "--layer", scene.database, "-y", usual_s=6)
-    # A second command, or a power cut, may move the lead back.
+    # A repeated command or a power cut may move the leadership back.
     if not scene.step.disturbance and scene.operator.leaders(scene.database) == before:
         raise SoakError(f"the command succeeded, but {', '.join(before)} still leads")
 
 
 def _sites(operator: Operator) -> tuple[str, str]:
-    """Return the site in charge, and the other one."""
+    """Return the site in charge and the standby site."""
     in_charge = operator.status()["sites"]["in_charge"]
-    return in_charge, next(each.name for each in operator.spec.sites if each.name != in_charge)
+    return in_charge, next(site.name for site in operator.spec.sites if site.name != in_charge)
 
 
 def _wait_for_backups(scene: Scene, since_s: float) -> None:
-    """A site that has taken over must back up every database to every repository by itself."""
+    """Wait until the site that has taken over has automatically backed up every database to every repository."""
     spec = scene.operator.spec
     if not spec.of_kind("backup"):
         return
-    databases = {each.name for each in spec.of_kind("database")}
+    databases = {layer.name for layer in spec.of_kind("database")}
     for waited_s in polls(FIRST_BACKUP_S, 3.0):
         listing = scene.operator.ask("backup", "list", "-o", "json").stdout
-        if not (lacking := not_backed_up(listing, databases, since_s)):
+        if not (missing := not_backed_up(listing, databases, since_s)):
             scene.notes.append(f"waited {waited_s:.0f} s for the first backup")
             return
-    raise SoakError(f"{FIRST_BACKUP_S:.0f} s after the switch there is no new backup of {', '.join(lacking)}")
+    raise SoakError(f"{FIRST_BACKUP_S:.0f} s after the switch there is no new backup of {', '.join(missing)}")
 
 
 def not_backed_up(listing: str, databases: set[str], since_s: float) -> list[str]:
-    """Return what has no backup since a time, by the JSON of ``holdfast backup list``."""
-    found = [each for each in json.loads(listing or "{}").get("backups", ()) if each["database"] in databases]
-    return sorted(databases - {each["database"] for each in found}) + [
-        f"{each['database']} on {each['place']}"
-        for each in found
-        if all(datetime.fromisoformat(one["ended"]).timestamp() < since_s for one in each["backups"])
+    """Return the databases and repositories without a backup since ``since_s``, from the JSON of ``backup list``."""
+    entries = [entry for entry in json.loads(listing or "{}").get("backups", ()) if entry["database"] in databases]
+    return sorted(databases - {entry["database"] for entry in entries}) + [
+        f"{entry['database']} on {entry['place']}"
+        for entry in entries
+        if all(datetime.fromisoformat(backup["ended"]).timestamp() < since_s for backup in entry["backups"])
     ]
 
 
 def _lead_with_quorum(scene: Scene) -> None:
-    """A small second site has no host to spare, so the first one takes over for a step that needs one."""
+    """Switch sites if the site in charge has fewer than three hosts, and therefore none to spare."""
     operator = scene.operator
     if operator.spec.sites:
-        in_charge, other = _sites(operator)
+        in_charge, standby = _sites(operator)
         if len(operator.spec.at(in_charge).hosts) < 3:
-            scene.notes.append(f"after a switch to {other}")
-            begun_s = time.time()
-            operator.run("site", "switch", other, "-y")
+            scene.notes.append(f"after a switch to {standby}")
+            started_s = time.time()
+            operator.run("site", "switch", standby, "-y")
             operator.complaints()
-            _wait_for_backups(scene, begun_s)
+            _wait_for_backups(scene, started_s)
 
 
 def _site_switch(scene: Scene) -> None:
-    (_, other), begun_s = _sites(scene.operator), time.time()
-    scene.command("site", "switch", other, "-y", usual_s=8)
-    _expect("the site in charge", _sites(scene.operator)[0], other)
-    _wait_for_backups(scene, begun_s)
+    (_, standby), started_s = _sites(scene.operator), time.time()
+    scene.command("site", "switch", standby, "-y", usual_s=8)
+    _expect("the site in charge", _sites(scene.operator)[0], standby)
+    _wait_for_backups(scene, started_s)
 
 
 def _site_loss(scene: Scene) -> None:
     operator, ledger, spec = scene.operator, scene.ledger, scene.operator.spec
-    lost, other = _sites(operator)
-    hosts = [each.name for each in spec.at(lost).hosts]
+    lost_site, standby = _sites(operator)
+    hosts = [host.name for host in spec.at(lost_site).hosts]
     operator.lab().power_off(*hosts)
-    cut_s, facts = time.time(), [each["facts"] for each in operator.status()["members"]]
+    power_off_s, facts = time.time(), [member["facts"] for member in operator.status()["members"]]
     streams = [(layer, ledger.orders[till]) for till, layer in cluster_file.tills(spec).items()]
-    streams += [(layer.name, found) for layer in spec.of_kind("files") for found in ledger.uploads.values()]
+    streams += [(layer.name, uploads) for layer in spec.of_kind("files") for uploads in ledger.uploads.values()]
     for layer, receipts in streams:
-        # All must be there up to the moment that the command prints.
-        until_s = max(float(each.get(UNTIL + layer, 0)) for each in facts)
+        # All data must survive up to the time that the command reports.
+        until_s = max(float(member_facts.get(UNTIL + layer, 0)) for member_facts in facts)
         if not until_s:
-            raise SoakError(f"the cluster was healthy, but {other} reports no complete copy of {layer}")
-        scene.notes.append(f"the last {cut_s - until_s:.0f} s of {layer} may be lost")
-        ledger.write_off(each for each in receipts if each.acknowledged_s >= until_s and each.sent_s < cut_s)
-    replace(scene, lost=frozenset(hosts)).command("site", "switch", other, "--lost", lost, "-y", usual_s=15)
+            raise SoakError(f"the cluster was healthy, but {standby} reports no complete copy of {layer}")
+        scene.notes.append(f"the last {power_off_s - until_s:.0f} s of {layer} may be lost")
+        ledger.write_off(
+            receipt for receipt in receipts if receipt.acknowledged_s >= until_s and receipt.sent_s < power_off_s
+        )
+    replace(scene, lost=frozenset(hosts)).command("site", "switch", standby, "--lost", lost_site, "-y", usual_s=15)
     ledger.wait_until_served()
     operator.lab().power_on(*hosts)
-    _wait_for_backups(scene, cut_s)
+    _wait_for_backups(scene, power_off_s)
 
 
 def _staging(scene: Scene) -> None:
@@ -228,18 +230,18 @@ def _staging(scene: Scene) -> None:
 
 
 def _join(scene: Scene) -> None:
-    """All later steps are given from a computer that had only the files, the SSH key and the recovery key."""
+    """Continue as a new computer that has only the files, the SSH key and the recovery key."""
     file = scene.operator.file
-    key, own = Vault.beside(file).recovery_key, file.parent / FOLDER
-    former = scene.operator.log.parent / f"before-step-{scene.step.number}"
-    files.move(own, former)
-    private_folder(own)
-    shutil.copytree((former / LAB_KEY_FILE).parent, (own / LAB_KEY_FILE).parent)
+    key, state_folder = Vault.beside(file).recovery_key, file.parent / FOLDER
+    old_folder = scene.operator.log.parent / f"before-step-{scene.step.number}"
+    files.move(state_folder, old_folder)
+    private_folder(state_folder)
+    shutil.copytree((old_folder / LAB_KEY_FILE).parent, (state_folder / LAB_KEY_FILE).parent)
     scene.command("join", usual_s=3, env={KEY_VARIABLE: key})
 
 
 def _upgrade(scene: Scene) -> None:
-    """The next version is this one with a change in the library, which replaces every program on the servers."""
+    """Simulate a new version by changing the host library, so that every program on the servers is replaced."""
     package = scene.operator.newer / holdfast.__name__
     shutil.copytree(
         Path(holdfast.__file__).parent, package, ignore=shutil.ignore_patterns("demo-files"), dirs_exist_ok=True
@@ -270,9 +272,9 @@ def _power_cut(scene: Scene) -> None:
 
 
 def _last(scene: Scene) -> None:
-    lasts_s = LONGEST_FAULT_S * scene.step.share
-    scene.notes.append(f"on {scene.host} for {lasts_s:.0f} s")
-    time.sleep(lasts_s)
+    duration_s = LONGEST_FAULT_S * scene.step.share
+    scene.notes.append(f"on {scene.host} for {duration_s:.0f} s")
+    time.sleep(duration_s)
     # The short faults end in the middle of a failover.
     if scene.step.share > 0.5 and _is_redundant(scene.operator.spec, scene.host):
         scene.ledger.wait_until_served(uploads=False)
@@ -281,8 +283,8 @@ def _last(scene: Scene) -> None:
 
 def _is_redundant(spec: Spec, host: str) -> bool:
     site = spec.at(spec.host(host).site)
-    needed = {"edge": 2, "app": 2, "database": 3}
-    return all(len(layer.hosts) >= count for kind, count in needed.items() for layer in site.of_kind(kind))
+    min_hosts = {"edge": 2, "app": 2, "database": 3}
+    return all(len(layer.hosts) >= count for kind, count in min_hosts.items() for layer in site.of_kind(kind))
 
 
 ACTS: Mapping[Kind, Callable[[Scene], None]] = {

@@ -12,7 +12,7 @@ from holdfast.soak.features import Runtime, runtime_of
 
 _CODE = Path(__file__).with_name("till")
 _DRIVERS = ("python3-psycopg", "python3-pymysql")
-# The base travels with the source: it needs no registry, and a host that was replaced can build.
+# The base image is part of the source, so no registry is needed and a replaced host can build it.
 _BASE = "debian.tar"
 _CONTAINERFILE = f"FROM scratch\nADD {_BASE} /\nWORKDIR /srv\nCOPY till.py edition ./\n"
 _MMDEBSTRAP = (
@@ -27,9 +27,9 @@ _MMDEBSTRAP = (
 
 
 def till_runtime(spec: Spec) -> Runtime:
-    """Return the runtime of a file's first application, unless a till could not upload with it."""
-    first = next(map(runtime_of, spec.of_kind("app")), Runtime.PROGRAM)
-    return Runtime.PROGRAM if first is Runtime.CONTAINER and spec.of_kind("files") else first
+    """Return the runtime of the file's first application, unless the till could not store uploads with it."""
+    first_runtime = next(map(runtime_of, spec.of_kind("app")), Runtime.PROGRAM)
+    return Runtime.PROGRAM if first_runtime is Runtime.CONTAINER and spec.of_kind("files") else first_runtime
 
 
 def till_options(runtime: Runtime) -> dict[str, Any]:
@@ -44,7 +44,7 @@ def till_options(runtime: Runtime) -> dict[str, Any]:
 
 
 def write_code(source: Path, runtime: Runtime) -> None:
-    """Write the source folder of a till, but for the base of a container."""
+    """Write the source folder of a till, except for a container's base image."""
     source.mkdir(exist_ok=True)
     (source / "edition").touch()
     if runtime is Runtime.PHP:
@@ -60,6 +60,6 @@ def write_source(source: Path, runtime: Runtime) -> None:
     """Write the whole source folder of a till. Raises LabError."""
     write_code(source, runtime)
     if runtime is Runtime.CONTAINER and not (source / _BASE).exists():
-        draft = source / f"draft-{_BASE}"
-        run([*_MMDEBSTRAP, str(draft)])
-        files.move(draft, source / _BASE)
+        partial_file = source / f"draft-{_BASE}"
+        run([*_MMDEBSTRAP, str(partial_file)])
+        files.move(partial_file, source / _BASE)

@@ -1,6 +1,6 @@
-"""Updates for a lab whose packages are the newest: Debian's own, repacked and served as its security archive."""
+"""Simulate updates in an up-to-date lab: Debian's packages are repacked and served as a security archive."""
 
-# Arguments: a package, what is added to its version, and commands that change it.
+# Arguments: the package, a suffix for its version, and commands that modify its contents.
 PUBLISH = r"""
 mkdir -p /srv/updates /srv/originals && cd /srv/originals
 ls "$1"_*.deb || (apt-get update -q && apt-get download "$1")

@@ -1,4 +1,4 @@
-"""An application that takes orders into the database that it is given, and uploads as most do: without fsync."""
+"""A checkout application that stores orders in its database, and uploads as most applications do: without fsync."""
 
 import importlib
 import json
@@ -15,7 +15,7 @@ IS_MYSQL = os.environ["DATABASE_URL"].startswith("mysql:")
 
 
 def connect() -> Any:
-    """Open a session; only the driver of its own database need be installed."""
+    """Open a session. Only the driver for the configured database has to be installed."""
     if not IS_MYSQL:
         return importlib.import_module("psycopg").connect(os.environ["DATABASE_URL"], connect_timeout=3)
     return importlib.import_module("pymysql").connect(
@@ -30,7 +30,7 @@ def connect() -> Any:
 
 
 def commit(statements: list[str]) -> list[str]:
-    """Run statements as one transaction; return the first column of the last answer."""
+    """Run statements as one transaction and return the first column of the last result."""
     with connect() as session:
         cursor = session.cursor()
         for statement in statements:
@@ -41,13 +41,13 @@ def commit(statements: list[str]) -> list[str]:
 
 
 def act(verb: str, name: str, body: bytes) -> list[str]:
-    """``sql`` commits statements, ``write`` keeps a file under its name, ``rename`` under another one first.
+    """Perform a request. ``sql`` commits statements; ``write`` stores a file, and ``rename`` does so by renaming.
 
-    ``digests`` lists the uploads, ``edition`` tells the release, ``connections`` a setting of the database.
+    ``digests`` lists the uploads, ``edition`` returns the release, and ``connections`` a setting of the database.
     """
     if verb == "digests":
         return [
-            f"{each.name} {sha256(each.read_bytes()).hexdigest()}" for each in UPLOADS.iterdir() if not each.suffix
+            f"{path.name} {sha256(path.read_bytes()).hexdigest()}" for path in UPLOADS.iterdir() if not path.suffix
         ]
     if verb == "edition":
         return [Path("edition").read_text()]
@@ -60,14 +60,14 @@ def act(verb: str, name: str, body: bytes) -> list[str]:
     if verb == "write":
         (UPLOADS / name).write_bytes(body)
     else:
-        draft = UPLOADS / f"{name}.part"
-        draft.write_bytes(body)
-        draft.rename(UPLOADS / name)
+        partial_file = UPLOADS / f"{name}.part"
+        partial_file.write_bytes(body)
+        partial_file.rename(UPLOADS / name)
     return []
 
 
 def ship() -> None:
-    """Do a job for each new order, for ever."""
+    """Record a shipment for each new order, forever."""
     while True:
         try:
             commit(["INSERT INTO shipments SELECT name FROM orders EXCEPT SELECT name FROM shipments"])
@@ -77,17 +77,17 @@ def ship() -> None:
 
 
 class Page(BaseHTTPRequestHandler):
-    """POST ``/VERB/NAME`` acts; everything else is well."""
+    """Handles POST ``/VERB/NAME``, and answers every GET as a health check."""
 
     def do_POST(self) -> None:
-        """Act, and acknowledge only after that."""
+        """Perform the request, and acknowledge it only afterwards."""
         verb, _, name = self.path.strip("/").partition("/")
         try:
-            found = act(verb, name, self.rfile.read(int(self.headers["Content-Length"])))
+            result = act(verb, name, self.rfile.read(int(self.headers["Content-Length"])))
         except Exception as error:
             self.answer(500, repr(error))
         else:
-            self.answer(200, found)
+            self.answer(200, result)
 
     def do_GET(self) -> None:
         """Answer a health check."""
@@ -101,8 +101,8 @@ class Page(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, *_words: Any) -> None:
-        """The journal is for what went wrong."""
+    def log_message(self, *_args: Any) -> None:
+        """Suppress the access log, so that the journal shows only errors."""
 
 
 if __name__ == "__main__":
