@@ -1,4 +1,4 @@
-"""An audit for a terminal, and as a report in Markdown and HTML for whoever has to judge the cluster."""
+"""Render a security audit for the terminal, and as a report in Markdown or HTML."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -21,7 +21,7 @@ LOOKS = {
     Severity.LOW: REMARK,
 }
 CLEAN, UNKNOWN = Look("●", "bold green"), Look("?", "magenta")
-# The page has the signs and colours of the report of drills.
+# The HTML page reuses the symbols and colours of the drill report.
 _SIGNS = {"critical": Verdict.BROKEN, "high": Verdict.BROKEN, "medium": Verdict.UNKNOWN, "low": Verdict.KEPT}
 MEANINGS = (
     ("critical", "it is known to be exploited: fix it today"),
@@ -32,37 +32,35 @@ MEANINGS = (
 
 
 def headline(audit: Audit) -> str:
-    """Return in a few words what came out."""
-    counts = Counter(each.severity for each in audit.findings)
-    words = ", ".join(f"{counts[each]} {each.word}" for each in sorted(counts, reverse=True))
-    found = f"{counted(len(audit.findings), 'finding')} ({words})" if audit.findings else "nothing was found"
-    return f"{found}; {counted(len(audit.unknown), 'thing')} could not be checked" if audit.unknown else found
+    """Return a one-line summary: the number of findings by severity, and of incomplete checks."""
+    counts = Counter(finding.severity for finding in audit.findings)
+    breakdown = ", ".join(f"{counts[severity]} {severity.word}" for severity in sorted(counts, reverse=True))
+    summary = f"{counted(len(audit.findings), 'finding')} ({breakdown})" if audit.findings else "nothing was found"
+    return f"{summary}; {counted(len(audit.unknown), 'thing')} could not be checked" if audit.unknown else summary
 
 
 def audit_lines(audit: Audit) -> RenderableType:
-    """Return an audit as one page of text, the worst first."""
+    """Render an audit for the terminal, with the most severe findings first."""
     look = LOOKS[audit.findings[0].severity] if audit.findings else UNKNOWN if audit.unknown else CLEAN
-    new = set(audit.new)
+    new_findings = set(audit.new)
     lines = [say((f"{look.symbol} {audit.cluster}", look.style), f": {headline(audit)}"), BLANK]
-    lines += [line for each in audit.findings for line in _finding(each, each in new)]
+    lines += [line for finding in audit.findings for line in _finding(finding, finding in new_findings)]
     for unknown in audit.unknown:
-        where = f"{listed(unknown.hosts)}: " if unknown.hosts else ""
-        lines.append(say((UNKNOWN.symbol, UNKNOWN.style), f" {where}{clean(unknown.why)}", hang=2))
+        prefix = f"{listed(unknown.hosts)}: " if unknown.hosts else ""
+        lines.append(say((UNKNOWN.symbol, UNKNOWN.style), f" {prefix}{clean(unknown.why)}", hang=2))
     if audit.former:
         lines += [BLANK, say(_changes(audit))]
-        lines += [
-            say(("gone: ", "green"), f"{listed(each.hosts)}: {clean(each.what)}", indent=2) for each in audit.gone
-        ]
-    lines += [BLANK, *(say((f"{each.name}: ", "dim"), (clean(each.looked_at), "dim")) for each in audit.checks)]
+        lines += [say(("gone: ", "green"), f"{listed(old.hosts)}: {clean(old.what)}", indent=2) for old in audit.gone]
+    lines += [BLANK, *(say((f"{check.name}: ", "dim"), (clean(check.looked_at), "dim")) for check in audit.checks)]
     return Page(tuple(lines))
 
 
-def _finding(finding: AuditFinding, new: bool) -> Iterator[Line]:
+def _finding(finding: AuditFinding, is_new: bool) -> Iterator[Line]:
     look = LOOKS[finding.severity]
-    mark = ("new ", "bold") if new else ""
-    where = (listed(finding.hosts), "bold")
+    mark = ("new ", "bold") if is_new else ""
+    hosts = (listed(finding.hosts), "bold")
     yield say(
-        (f"{look.symbol} {finding.severity.word} ", look.style), mark, where, f": {clean(finding.what)}", hang=2
+        (f"{look.symbol} {finding.severity.word} ", look.style), mark, hosts, f": {clean(finding.what)}", hang=2
     )
     yield say((clean(finding.evidence), "dim"), indent=2)
     yield say((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)
@@ -73,17 +71,17 @@ def _changes(audit: Audit) -> str:
 
 
 def day(iso: str) -> str:
-    """Return a moment without its seconds."""
+    """Format an ISO timestamp as date, hour and minute."""
     return clean(iso)[:16].replace("T", " ")
 
 
 def audit_markdown(audit: Audit) -> str:
-    """Return the whole report. What servers said stands in it as text, and as nothing else."""
+    """Return the report as Markdown. Text that came from servers is escaped."""
     return "\n\n".join(_blocks(audit)) + "\n"
 
 
 def audit_page(audit: Audit) -> str:
-    """Return the report as one self-contained page."""
+    """Return the report as a self-contained HTML page."""
     worst = _SIGNS[audit.findings[0].severity.word] if audit.findings else Verdict.KEPT
     verdict = Verdict.UNKNOWN if audit.unknown and worst is Verdict.KEPT else worst
     title, outcome, *rest = _blocks(audit)
@@ -99,12 +97,15 @@ def _blocks(audit: Audit) -> list[str]:
         _findings(audit.findings) or "None.",
         *_since(audit),
         "## What could not be checked",
-        table(("what", "where", "why"), ((each.check, where(each.hosts), each.why) for each in audit.unknown))
+        table(
+            ("what", "where", "why"),
+            ((unknown.check, where(unknown.hosts), unknown.why) for unknown in audit.unknown),
+        )
         or "Nothing: all checks ran.",
         "## What was checked",
-        table(("what", "how much"), ((each.name, each.looked_at) for each in audit.checks)),
+        table(("what", "how much"), ((check.name, check.looked_at) for check in audit.checks)),
         "## Who may log in",
-        table(("user", "by", "where"), ((each.user, each.by, where(each.hosts)) for each in audit.logins))
+        table(("user", "by", "where"), ((login.user, login.by, where(login.hosts)) for login in audit.logins))
         or "Nobody.",
         "## What the severities mean",
         table(("severity", "meaning"), MEANINGS),
@@ -112,18 +113,21 @@ def _blocks(audit: Audit) -> list[str]:
 
 
 def _findings(findings: Iterable[AuditFinding]) -> str:
-    rows = ((each.severity.word, where(each.hosts), each.what, each.evidence, each.remedy) for each in findings)
+    rows = (
+        (finding.severity.word, where(finding.hosts), finding.what, finding.evidence, finding.remedy)
+        for finding in findings
+    )
     return table(("severity", "where", "what", "evidence", "what to do"), rows)
 
 
 def _since(audit: Audit) -> Sequence[str]:
     if not audit.former:
         return ()
-    lines = [f"new: {plain(each.what)} ({plain(where(each.hosts))})" for each in audit.new]
-    lines += [f"gone: {plain(each.what)} ({plain(where(each.hosts))})" for each in audit.gone]
+    lines = [f"new: {plain(finding.what)} ({plain(where(finding.hosts))})" for finding in audit.new]
+    lines += [f"gone: {plain(finding.what)} ({plain(where(finding.hosts))})" for finding in audit.gone]
     return f"## What changed since {day(audit.former)} UTC", bullets(lines) or "Nothing."
 
 
 def where(hosts: Sequence[str]) -> str:
-    """Return the servers that something is about."""
+    """Format a list of hosts; an empty list means "everywhere"."""
     return listed(hosts) if hosts else "everywhere"

@@ -1,4 +1,4 @@
-"""Backups as a table: what a person can go back to."""
+"""Render backups as a table of repositories and their restorable time ranges."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -22,49 +22,51 @@ _VERDICTS = {
 }
 
 
-def backups_lines(found: Iterable[Backups], canaries: Iterable[Canary] = ()) -> RenderableType:
-    """Return every database with the repositories that keep it, and what is wrong with them."""
-    every = tuple(found)
-    if not every:
+def backups_lines(backups: Iterable[Backups], canaries: Iterable[Canary] = ()) -> RenderableType:
+    """Render each database's repositories and their problems, followed by the results of the deletion tests."""
+    repositories = tuple(backups)
+    if not repositories:
         return Page((say(("✖ there are no backups", "bold red"), ": add backup: {} under layers"),))
     lines: list[Line] = []
-    for database in unique(each.database for each in every):
-        own = [each for each in every if each.database == database]
-        rows = [[Text(title, "dim") for title in _TITLES], *map(_row, own)]
+    for database in unique(repo.database for repo in repositories):
+        selected = [repo for repo in repositories if repo.database == database]
+        rows = [[Text(title, "dim") for title in _TITLES], *map(_row, selected)]
         lines += [say((database, "bold")), *columns(rows, indent=2)]
-        lines += [say(("✖ " + words, "red"), indent=2, hang=2) for each in own for words in _complaints(each)]
+        lines += [
+            say(("✖ " + problem, "red"), indent=2, hang=2) for repo in selected for problem in _complaints(repo)
+        ]
         lines.append(BLANK)
-    tried = [_canary_line(each) for each in canaries]
-    return Page((*lines, *tried) if tried else tuple(lines[:-1]))
+    canary_lines = [_canary_line(canary) for canary in canaries]
+    return Page((*lines, *canary_lines) if canary_lines else tuple(lines[:-1]))
 
 
-def _canary_line(each: Canary) -> Line:
-    words = f"{each.place}: {_VERDICTS[each.verdict].format(each.host)}: {clean(each.why)}"
-    if each.verdict is Verdict.PROTECTED:
-        return say((f"✔ {words}", "green"), hang=2)
-    return say((f"▲ {words}", "yellow"), '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)
+def _canary_line(canary: Canary) -> Line:
+    message = f"{canary.place}: {_VERDICTS[canary.verdict].format(canary.host)}: {clean(canary.why)}"
+    if canary.verdict is Verdict.PROTECTED:
+        return say((f"✔ {message}", "green"), hang=2)
+    return say((f"▲ {message}", "yellow"), '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)
 
 
-def _complaints(each: Backups) -> Iterable[str]:
-    if each.shortfall:
-        yield f"{each.place}: {clean(each.shortfall)}" + ("" if each.problem else ": run holdfast backup run")
-    if each.fault:
-        yield f"{each.place}: {clean(each.fault)}"
-    for begin, end in each.gaps:
-        yield f"{each.place}: the archive has a gap: nothing from {_moment(begin)} to {_moment(end)} can be restored"
+def _complaints(repo: Backups) -> Iterable[str]:
+    if repo.shortfall:
+        yield f"{repo.place}: {clean(repo.shortfall)}" + ("" if repo.problem else ": run holdfast backup run")
+    if repo.fault:
+        yield f"{repo.place}: {clean(repo.fault)}"
+    for begin, end in repo.gaps:
+        yield f"{repo.place}: the archive has a gap: nothing from {_moment(begin)} to {_moment(end)} can be restored"
 
 
-def _row(each: Backups) -> list[Text]:
-    counts = Counter(backup.kind for backup in each.backups)
+def _row(repo: Backups) -> list[Text]:
+    counts = Counter(backup.kind for backup in repo.backups)
     return [
-        Text(each.place, "bold"),
-        Text(_moment(each.oldest)),
-        Text(_moment(each.newest)),
+        Text(repo.place, "bold"),
+        Text(_moment(repo.oldest)),
+        Text(_moment(repo.newest)),
         Text(", ".join(f"{count} {kind}" for kind, count in counts.items()) or "none"),
-        Text(size_words(sum(backup.stored_bytes for backup in each.backups))),
-        Text(_moment(each.proven, "never"), "" if each.proven else "yellow"),
+        Text(size_words(sum(backup.stored_bytes for backup in repo.backups))),
+        Text(_moment(repo.proven, "never"), "" if repo.proven else "yellow"),
     ]
 
 
-def _moment(when: datetime | None, never: str = "-") -> str:
-    return f"{when.astimezone(UTC):%Y-%m-%d %H:%M:%S}" if when else never
+def _moment(timestamp: datetime | None, placeholder: str = "-") -> str:
+    return f"{timestamp.astimezone(UTC):%Y-%m-%d %H:%M:%S}" if timestamp else placeholder

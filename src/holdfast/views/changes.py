@@ -1,4 +1,4 @@
-"""What is shown before it is done: a plan in terraform's habits, and tasks; and what they interrupt."""
+"""Render plans (in Terraform's style) and tasks before they run, including the interruptions they cause."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,16 +18,16 @@ from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.symbols import ACTIONS, EFFECTS
 from holdfast.views.text import clean, counted, listed
 
-# So many additions of one member are still listed; more are counted.
+# Up to this many additions to a member are listed; more are only counted.
 _LISTED_MAX = 2
 _TWICE = "Remaining members may restart one at a time, leaders after a switchover, each time their peers change."
 _KINDS = ("package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
 def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType:
-    """Return a plan as text; ``diffs`` adds the changed lines of each file, ``verbose`` folds nothing."""
-    blocks = grouped((each.member, each) for each in plan.changes if each.effect is not Effect.TAKEOVER)
-    lines: list[Line] = [_takeover(each) for each in plan.takeovers]
+    """Render a plan. ``diffs`` adds the changed lines of each file; ``verbose`` lists every change separately."""
+    blocks = grouped((change.member, change) for change in plan.changes if change.effect is not Effect.TAKEOVER)
+    lines: list[Line] = [_takeover(change) for change in plan.takeovers]
     lines += [BLANK] if lines else []
     if blocks:
         title = say((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
@@ -41,7 +41,7 @@ def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType
 
 
 def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> RenderableType:
-    """Return what a step of an operation will do, with its reason and what it interrupts."""
+    """Render one step of an operation: its action, its reason and the interruption it causes."""
     if isinstance(step, Plan):
         return plan_lines(step, diffs=False)
     cost = ("interrupts nothing", "green")
@@ -51,11 +51,14 @@ def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> Renderable
 
 
 def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
-    """Return what becomes of a cluster that is taken off its servers, and where its data stays."""
+    """Render the consequences of removing a cluster from all hosts except ``without``, and the data that stays."""
     hosts = [host.name for host in design.spec.hosts if host.name not in without]
-    kept = ((member, folder) for member in design.members for folder in data_of(design, member))
-    places = grouped(((member.component, folder), member.host) for member, folder in kept)
-    rows = [(Text(name, "bold"), Text(folder), Text(f"on {listed(own)}")) for (name, folder), own in places.items()]
+    data_folders = ((member, folder) for member in design.members for folder in data_of(design, member))
+    places = grouped(((member.component, folder), member.host) for member, folder in data_folders)
+    rows = [
+        (Text(name, "bold"), Text(folder), Text(f"on {listed(data_hosts)}"))
+        for (name, folder), data_hosts in places.items()
+    ]
     return Page(
         (
             say((f"{design.spec.name} stops serving, and is removed from {listed(hosts)}.", "bold red")),
@@ -67,37 +70,39 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
 
 
 def _foldable(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
-    """Return those of a member that are only counted: mere additions; on a new host, its steps and units too."""
+    """Return the changes of a member to count rather than list: additions, and on a new host also steps and units."""
     if on_new_host:
-        return [each for each in changes if each.action == "+" or each.key.startswith(("step:", "unit:"))]
-    is_new = len(changes) > _LISTED_MAX and all(each.action == "+" and not each.drift for each in changes)
+        return [change for change in changes if change.action == "+" or change.key.startswith(("step:", "unit:"))]
+    is_new = len(changes) > _LISTED_MAX and all(change.action == "+" and not change.drift for change in changes)
     return changes if is_new else ()
 
 
 def _bodies(
     blocks: Mapping[Member, Sequence[Change]], new_hosts: Sequence[str], diffs: bool, verbose: bool
 ) -> Iterable[Line]:
-    """Yield the changes of each member; those that are only counted come first."""
-    folded = {member: () if verbose else _foldable(own, member.host in new_hosts) for member, own in blocks.items()}
-    yield from columns(_folded({member: own for member, own in folded.items() if own}), indent=2)
+    """Yield the changes of each member, starting with the changes that are only counted."""
+    folded = {
+        member: () if verbose else _foldable(changes, member.host in new_hosts) for member, changes in blocks.items()
+    }
+    yield from columns(_folded({member: changes for member, changes in folded.items() if changes}), indent=2)
     for member, changes in blocks.items():
-        if rest := [each for each in changes if each not in folded[member]]:
+        if rest := [change for change in changes if change not in folded[member]]:
             yield from _block(member, rest, diffs)
 
 
 def _folded(blocks: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
-    """Return one row for all members of a component that get the same kinds of parts."""
+    """Yield one row for all members of a component that get the same kinds of parts."""
     rows = grouped(
-        ((member.component, kinds(changes), max(each.effect for each in changes)), member.host)
+        ((member.component, kinds(changes), max(change.effect for change in changes)), member.host)
         for member, changes in blocks.items()
     )
-    for (component, words, effect), hosts in rows.items():
+    for (component, part_counts, effect), hosts in rows.items():
         name = Text.assemble(("+", ACTIONS["+"]), " ", (component, "bold"))
-        yield name, Text(f"on {listed(hosts)}"), Text(f"{words}  ").append_text(_effect(effect))
+        yield name, Text(f"on {listed(hosts)}"), Text(f"{part_counts}  ").append_text(_effect(effect))
 
 
 def kinds(changes: Iterable[Change]) -> str:
-    """Return how many parts of each kind: ``3 packages, 1 user, 5 files``."""
+    """Count the changed parts by kind: ``3 packages, 1 user, 5 files``."""
     counts = Counter(change.key.partition(":")[0] for change in changes)
     return ", ".join(counted(counts[kind], kind) for kind in _KINDS if counts[kind])
 
@@ -113,12 +118,12 @@ def _block(member: Member, changes: Sequence[Change], diffs: bool) -> Iterable[L
 
 
 def _change(change: Change) -> Line:
-    words = Text.assemble((change.action, ACTIONS[change.action]), " ", clean(change.what))
+    text = Text.assemble((change.action, ACTIONS[change.action]), " ", clean(change.what))
     if change.effect is not Effect.NONE:
-        words.append("  ").append_text(_effect(change.effect))
+        text.append("  ").append_text(_effect(change.effect))
     if change.drift:
-        words.append("  drift", "bold yellow")
-    return say(words, indent=6, hang=2)
+        text.append("  drift", "bold yellow")
+    return say(text, indent=6, hang=2)
 
 
 def _effect(effect: Effect) -> Text:
@@ -126,13 +131,13 @@ def _effect(effect: Effect) -> Text:
 
 
 def diff_lines(diff: str, indent: int = 0) -> tuple[Line, ...]:
-    """Return a unified diff with its colours."""
+    """Return the coloured lines of a unified diff."""
     return tuple(say((clean_line(line), _diff_style(line)), indent=indent, hang=1) for line in diff.splitlines())
 
 
 def clean_line(line: str) -> str:
-    """Return a line of a file without control characters, its spaces kept."""
-    return "".join(each if each.isprintable() else " " for each in line.expandtabs(4))
+    """Replace the control characters in a line with spaces, without collapsing whitespace."""
+    return "".join(char if char.isprintable() else " " for char in line.expandtabs(4))
 
 
 def _diff_style(line: str) -> str:
@@ -146,29 +151,29 @@ def _takeover(change: Change) -> Line:
 
 
 def _unreachable(host: str, reason: str) -> Line:
-    words = f": {clean(reason)}; its changes are not in this plan"
-    return say((f"✖ {host} did not answer", "bold red"), words, hang=2)
+    detail = f": {clean(reason)}; its changes are not in this plan"
+    return say((f"✖ {host} did not answer", "bold red"), detail, hang=2)
 
 
 def summary(plan: Plan) -> Text:
-    """Return the last line: how many changes, and what they interrupt."""
+    """Return a plan's last line: the number of changes and the interruptions they cause."""
     if plan.empty and plan.unreachable:
         return Text("Nothing to change on the hosts that answered.", "bold")
     if plan.empty:
         return Text(f"Nothing to change: {plan.cluster} matches design {plan.digest[:12]}.", "bold green")
     counts = Counter(change.action for change in plan.changes)
-    words = f"{counts['+']} to add, {counts['~']} to change, {counts['-']} to remove"
-    line = Text.assemble((words, "bold"), "; ", _interruptions(plan))
+    totals = f"{counts['+']} to add, {counts['~']} to change, {counts['-']} to remove"
+    line = Text.assemble((totals, "bold"), "; ", _interruptions(plan))
     drifted = sum(change.drift for change in plan.changes)
     return line.append(f"; {drifted} drifted (not as the last apply left it)") if drifted else line
 
 
 def _interruptions(plan: Plan) -> Text:
-    """Count members, not changes: three new files cost their unit one restart."""
-    counts = Counter(map(max, grouped((each.member, each.effect) for each in plan.changes).values()))
-    found = [
-        Text(words, EFFECTS[effect])
-        for effect, words in (
+    """Summarize the interruptions per member, not per change: three new files restart their unit only once."""
+    counts = Counter(map(max, grouped((change.member, change.effect) for change in plan.changes).values()))
+    phrases = [
+        Text(phrase, EFFECTS[effect])
+        for effect, phrase in (
             (
                 Effect.TAKEOVER,
                 f"{counted(len(plan.takeovers), 'service')} that Holdfast does not manage (stopped permanently)",
@@ -178,7 +183,7 @@ def _interruptions(plan: Plan) -> Text:
         )
         if counts[effect]
     ]
-    if found:
-        return Text("interrupts: ").append_text(Text(", ").join(found))
+    if phrases:
+        return Text("interrupts: ").append_text(Text(", ").join(phrases))
     reloads = counts[Effect.RELOAD]
     return Text("interrupts nothing" + (f" ({counted(reloads, 'reload')})" if reloads else ""), "green")

@@ -1,4 +1,4 @@
-"""An outage, told in the order in which a person wants to know it."""
+"""Render the diagnosis of an outage: its cause, consequences and remedies."""
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
@@ -16,36 +16,40 @@ NO_ERRORS = "  the logs of that time show no failed request"
 
 
 def present_lines(status: Status) -> Page:
-    """Return what is wrong at this moment, with its cause and what helps."""
-    well = (say("  nothing: every member is well"), say("  → if the site fails all the same: holdfast runbook"))
-    return Page((say(("What is wrong now", "bold")), *(what_is_wrong(status) or well), *_warnings(status)))
+    """Render the cluster's current problems, with their causes and remedies."""
+    all_healthy = (
+        say("  nothing: every member is well"),
+        say("  → if the site fails all the same: holdfast runbook"),
+    )
+    return Page((say(("What is wrong now", "bold")), *(what_is_wrong(status) or all_healthy), *_warnings(status)))
 
 
 def _warnings(status: Status) -> Iterator[Line]:
     warnings = dict.fromkeys(clean(reading.warning) for _, reading in status.members if reading.warning)
-    return (say(("  ! ", "yellow"), each, hang=4) for each in warnings)
+    return (say(("  ! ", "yellow"), warning, hang=4) for warning in warnings)
 
 
-def diagnosis_lines(found: Diagnosis, since: datetime, until: datetime, healed: bool = True) -> Page:
-    """Return what happened first with its evidence, what followed, what customers noticed, and what to do.
+def diagnosis_lines(diagnosis: Diagnosis, since: datetime, until: datetime, healed: bool = True) -> Page:
+    """Render an outage: the first event and its evidence, later events, the effect on customers, and remedies.
 
-    ``healed``: nothing is wrong any more.
+    ``healed`` means that the cluster has no current problem.
     """
-    if not found.first:
+    if not diagnosis.first:
         span = f"between {since.astimezone():%Y-%m-%d %H:%M} and {until.astimezone():%H:%M}"
         return Page((say(f"the logs {span} show no outage"), say("→ --at looks at another time")))
     parts = [
-        _part("What happened first", (found.first,)),
-        _part("What else went wrong", found.others),
-        _part("What followed", found.followed),
-        _part("What customers noticed", found.noticed) or (say(("What customers noticed", "bold")), say(NO_ERRORS)),
+        _part("What happened first", (diagnosis.first,)),
+        _part("What else went wrong", diagnosis.others),
+        _part("What followed", diagnosis.followed),
+        _part("What customers noticed", diagnosis.noticed)
+        or (say(("What customers noticed", "bold")), say(NO_ERRORS)),
     ]
-    remedies = dict.fromkeys(each.remedy for each in (found.first, *found.others) if each.remedy)
+    remedies = dict.fromkeys(event.remedy for event in (diagnosis.first, *diagnosis.others) if event.remedy)
     lines = [line for part in parts if part for line in (*part, BLANK)]
-    evidence = say("  ", (clean(found.first.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
-    todo = [say(f"→ {each}", indent=2, hang=2) for each in remedies]
-    lead = SEE_ABOVE if not healed else IF_AGAIN if todo else NOTHING
-    return Page((*lines[:2], evidence, *lines[2:], say(("What to do", "bold")), say(lead), *todo))
+    evidence = say("  ", (clean(diagnosis.first.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
+    actions = [say(f"→ {remedy}", indent=2, hang=2) for remedy in remedies]
+    lead = SEE_ABOVE if not healed else IF_AGAIN if actions else NOTHING
+    return Page((*lines[:2], evidence, *lines[2:], say(("What to do", "bold")), say(lead), *actions))
 
 
 def _part(title: str, events: Iterable[Event]) -> tuple[Line, ...]:
@@ -54,6 +58,6 @@ def _part(title: str, events: Iterable[Event]) -> tuple[Line, ...]:
 
 
 def _lines(events: Iterable[Event]) -> Iterator[Line]:
-    for each in events:
-        often = f" ({each.times} times)" if each.times > 1 else ""
-        yield say((f"  {each.at.astimezone():%H:%M:%S}  ", "dim"), f"{clean(each.what)}{often}", hang=12)
+    for event in events:
+        repeats = f" ({event.times} times)" if event.times > 1 else ""
+        yield say((f"  {event.at.astimezone():%H:%M:%S}  ", "dim"), f"{clean(event.what)}{repeats}", hang=12)

@@ -1,4 +1,4 @@
-"""What each failure costs, in words; those that cost the same stand together."""
+"""Describe the cost of each failure, grouping failures that cost the same."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -8,7 +8,7 @@ from holdfast.model.outage import LASTING, Impact, Outage
 from holdfast.views.page import BLANK, Line, Page, say
 from holdfast.views.text import listed
 
-# So many are named of those that cost the same.
+# The most failures to name in one group.
 NAMES = 8
 IMPACTS = {
     Impact.CACHE: "requests that depend on the cache fail",
@@ -21,32 +21,32 @@ READS = "While the database has no leader, reads fail too. Only those sent to DA
 
 
 def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str) -> Page:
-    """Return what each single failure costs, and those of two at once that cost more than both alone."""
-    one, two = tuple(singles), tuple(doubles)
+    """Render the cost of each single failure, and of the double failures that cost more than their two parts."""
+    single_costs, double_costs = tuple(singles), tuple(doubles)
     lines = [
         say(("When one thing fails", "bold")),
-        *_groups(one),
+        *_groups(single_costs),
         BLANK,
         say(("When two fail at once, besides what each costs alone", "bold")),
-        *_groups(worse(one, two)),
+        *_groups(worse(single_costs, double_costs)),
     ]
-    if any(Impact.DATABASE in each.noticed for each in one):
+    if any(Impact.DATABASE in cost.noticed for cost in single_costs):
         lines += [BLANK, say(READS)]
     return Page((*lines, *([BLANK, say((f"→ {remedy}", "cyan"))] if remedy else [])))
 
 
 def worse(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:
-    """Yield the costs of two failures that neither of them has alone."""
-    alone = {each.failure.name: each.outages for each in singles}
-    for each in doubles:
-        parts = [alone[name] for name in each.failure.parts]
-        own = {
+    """Yield the cost of each double failure, reduced to the lasting outages that neither failure causes alone."""
+    alone = {cost.failure.name: cost.outages for cost in singles}
+    for cost in doubles:
+        parts = [alone[name] for name in cost.failure.parts]
+        extra_outages = {
             name: outage
-            for name, outage in each.outages.items()
+            for name, outage in cost.outages.items()
             if outage.lasts and not any(part.get(name, outage).lasts and name in part for part in parts)
         }
-        if own:
-            yield Cost(each.failure, own)
+        if extra_outages:
+            yield Cost(cost.failure, extra_outages)
 
 
 def _groups(costs: Iterable[Cost]) -> Iterator[Line]:
@@ -62,23 +62,23 @@ def _groups(costs: Iterable[Cost]) -> Iterator[Line]:
 
 
 def alike(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage], ...], str]:
-    """Return the failures that cost the same, in words, by what they cost."""
-    groups = grouped((tuple(each.outages.items()), each.failure.name) for each in costs)
+    """Map each distinct set of outages to the formatted names of the failures that cause it."""
+    groups = grouped((tuple(cost.outages.items()), cost.failure.name) for cost in costs)
     return {outages: listed(names, NAMES) for outages, names in groups.items()}
 
 
 def outage_words(outage: Outage) -> str:
-    """Return what does not work, for how long, and what may be lost."""
+    """Describe an outage: its effect, its duration and any possible data loss."""
     how_long = "until repaired" if outage.lasts else f"up to {outage.seconds:g} s"
     lost = f"; {outage.lost} may be lost" if outage.lost else ""
     return f"{outage.what} ({how_long}){lost}"
 
 
 def noticed_words(cost: Cost) -> str:
-    """Return what visitors notice of a failure, the longest first; beside a lasting outage, seconds do not count."""
-    found = (
+    """Describe a failure's effects on visitors, the longest first. Short outages are omitted beside a lasting one."""
+    phrases = (
         f"{IMPACTS[impact]} {'until the failure is repaired' if seconds == LASTING else f'for up to {seconds:g} s'}"
         for impact, seconds in reversed(tuple(cost.noticed.items()))
         if seconds == LASTING or cost.noticed_s < LASTING
     )
-    return "; ".join(found) or "visitors notice nothing"
+    return "; ".join(phrases) or "visitors notice nothing"

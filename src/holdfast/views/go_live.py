@@ -1,4 +1,4 @@
-"""The checklist for going live. The command and the page of the documentation both come from `ITEMS`."""
+"""The checklist for going live. Both the command and the documentation page are generated from `ITEMS`."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
@@ -22,12 +22,12 @@ from holdfast.views.description.subject import Record, Subject
 from holdfast.views.page import BLANK, Line, Page, say
 from holdfast.views.text import clean, counted, listed, unique
 
-# An older test says little about today.
+# Older test results no longer count as evidence.
 MAX_AGE = timedelta(days=30)
 
 
 class Result(StrEnum):
-    """``UNKNOWN``: the question got no answer. ``MANUAL``: no program can answer it."""
+    """An item's status. ``UNKNOWN``: the check got no answer. ``MANUAL``: only a person can check the item."""
 
     OK = "ok"
     SKIPPED = "skipped"
@@ -37,7 +37,7 @@ class Result(StrEnum):
 
 
 class Outcome(NamedTuple):
-    """How an item stands, and why."""
+    """An item's status and the reason for it."""
 
     result: Result
     reason: str = ""
@@ -45,7 +45,7 @@ class Outcome(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What the items are judged by. The functions ask the servers, and raise KnownError if they get no answer."""
+    """The inputs of the checks. The callables query the servers, and raise KnownError if they get no answer."""
 
     subject: Subject
     now: datetime
@@ -59,7 +59,7 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One line of the checklist. ``remedy``: Markdown; ``page``: its how-to; ``judge``: None for a manual one."""
+    """A checklist item. ``remedy`` is Markdown, ``page`` is its how-to, and ``judge`` is None for a manual item."""
 
     name: str
     goal: str
@@ -69,19 +69,19 @@ class Item:
 
 
 def _outcome(faults: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
-    """Return open for any fault, else unknown for any doubt, else ok."""
+    """Return OPEN if there are faults, UNKNOWN if there are only doubts, and OK otherwise."""
     for result, reasons in ((Result.OPEN, unique(faults)), (Result.UNKNOWN, unique(doubts))):
         if reasons:
             return Outcome(result, "; ".join(reasons))
     return Outcome(Result.OK)
 
 
-def _require(is_met: bool, otherwise: str) -> Outcome:
-    return _outcome(() if is_met else (otherwise,))
+def _require(is_met: bool, reason: str) -> Outcome:
+    return _outcome(() if is_met else (reason,))
 
 
 def _design(facts: Facts) -> Outcome:
-    return _outcome(each.what for each in facts.subject.findings if each.severity != "info")
+    return _outcome(finding.what for finding in facts.subject.findings if finding.severity != "info")
 
 
 def _patching(facts: Facts) -> Outcome:
@@ -95,7 +95,7 @@ def _operators(facts: Facts) -> Outcome:
 
 def _heartbeat(facts: Facts) -> Outcome:
     layers = facts.subject.spec.layers.values()
-    return _require(any(MonitoringOptions.of(each).has_heartbeat for each in layers), "the file has no heartbeat")
+    return _require(any(MonitoringOptions.of(layer).has_heartbeat for layer in layers), "the file has no heartbeat")
 
 
 def _applied(facts: Facts) -> Outcome:
@@ -116,35 +116,35 @@ def _health(facts: Facts) -> Outcome:
 def _certificate(facts: Facts) -> Outcome:
     if facts.subject.spec.entry.balanced:
         return Outcome(Result.MANUAL, "visitors come through a load balancer: open the site in a browser")
-    if not (found := facts.handshakes()):
+    if not (handshakes := facts.handshakes()):
         return Outcome(Result.SKIPPED, "the cluster has no edge")
-    silent = (f"no handshake with {each.endpoint.host}: {each.error}" for each in found if each.error)
-    return _outcome((each.what for each in tls.judge(found, facts.now)), silent)
+    errors = (f"no handshake with {shake.endpoint.host}: {shake.error}" for shake in handshakes if shake.error)
+    return _outcome((finding.what for finding in tls.judge(handshakes, facts.now)), errors)
 
 
 _NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
 
 
 def _off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
-    """Judge what each off-site storage has of every database, and of every application's files."""
+    """Check each off-site storage's backups of every database and application. ``fault`` returns a problem or ""."""
     if not facts.subject.offsite:
         return _NO_STORAGE
     faults, doubts, expected = list[str](), list[str](), facts.expected_backups()
     if not expected:
         return Outcome(Result.OPEN, "nothing is backed up: the file names no database, and no folder under files")
     for place in facts.subject.offsite:
-        found = [each for each in facts.backups() if each.place == place and each.database in expected]
-        faults += [f"{each.database} on {place}: {why}" for each in found if (why := fault(each))]
-        if missing := sorted(expected - {each.database for each in found}):
+        repos = [repo for repo in facts.backups() if repo.place == place and repo.database in expected]
+        faults += [f"{repo.database} on {place}: {reason}" for repo in repos if (reason := fault(repo))]
+        if missing := sorted(expected - {repo.database for repo in repos}):
             doubts.append(f"{place} lists no backup of {listed(missing)}")
     return _outcome(faults, doubts)
 
 
 def _backup(facts: Facts) -> Outcome:
-    def fault(each: Backups) -> str:
-        if each.shortfall or each.fault:
-            return each.shortfall or each.fault
-        ended = each.backups[-1].ended
+    def fault(repo: Backups) -> str:
+        if repo.shortfall or repo.fault:
+            return repo.shortfall or repo.fault
+        ended = repo.backups[-1].ended
         return f"the newest is from {ended:%Y-%m-%d}" if (facts.now - ended).total_seconds() > OVERDUE_AFTER_S else ""
 
     return _off_site(facts, fault)
@@ -153,32 +153,34 @@ def _backup(facts: Facts) -> Outcome:
 def _restore(facts: Facts) -> Outcome:
     untested = f"no test has passed within {MAX_AGE.days} days"
     return _off_site(
-        facts, lambda each: each.problem if each.proven and facts.now - each.proven < MAX_AGE else untested
+        facts, lambda repo: repo.problem if repo.proven and facts.now - repo.proven < MAX_AGE else untested
     )
 
 
 def _ransomware(facts: Facts) -> Outcome:
     if not facts.subject.offsite:
         return _NO_STORAGE
-    answered = [each for each in facts.canaries() if each.verdict is not canary.Verdict.UNKNOWN]
-    untried = sorted(set(facts.subject.offsite) - {each.place for each in answered})
-    exposed = (f"{each.place}: {each.why}" for each in answered if each.verdict is not canary.Verdict.PROTECTED)
+    answered = [probe for probe in facts.canaries() if probe.verdict is not canary.Verdict.UNKNOWN]
+    untried = sorted(set(facts.subject.offsite) - {probe.place for probe in answered})
+    exposed = (f"{probe.place}: {probe.why}" for probe in answered if probe.verdict is not canary.Verdict.PROTECTED)
     return _outcome(exposed, (f"{place} could not be tested" for place in untried))
 
 
 def _recent(facts: Facts) -> list[Record]:
-    return [each for each in facts.subject.records if facts.now - datetime.fromisoformat(each.run.begun) < MAX_AGE]
+    return [
+        record for record in facts.subject.records if facts.now - datetime.fromisoformat(record.run.begun) < MAX_AGE
+    ]
 
 
 def _tested(facts: Facts, command: str, judge: Callable[[Record], Outcome] = lambda _: Outcome(Result.OK)) -> Outcome:
-    """Judge the last run of a command. Any later change may have broken what it has shown."""
-    last = next((each for each in reversed(_recent(facts)) if each.run.command == command), None)
+    """Judge the last run of a command. A later change to the cluster invalidates the run's result."""
+    last = next((record for record in reversed(_recent(facts)) if record.run.command == command), None)
     if last is None:
         return Outcome(Result.OPEN, f"holdfast {command} has not run within {MAX_AGE.days} days")
     if last.run.result != "done":
         return Outcome(Result.OPEN, f"holdfast {command} did not pass: see holdfast history {last.run.id}")
-    # The digest is that of the file. It may not have been applied then, and it covers no password or webhook.
-    applied_since = any(each.run.verb == "apply" and each.run.begun > last.run.begun for each in _recent(facts))
+    # The digest covers only the file, which may not have been applied yet, and no passwords or webhooks.
+    applied_since = any(record.run.verb == "apply" and record.run.begun > last.run.begun for record in _recent(facts))
     if applied_since or last.run.digest != facts.subject.design.digest:
         return Outcome(Result.OPEN, f"the cluster has changed since holdfast {command} ran on {last.day}")
     return judge(last)
@@ -200,14 +202,16 @@ def _audit(facts: Facts) -> Outcome:
     def judge(last: Record) -> Outcome:
         if not last.results:
             return Outcome(Result.UNKNOWN, "this folder lacks the results of the last audit")
-        serious = (each for each in last.results["findings"] if Severity[each["severity"].upper()] > Severity.LOW)
-        return _outcome((each["what"] for each in serious), (each["why"] for each in last.results["unknown"]))
+        serious = (entry for entry in last.results["findings"] if Severity[entry["severity"].upper()] > Severity.LOW)
+        return _outcome((entry["what"] for entry in serious), (entry["why"] for entry in last.results["unknown"]))
 
     return _tested(facts, "audit", judge)
 
 
 def _drills(facts: Facts) -> Outcome:
-    last = {drill["name"]: drill["verdict"] for each in _recent(facts) for drill in each.results.get("drills", ())}
+    last = {
+        drill["name"]: drill["verdict"] for record in _recent(facts) for drill in record.results.get("drills", ())
+    }
     if not last:
         return Outcome(Result.OPEN, f"no drill has run on these servers within {MAX_AGE.days} days")
     return _outcome(
@@ -216,7 +220,7 @@ def _drills(facts: Facts) -> Outcome:
     )
 
 
-# In the order in which to work: what changes the cluster comes before the tests.
+# In working order: items that change the cluster come before the tests.
 ITEMS = (
     Item(
         "design",
@@ -339,8 +343,8 @@ Checklist = tuple[tuple[Item, Outcome], ...]
 
 
 def checklist(facts: Facts, skipped: Collection[str] = ()) -> Checklist:
-    """Return every item with its outcome. Nothing is asked for skipped ones."""
-    return tuple((each, Outcome(Result.SKIPPED) if each.name in skipped else _judged(each, facts)) for each in ITEMS)
+    """Return every item with its outcome. Skipped items are not checked."""
+    return tuple((item, Outcome(Result.SKIPPED) if item.name in skipped else _judged(item, facts)) for item in ITEMS)
 
 
 def _judged(item: Item, facts: Facts) -> Outcome:
@@ -356,11 +360,11 @@ _STYLES = {Result.OK: "green", Result.MANUAL: "cyan", Result.UNKNOWN: "magenta",
 _INDENT = 9
 
 
-def checklist_lines(found: Checklist) -> Page:
-    """Return the items, each with what is left to do, and their tally."""
-    results = [outcome.result for _, outcome in found]
-    tally = ", ".join(f"{results.count(each)} {each}" for each in reversed(Result) if each in results)
-    return Page((*(line for each in found for line in _lines(*each)), BLANK, say((tally, "bold"))))
+def checklist_lines(outcomes: Checklist) -> Page:
+    """Render the items with their remaining work, followed by a count of each result."""
+    results = [outcome.result for _, outcome in outcomes]
+    tally = ", ".join(f"{results.count(result)} {result}" for result in reversed(Result) if result in results)
+    return Page((*(line for entry in outcomes for line in _lines(*entry)), BLANK, say((tally, "bold"))))
 
 
 def _lines(item: Item, outcome: Outcome) -> Iterator[Line]:

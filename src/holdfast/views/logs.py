@@ -1,4 +1,4 @@
-"""Log lines for people."""
+"""Format log lines for the terminal."""
 
 from holdfast.model.logs import LEVELS, LogLine
 from holdfast.views.page import Line, say
@@ -8,7 +8,7 @@ ERROR, WARNING = LEVELS.index("error"), LEVELS.index("warning")
 
 
 def log_line(line: LogLine) -> Line:
-    """Return one line: when, where, who and what; errors are red, warnings yellow."""
+    """Format a log line as time, host, unit and message. Errors are red, and warnings yellow."""
     unit = clean(line.unit.removesuffix(".service"))
     head = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {clean(line.host)}  {unit}  "
     colour = "red" if line.level <= ERROR else "yellow" if line.level == WARNING else ""

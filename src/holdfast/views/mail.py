@@ -1,4 +1,4 @@
-"""Mail that has not left, as lines. All of it was written by an application, which may be hacked."""
+"""Render queued mail. The content is untrusted: it comes from an application, which may be compromised."""
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
@@ -16,17 +16,19 @@ COLOURS = {MailState.WAITING: "yellow", MailState.REFUSED: "red", MailState.HELD
 SHOWN_HEADERS = ("Date", "From", "Reply-To", "To", "Cc", "Subject")
 
 
-def mail_lines(found: Sequence[tuple[str, QueuedMail]]) -> RenderableType:
-    """Return every mail with its host, and why it is still there."""
+def mail_lines(queued: Sequence[tuple[str, QueuedMail]]) -> RenderableType:
+    """Render each queued mail with its host and the reason it has not been delivered."""
     return Page(
-        tuple(line for each in found for line in _lines(*each))
+        tuple(line for entry in queued for line in _lines(*entry))
         or (say("no mail is queued on the hosts that answered"),)
     )
 
 
 def _lines(host: str, mail: QueuedMail) -> Iterator[Line]:
-    when = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
-    yield say(f"{clean(mail.id)}  {when}  {clean(mail.application)}@{host}  ", Text(mail.state, COLOURS[mail.state]))
+    accepted = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
+    yield say(
+        f"{clean(mail.id)}  {accepted}  {clean(mail.application)}@{host}  ", Text(mail.state, COLOURS[mail.state])
+    )
     yield say(clean(f"to {listed(mail.to, 3)}: {mail.subject}"), indent=2, hang=2)
     if mail.reason:
         yield say((f"→ {clean(mail.reason)}", "dim"), indent=2, hang=2)
@@ -43,6 +45,6 @@ def readable_mail(source: str) -> str:
         text = "" if body is None else body.get_content() if encoded else body.get_payload()
         source = "\n".join((*head, "", str(text)))
     except (LookupError, ValueError, AttributeError, RecursionError):
-        # A mail that breaks the rules is shown as it is.
+        # Show malformed mail undecoded.
         pass
-    return "".join(each for each in source if each in "\n\t" or category(each)[0] != "C")
+    return "".join(char for char in source if char in "\n\t" or category(char)[0] != "C")

@@ -1,4 +1,4 @@
-"""Page: lines of text that wrap under their own last column on a terminal, and stay whole in a pipe."""
+"""Lines of text that wrap with a hanging indent on a terminal, and stay unwrapped in a pipe."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ _NARROWEST = 24
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One line; when it must wrap, it goes on ``hang`` columns to the right."""
+    """A line of text. If it wraps, its continuation lines are indented by ``hang`` columns."""
 
     text: Text
     hang: int = 0
@@ -21,24 +21,24 @@ class Line:
 
 @dataclass(frozen=True)
 class Page:
-    """Lines from top to bottom, for rich."""
+    """A sequence of lines that rich can render."""
 
     lines: tuple[Line, ...]
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Yield the lines: as they are for programs such as grep, wrapped for eyes."""
+        """Yield the lines: wrapped on a terminal, otherwise unchanged for programs such as grep."""
         for line in self.lines:
             yield from wrapped(line, console, options.max_width) if console.is_terminal else (line.text,)
 
 
 def wrapped(line: Line, console: Console, width: int) -> Iterable[Text]:
-    """Yield a line in pieces no wider than ``width``, the later ones indented by its hang."""
+    """Yield a line in pieces no wider than ``width``, with a hanging indent."""
     if line.text.cell_len <= width:
         yield line.text
         return
     hang = min(line.hang, max(width - _NARROWEST, 0))
     # Some characters are two columns wide.
-    cut = next(each for each in range(hang, -1, -1) if cell_len(line.text.plain[:each]) <= hang)
+    cut = next(end for end in range(hang, -1, -1) if cell_len(line.text.plain[:end]) <= hang)
     head, rest = line.text.divide([cut])
     for index, piece in enumerate(rest.wrap(console, width - hang)):
         piece.rstrip()
@@ -46,23 +46,25 @@ def wrapped(line: Line, console: Console, width: int) -> Iterable[Text]:
 
 
 def say(*parts: str | Text | tuple[str, str], indent: int = 0, hang: int = 0) -> Line:
-    """Return one line of parts; a part may carry its style."""
+    """Assemble a line from parts; a tuple is text with its style. ``hang`` is relative to ``indent``."""
     return Line(Text.assemble(" " * indent, *parts), indent + hang)
 
 
 BLANK = Line(Text())
 
 
-def titles(*words: str) -> tuple[Text, ...]:
+def titles(*headings: str) -> tuple[Text, ...]:
     """Return the heading row of a table."""
-    return tuple(Text(word, "bold") for word in words)
+    return tuple(Text(heading, "bold") for heading in headings)
 
 
 def columns(rows: Iterable[Sequence[Text]], indent: int = 0) -> tuple[Line, ...]:
     """Return rows with their cells in columns; only the last column may grow without limit."""
     table = [list(row) for row in rows]
     count = max((len(row) for row in table), default=0)
-    widths = [max((row[each].cell_len for row in table if each < len(row)), default=0) for each in range(count - 1)]
+    widths = [
+        max((row[index].cell_len for row in table if index < len(row)), default=0) for index in range(count - 1)
+    ]
     hang = indent + sum(widths) + GAP * len(widths)
     return tuple(Line(_row(row, widths, indent), hang) for row in table)
 

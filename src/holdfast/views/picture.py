@@ -1,4 +1,4 @@
-"""What a picture of a design shows: its rows from the edge down, and who uses whom. Names no engine."""
+"""The content of a design's picture: its rows from the edge down, and the links between members. Names no engine."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,7 +14,10 @@ from holdfast.views.text import unique
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """All bindings of one kind between two members; ``flow``: a connection is made, not only terms taken."""
+    """All bindings of one kind between two members.
+
+    ``here``: the need is limited to the client's host. ``flow``: the client connects, rather than only reading terms.
+    """
 
     client: Member
     server: Member
@@ -25,16 +28,16 @@ class Link:
 
     @property
     def sentence(self) -> str:
-        """The reason of the link in words."""
+        """A sentence that describes the link."""
         ports = ", ".join(map(str, self.ports))
         verb = "uses" if self.flow else "takes the terms of"
         return f"{self.client.name} {verb} {self.kind} of {self.server.name} (port {ports})"
 
 
 def links(design: Design) -> tuple[Link, ...]:
-    """Return who uses whom, each pair and kind once."""
-    found = grouped(((each.client, each.server, each.offer.kind), each) for each in design.bindings)
-    return tuple(_link(bindings) for bindings in found.values())
+    """Return one link for each combination of client, server and kind."""
+    groups = grouped(((binding.client, binding.server, binding.offer.kind), binding) for binding in design.bindings)
+    return tuple(_link(bindings) for bindings in groups.values())
 
 
 def _link(bindings: list[Binding[Terms]]) -> Link:
@@ -45,12 +48,12 @@ def _link(bindings: list[Binding[Terms]]) -> Link:
 
 
 def system_components(design: Design) -> tuple[str, ...]:
-    """Return the components that every other stands on, in the order they start."""
+    """Return the system components, on which all others depend, in start order."""
     return tuple(name for stage in design.stages for name in stage if design.components[name].system)
 
 
 def rows(design: Design) -> tuple[str, ...]:
-    """Return the other components from the edge down: a client stands above those it uses."""
+    """Return the non-system components from the edge down, each client above the components it uses."""
     clients: dict[str, set[str]] = {name: set() for name in design.components if not design.components[name].system}
     for client, server in _pairs(design):
         if client in clients and server in clients and not _above(clients, server, client):
@@ -59,39 +62,41 @@ def rows(design: Design) -> tuple[str, ...]:
 
 
 def _pairs(design: Design) -> tuple[tuple[str, str], ...]:
-    # Needs that order the start count first; the others may close a circle and then yield.
+    # Needs that determine the start order come first; any other need is dropped if it would close a cycle.
     ordered = sorted(design.bindings, key=lambda binding: (not binding.need.first, binding.client, binding.server))
     pairs = unique((binding.client.component, binding.server.component) for binding in ordered)
     return tuple(pair for pair in pairs if pair[0] != pair[1])
 
 
 def _above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
-    return any(each == upper or _above(clients, upper, each) for each in clients[lower])
+    return any(client == upper or _above(clients, upper, client) for client in clients[lower])
 
 
 def offered(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:
-    """Return kind → ports of what a component's members offer."""
-    offers = ((offer.kind, offer.port) for each in design.of(component) for offer in design.declarations[each].offers)
+    """Map each kind that a component's members offer to its ports."""
+    offers = (
+        (offer.kind, offer.port) for member in design.of(component) for offer in design.declarations[member].offers
+    )
     return {kind: tuple(sorted(set(ports))) for kind, ports in grouped(offers).items()}
 
 
 def entrances(design: Design) -> tuple[Member, ...]:
-    """Return the members that everybody may reach."""
+    """Return the members that have a public offer."""
     return tuple(
         member for member in design.members if any(offer.public for offer in design.declarations[member].offers)
     )
 
 
 def layer_of(design: Design, component: str) -> str:
-    """Return the kind of layer a component belongs to: its own, or that of the neighbour it only serves; else ""."""
-    own = design.components[component].kind
-    if own or offered(design, component):
-        return own
+    """Return a component's layer kind, or "". A component without kind or offers takes the kind of one it uses."""
+    kind = design.components[component].kind
+    if kind or offered(design, component):
+        return kind
     neighbours = (binding.server.component for binding in design.bindings if binding.client.component == component)
-    return next((layer for each in neighbours if (layer := design.components[each].kind)), "")
+    return next((layer for name in neighbours if (layer := design.components[name].kind)), "")
 
 
 def peer_reasons(design: Design, component: str) -> tuple[str, ...]:
-    """Return why the members of a component talk to each other."""
+    """Return the reasons why the members of a component connect to each other."""
     declarations = (design.declarations[member] for member in design.of(component))
-    return unique(peer.reason for each in declarations for peer in each.peers)
+    return unique(peer.reason for declaration in declarations for peer in declaration.peers)

@@ -1,4 +1,4 @@
-"""The curves of the picture: from a client's lower edge to its server's upper edge, around what lies between."""
+"""The picture's curves, which run from a client's bottom edge to its server's top edge and avoid other boxes."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from holdfast.views.picture import Link
 from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, Box, PictureLayout
 from holdfast.views.text import unique
 
-# Room left and right of the outermost ports of a box, and between two tracks of a gutter.
+# The padding beside a box's outermost ports, and the distance between two tracks in a gutter.
 _PORT_PAD = 24
 _TRACK = 6
 _BEND = 30
@@ -17,7 +17,7 @@ _BEND = 30
 
 @dataclass(frozen=True)
 class Ports:
-    """Where curves leave and reach boxes: one port for each component at the other end."""
+    """The points where curves attach to boxes: one port for each component at the other end."""
 
     layout: PictureLayout
     below: Mapping[str, tuple[str, ...]]
@@ -39,11 +39,11 @@ def _port(box: Box, others: tuple[str, ...], other: str) -> float:
     return box.x + _PORT_PAD + step * (others.index(other) + 1)
 
 
-def drawable(layout: PictureLayout, found: Iterable[Link]) -> tuple[Link, ...]:
-    """Return the links that the picture shows: connections between members that have boxes, downwards."""
+def drawable(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, ...]:
+    """Return the links that the picture shows: downward connections between members that have boxes."""
     return tuple(
         link
-        for link in found
+        for link in links
         if link.flow
         and link.client in layout.boxes
         and link.server in layout.boxes
@@ -51,25 +51,29 @@ def drawable(layout: PictureLayout, found: Iterable[Link]) -> tuple[Link, ...]:
     )
 
 
-def ports(layout: PictureLayout, found: Iterable[Link]) -> Ports:
-    """Return the ports of all links; the nearest row gets the middle-left one, so that curves rarely cross."""
-    pairs = unique((link.client.component, link.server.component) for link in found)
+def ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
+    """Assign ports to all links, ordered by the row at the other end so that curves rarely cross."""
+    pairs = unique((link.client.component, link.server.component) for link in links)
     names = [row.component for row in layout.rows]
-    below = {name: tuple(sorted((b for a, b in pairs if a == name), key=names.index)) for name in names}
-    above = {name: tuple(sorted((a for a, b in pairs if b == name), key=names.index)) for name in names}
+    below = {
+        name: tuple(sorted((server for client, server in pairs if client == name), key=names.index)) for name in names
+    }
+    above = {
+        name: tuple(sorted((client for client, server in pairs if server == name), key=names.index)) for name in names
+    }
     return Ports(layout, below, above)
 
 
-def curve(where: Ports, link: Link) -> str:
-    """Return the path of a link, in the words of SVG."""
-    start, end = where.leave(link), where.reach(link)
-    if not _obstacles(where.layout, link):
+def curve(box_ports: Ports, link: Link) -> str:
+    """Return the SVG path data of a link."""
+    start, end = box_ports.leave(link), box_ports.reach(link)
+    if not _obstacles(box_ports.layout, link):
         return _direct(start, end)
-    return _around(start, end, _track(where, link), where.layout.boxes[link.server])
+    return _around(start, end, _track(box_ports, link), box_ports.layout.boxes[link.server])
 
 
 def _obstacles(layout: PictureLayout, link: Link) -> bool:
-    """Return whether boxes of the server's column, or of other columns, lie on the direct way."""
+    """Return whether other boxes may lie on the direct path from client to server."""
     upper, lower = layout.row_of(link.client.component), layout.row_of(link.server.component)
     between = [row.component for row in layout.rows[upper + 1 : lower]]
     if link.client.host == link.server.host:
@@ -83,12 +87,12 @@ def _direct(start: tuple[float, float], end: tuple[float, float]) -> str:
     return f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend:g} {x2:g} {y2:g}"
 
 
-def _track(where: Ports, link: Link) -> float:
-    """Return the x of the gutter in which the curve goes down: on the side it comes from."""
-    box = where.layout.boxes[link.server]
-    kinds = where.above[link.server.component]
-    offset = GUTTER / 2 - _TRACK / 2 + _TRACK * (kinds.index(link.client.component) % 2)
-    return box.x - offset if where.layout.boxes[link.client].x < box.x else box.right + offset
+def _track(box_ports: Ports, link: Link) -> float:
+    """Return the x coordinate at which the curve descends, in the server's gutter that faces the client."""
+    box = box_ports.layout.boxes[link.server]
+    clients = box_ports.above[link.server.component]
+    offset = GUTTER / 2 - _TRACK / 2 + _TRACK * (clients.index(link.client.component) % 2)
+    return box.x - offset if box_ports.layout.boxes[link.client].x < box.x else box.right + offset
 
 
 def _around(start: tuple[float, float], end: tuple[float, float], x: float, server: Box) -> str:

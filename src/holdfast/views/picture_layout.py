@@ -1,4 +1,4 @@
-"""Where everything of the picture lies: rows for components, columns for hosts, grouped by zone. Lengths in px."""
+"""The picture's layout: a row per component and a column per host, grouped by zone. Lengths are in pixels."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -36,23 +36,23 @@ class Box:
 
     @property
     def middle(self) -> float:
-        """Its horizontal middle."""
+        """The x coordinate of the centre."""
         return self.x + self.width / 2
 
     @property
     def right(self) -> float:
-        """Its right edge."""
+        """The x coordinate of the right edge."""
         return self.x + self.width
 
     @property
     def bottom(self) -> float:
-        """Its lower edge."""
+        """The y coordinate of the bottom edge."""
         return self.y + self.height
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A component's row: the words on its left and the y of its boxes."""
+    """A component's row. ``words`` is the label on its left, and ``y`` the top edge of its boxes."""
 
     component: str
     words: tuple[str, ...]
@@ -61,7 +61,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True)
 class Label:
-    """Words left of one row, or of several that share them; ``top`` and ``bottom`` of their boxes."""
+    """The label left of one or more adjacent rows. ``top`` and ``bottom`` are the outer edges of their boxes."""
 
     words: tuple[str, ...]
     top: float
@@ -70,7 +70,10 @@ class Label:
 
 @dataclass(frozen=True)
 class PictureLayout:
-    """The whole picture: its size, and the places of zones, hosts, members and chips (members of the system)."""
+    """The picture's size and the positions of its elements.
+
+    ``cards`` are hosts, ``boxes`` members, ``chips`` system members, and ``door`` is the visitors' entry point.
+    """
 
     width: float
     height: float
@@ -87,40 +90,42 @@ class PictureLayout:
 
 
 def lay_out(design: Design) -> PictureLayout:
-    """Return the places of everything in a design's picture."""
+    """Compute the positions of all elements in a design's picture."""
     top = TITLE_HEIGHT + DOOR_HEIGHT
     first_row = top + ZONE_HEAD + CARD_HEAD
     order = rows(design)
-    lines = tuple(Row(name, _words(design, name), first_row + index * PITCH) for index, name in enumerate(order))
+    placed_rows = tuple(
+        Row(name, _words(design, name), first_row + index * PITCH) for index, name in enumerate(order)
+    )
     chips_y = first_row + len(order) * PITCH - (PITCH - BOX_HEIGHT) + 22
     chip_rows = in_rows(system_components(design), chip_width, CARD_WIDTH - 12, CHIP_GAP)
     card_height = chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + 10 - (top + ZONE_HEAD)
     zone_boxes, cards = _place_hosts(design, top, card_height)
-    drawn = max(zone.right for zone in zone_boxes.values())
-    width = max(drawn + MARGIN, MIN_WIDTH)
-    door = Box((MARGIN + LABELS_WIDTH + drawn) / 2 - 112, TITLE_HEIGHT, 224, 50)
+    right_edge = max(zone.right for zone in zone_boxes.values())
+    width = max(right_edge + MARGIN, MIN_WIDTH)
+    door = Box((MARGIN + LABELS_WIDTH + right_edge) / 2 - 112, TITLE_HEIGHT, 224, 50)
     return PictureLayout(
         width=width,
         height=top + ZONE_HEAD + card_height + ZONE_PAD + LEGEND_HEIGHT,
-        rows=lines,
+        rows=placed_rows,
         zones=zone_boxes,
         cards=cards,
-        boxes=_boxes(design, lines, cards),
+        boxes=_boxes(design, placed_rows, cards),
         chips=_chips(design, chip_rows, cards, chips_y),
         door=door,
     )
 
 
 def _words(design: Design, component: str) -> tuple[str, ...]:
-    """Return the words left of a row: the layer, or what is offered there."""
+    """Return a row's label: the component's layer, or else the kinds that it offers."""
     layer = layer_of(design, component)
     return (layer,) if layer else tuple(offered(design, component))
 
 
 def labels(layout: PictureLayout) -> tuple[Label, ...]:
-    """Return the labels of the rows, neighbours of one layer under one label."""
-    groups = [(words, list(own)) for words, own in groupby(layout.rows, key=lambda row: row.words)]
-    return tuple(Label(words, own[0].y, own[-1].y + BOX_HEIGHT) for words, own in groups if words)
+    """Return the row labels; adjacent rows of one layer share a label."""
+    groups = [(label, list(run)) for label, run in groupby(layout.rows, key=lambda row: row.words)]
+    return tuple(Label(label, run[0].y, run[-1].y + BOX_HEIGHT) for label, run in groups if label)
 
 
 def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[str, Box], dict[str, Box]]:
@@ -138,29 +143,29 @@ def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[s
     return zone_boxes, cards
 
 
-def _boxes(design: Design, lines: Sequence[Row], cards: Mapping[str, Box]) -> dict[Member, Box]:
+def _boxes(design: Design, placed_rows: Sequence[Row], cards: Mapping[str, Box]) -> dict[Member, Box]:
     return {
         member: Box(cards[member.host].x + GUTTER, row.y, BOX_WIDTH, BOX_HEIGHT)
-        for row in lines
+        for row in placed_rows
         for member in design.of(row.component)
     }
 
 
 def chip_width(name: str) -> float:
-    """Return the width of a chip with a name."""
+    """Return the width of the chip that displays ``name``."""
     return 25 + 6 * len(name)
 
 
 def _chips(
     design: Design, chip_rows: Sequence[Sequence[str]], cards: Mapping[str, Box], top: float
 ) -> dict[Member, Box]:
-    found: dict[Member, Box] = {}
+    chips: dict[Member, Box] = {}
     for index, names in enumerate(chip_rows):
         row_width = sum(chip_width(name) + CHIP_GAP for name in names) - CHIP_GAP
         for position, name in enumerate(names):
-            before = sum(chip_width(each) + CHIP_GAP for each in names[:position])
+            offset = sum(chip_width(previous) + CHIP_GAP for previous in names[:position])
             for member in design.of(name):
-                x = cards[member.host].middle - row_width / 2 + before
+                x = cards[member.host].middle - row_width / 2 + offset
                 y = top + index * (CHIP_HEIGHT + CHIP_GAP)
-                found[member] = Box(x, y, chip_width(name), CHIP_HEIGHT)
-    return found
+                chips[member] = Box(x, y, chip_width(name), CHIP_HEIGHT)
+    return chips

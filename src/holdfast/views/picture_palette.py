@@ -1,4 +1,4 @@
-"""Colours and type of the picture, for light and dark pages. States keep their colour wherever they appear."""
+"""The picture's colours and fonts, in a light and a dark theme. A state has the same colour everywhere."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from holdfast.model.probes import State
 
 @dataclass(frozen=True, slots=True)
 class Shade:
-    """Colours of one theme: page and surfaces, text, the hue of each row, and sign and ground of each state."""
+    """The colours of a theme. ``hues`` are for the rows; ``states`` has each state's symbol and background colour."""
 
     page: str
     zone: str
@@ -69,7 +69,7 @@ DARK = Shade(
 )
 HUES = len(LIGHT.hues)
 
-# Signs of 10 px around their own middle: a state can be told by its form alone.
+# Symbols 10 px wide, centred on the origin. Each state is recognizable by its shape alone.
 SIGNS: Mapping[State, str] = {
     State.OK: "M-4.5 0a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0z",
     State.STARTING: "M-5 0a5 5 0 1 0 10 0a5 5 0 1 0-10 0zM0-3.5a3.5 3.5 0 0 0 0 7z",
@@ -107,40 +107,42 @@ _FORMS = """
 
 
 def css() -> str:
-    """Return the style sheet: forms, the light colours, and the dark ones for dark pages."""
+    """Return the style sheet: fonts and strokes, the light theme, and the dark theme for dark pages."""
     return f"{_FORMS}{_colours(LIGHT)}\n@media (prefers-color-scheme:dark){{{_colours(DARK)}}}\n"
 
 
-def _colours(shade: Shade) -> str:
+def _colours(theme: Shade) -> str:
     rules = {
-        ".page": f"fill:{shade.page}",
-        ".zone": f"fill:{shade.zone};stroke:{shade.zone_edge}",
-        ".card": f"fill:{shade.card};stroke:{shade.card_edge}",
-        ".box,.chip": f"fill:{shade.box};stroke:{shade.box_edge}",
-        ".title,.host,.name": f"fill:{shade.text}",
-        ".sub,.small,.address,.detail,.chip-name,.zone-name,.label": f"fill:{shade.muted}",
-        ".door,.badge": f"fill:{shade.accent}",
-        ".door-name,.door-note,.badge-name,.pill-name": f"fill:{shade.on_colour}",
-        ".way": f"stroke:{shade.accent}",
-        ".arrow": f"fill:{shade.accent}",
-        ".peer": f"stroke:{shade.muted}",
-        ".bracket": f"stroke:{shade.zone_edge}",
-        ".alarm": f"fill:{shade.states[State.DOWN][0]}",
+        ".page": f"fill:{theme.page}",
+        ".zone": f"fill:{theme.zone};stroke:{theme.zone_edge}",
+        ".card": f"fill:{theme.card};stroke:{theme.card_edge}",
+        ".box,.chip": f"fill:{theme.box};stroke:{theme.box_edge}",
+        ".title,.host,.name": f"fill:{theme.text}",
+        ".sub,.small,.address,.detail,.chip-name,.zone-name,.label": f"fill:{theme.muted}",
+        ".door,.badge": f"fill:{theme.accent}",
+        ".door-name,.door-note,.badge-name,.pill-name": f"fill:{theme.on_colour}",
+        ".way": f"stroke:{theme.accent}",
+        ".arrow": f"fill:{theme.accent}",
+        ".peer": f"stroke:{theme.muted}",
+        ".bracket": f"stroke:{theme.zone_edge}",
+        ".alarm": f"fill:{theme.states[State.DOWN][0]}",
     }
-    lines = [_rule(names, colours) for names, colours in rules.items()]
-    lines += [_hue(index, colour) for index, colour in enumerate(shade.hues)]
-    lines += [_state(state, sign, ground) for state, (sign, ground) in shade.states.items()]
-    return "\n".join([*lines, _rule(".card.holder", f"stroke:{shade.accent}")])
+    lines = [_rule(selectors, colours) for selectors, colours in rules.items()]
+    lines += [_hue(index, colour) for index, colour in enumerate(theme.hues)]
+    lines += [_state(state, sign_colour, background) for state, (sign_colour, background) in theme.states.items()]
+    return "\n".join([*lines, _rule(".card.holder", f"stroke:{theme.accent}")])
 
 
-def _rule(names: str, colours: str) -> str:
-    return ",".join(f".holdfast {name}" for name in names.split(",")) + f"{{{colours}}}"
+def _rule(selectors: str, colours: str) -> str:
+    return ",".join(f".holdfast {name}" for name in selectors.split(",")) + f"{{{colours}}}"
 
 
 def _hue(index: int, colour: str) -> str:
     return _rule(f".tie.h{index}", f"stroke:{colour}") + _rule(f".stripe.h{index},.port.h{index}", f"fill:{colour}")
 
 
-def _state(state: State, sign: str, ground: str) -> str:
-    ill = "" if state is State.OK else _rule(f".box.{state},.chip.{state}", f"fill:{ground};stroke:{sign}")
-    return _rule(f".sign.{state},.pill.{state}", f"fill:{sign}") + ill
+def _state(state: State, sign_colour: str, background: str) -> str:
+    highlight = (
+        "" if state is State.OK else _rule(f".box.{state},.chip.{state}", f"fill:{background};stroke:{sign_colour}")
+    )
+    return _rule(f".sign.{state},.pill.{state}", f"fill:{sign_colour}") + highlight

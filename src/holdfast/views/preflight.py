@@ -1,4 +1,4 @@
-"""A preflight for a terminal."""
+"""Render the result of a preflight for the terminal."""
 
 from collections.abc import Iterator
 
@@ -11,26 +11,28 @@ from holdfast.views.symbols import SEVERITIES, STATES
 from holdfast.views.text import clean, counted, joined, listed
 
 
-def preflight_lines(found: Preflight) -> RenderableType:
-    """Return each obstacle with what to do, and the result in one line."""
-    lines = [line for each in found.obstacles for line in _obstacle(each)]
-    look = SEVERITIES["error" if found.refuses else "warning"] if found.obstacles else STATES[State.OK]
-    return Page((*lines, *([BLANK] if lines else []), say((look.symbol, look.style), f" {summary(found)}", hang=2)))
+def preflight_lines(preflight: Preflight) -> RenderableType:
+    """Render each obstacle with its remedy, followed by a one-line summary."""
+    lines = [line for obstacle in preflight.obstacles for line in _obstacle(obstacle)]
+    look = SEVERITIES["error" if preflight.refuses else "warning"] if preflight.obstacles else STATES[State.OK]
+    return Page(
+        (*lines, *([BLANK] if lines else []), say((look.symbol, look.style), f" {summary(preflight)}", hang=2))
+    )
 
 
-def summary(found: Preflight) -> str:
-    """Return what came out, and for which hosts."""
-    refusals = sum(each.refuses for each in found.obstacles)
-    counts = ((refusals, "refusal"), (len(found.obstacles) - refusals, "warning"))
+def summary(preflight: Preflight) -> str:
+    """Return a one-line summary: the hosts examined and the number of refusals and warnings."""
+    refusals = sum(obstacle.refuses for obstacle in preflight.obstacles)
+    counts = ((refusals, "refusal"), (len(preflight.obstacles) - refusals, "warning"))
     result = joined([counted(number, noun) for number, noun in counts if number]) or "nothing is in the way"
-    if not found.examined and not found.obstacles:
+    if not preflight.examined and not preflight.obstacles:
         return "preflight: every host is set up already; holdfast status shows how they are"
-    rest = f" ({listed(found.set_up)}: set up already)" if found.set_up else ""
-    return f"preflight{f' of {listed(found.examined)}' if found.examined else ''}: {result}{rest}"
+    rest = f" ({listed(preflight.set_up)}: set up already)" if preflight.set_up else ""
+    return f"preflight{f' of {listed(preflight.examined)}' if preflight.examined else ''}: {result}{rest}"
 
 
 def _obstacle(obstacle: Obstacle) -> Iterator[Line]:
-    look, word = (SEVERITIES["error"], "refused") if obstacle.refuses else (SEVERITIES["warning"], "warning")
-    where = (listed(obstacle.hosts), "bold")
-    yield say((f"{look.symbol} {word} ", look.style), where, f": {clean(obstacle.what)}", hang=2)
+    look, label = (SEVERITIES["error"], "refused") if obstacle.refuses else (SEVERITIES["warning"], "warning")
+    hosts = (listed(obstacle.hosts), "bold")
+    yield say((f"{look.symbol} {label} ", look.style), hosts, f": {clean(obstacle.what)}", hang=2)
     yield say((f"→ {clean(obstacle.remedy)}", "cyan"), indent=2, hang=2)

@@ -1,6 +1,6 @@
 """The runbook: the pages that are needed in an outage, for the terminal and as one web page.
 
-They ship with Holdfast, so they fit its version and need no internet.
+The pages ship with Holdfast, so they match its version and need no internet access.
 """
 
 import re
@@ -17,7 +17,7 @@ _TABLE = re.compile(r"(?:^\|.*\n)+", re.MULTILINE)
 
 
 def anchor(heading: str) -> str:
-    """Return the name by which links lead to a heading."""
+    """Return the link anchor of a heading."""
     return "-".join(re.findall(r"\w+", heading.lower()))
 
 
@@ -25,12 +25,12 @@ def anchor(heading: str) -> str:
 def sections() -> dict[str, str]:
     """Return the Markdown of every section, by its anchor."""
     text = "\n".join((DOCS / page).read_text(encoding="utf-8") for page in PAGES)
-    found = re.split(r"\n(?=##? )", re.sub(r"<!--.*-->\n\n", "", text))
-    return {anchor(each.partition("\n")[0]): each for each in found}
+    chunks = re.split(r"\n(?=##? )", re.sub(r"<!--.*-->\n\n", "", text))
+    return {anchor(section.partition("\n")[0]): section for section in chunks}
 
 
 def runbook_page() -> str:
-    """Return the whole runbook as HTML that fetches nothing."""
+    """Return the whole runbook as self-contained HTML."""
     body = (
         f'<section id="{name}">\n{rendered([_relinked(text, "[{}](#{})".format)])}</section>\n'
         for name, text in sections().items()
@@ -39,7 +39,7 @@ def runbook_page() -> str:
 
 
 def section_text(name: str) -> str:
-    """Return a section for the terminal, where a link is the command that prints its target."""
+    """Format a section for the terminal. Each link becomes the command that prints its target."""
     text = _relinked(sections()[name], "{} [holdfast runbook {}]".format)
     return _TABLE.sub(lambda table: "".join(_rows(table[0])), text).replace("**", "").lstrip("# ")
 
@@ -52,12 +52,12 @@ def _rows(table: str) -> Iterator[str]:
 
 
 def _relinked(text: str, link: Callable[[str, str], str]) -> str:
-    """Rewrite links within the runbook with ``link(words, anchor)``. Other pages are only named."""
+    """Rewrite links within the runbook with ``link(label, anchor)``. Links to other pages become plain text."""
 
-    def one(found: re.Match[str]) -> str:
-        words, page = found["words"], found["page"]
-        if any(each.endswith(page) for each in PAGES):
-            return link(words, found["anchor"] or Path(page).stem)
-        return f"{words} (docs/{page})"
+    def rewrite(match: re.Match[str]) -> str:
+        label, page = match["words"], match["page"]
+        if any(runbook_path.endswith(page) for runbook_path in PAGES):
+            return link(label, match["anchor"] or Path(page).stem)
+        return f"{label} (docs/{page})"
 
-    return _LINK.sub(one, text)
+    return _LINK.sub(rewrite, text)

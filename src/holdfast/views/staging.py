@@ -1,4 +1,4 @@
-"""What has changed on a staging copy, for people."""
+"""Format the changes made on a staging copy."""
 
 import re
 from collections import Counter
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from holdfast.model.grouping import grouped
 from holdfast.moving.promotion import Change
 
-# A plugin, a theme or a folder of WordPress itself is one line. Every other file is named: it may not belong there.
+# A plugin, theme or WordPress core folder gets one line. Other files are listed singly: they may not belong there.
 _GROUP = re.compile(
     r"(.*/)?(wp-content/(plugins|themes)/[^/]+|wp-content/languages|wp-admin|wp-includes|vendor/[^/]+)/"
 )
@@ -15,17 +15,17 @@ _GROUP = re.compile(
 
 def change_lines(changes: Sequence[Change]) -> list[str]:
     """Return a line for each plugin or file that can be promoted, then one for each that is left out."""
-    taken = grouped((_group(each.name), each.kind) for each in changes if not each.left_out)
-    lines = [f"{name}  {_counted(kinds) if name.endswith('/') else kinds[0]}" for name, kinds in taken.items()]
-    left = grouped(((_group(each.name), each.left_out), each.name) for each in changes if each.left_out)
-    for (_, why), (first, *others) in left.items():
-        lines.append(f"left out: {first!a}{f' and {len(others)} more' if others else ''}: {why}")
+    promotable = grouped((_group(change.name), change.kind) for change in changes if not change.left_out)
+    lines = [f"{name}  {_counted(kinds) if name.endswith('/') else kinds[0]}" for name, kinds in promotable.items()]
+    left_out = grouped(((_group(change.name), change.left_out), change.name) for change in changes if change.left_out)
+    for (_, reason), (first, *others) in left_out.items():
+        lines.append(f"left out: {first!a}{f' and {len(others)} more' if others else ''}: {reason}")
     return lines
 
 
 def _group(name: str) -> str:
-    found = _GROUP.match(name)
-    return found[0] if found else name
+    match = _GROUP.match(name)
+    return match[0] if match else name
 
 
 def _counted(kinds: Sequence[str]) -> str:

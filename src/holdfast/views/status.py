@@ -1,4 +1,4 @@
-"""The status of a cluster on one screen: the summary, what is wrong now, and then how everything is."""
+"""The status of a cluster on one screen: the headline, current problems, and the state of every member."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -21,7 +21,7 @@ _RUNBOOK = "→ troubleshooting, step by step: holdfast runbook"
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing that is not well: of a member, or of a whole host that does not answer."""
+    """A problem of one member, or of a whole host that does not answer."""
 
     subject: str
     state: State
@@ -31,7 +31,7 @@ class Problem:
 
 @dataclass(frozen=True)
 class StatusView:
-    """A status that takes the form which fits the width: a grid of hosts, or one line per component."""
+    """A status shown as a grid of hosts, or as one line per component if the terminal is too narrow."""
 
     status: Status
 
@@ -39,12 +39,12 @@ class StatusView:
         """Yield the lines, for rich."""
         grid = _grid(self.status)
         fits = max(line.text.cell_len for line in grid) <= options.max_width
-        whole = grid if fits else _roll(self.status)
-        yield Page((headline(self.status), *what_is_wrong(self.status), BLANK, *whole, *_warnings(self.status)))
+        overview = grid if fits else _roll(self.status)
+        yield Page((headline(self.status), *what_is_wrong(self.status), BLANK, *overview, *_warnings(self.status)))
 
 
 def what_is_wrong(status: Status) -> tuple[Line, ...]:
-    """Return what is not well now, with causes and remedies; nothing when all is."""
+    """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
     runbook = () if status.health == HEALTHY else (say((_RUNBOOK, "cyan"), indent=2, hang=2),)
     return (*_violations(status.violations), *_trouble(problems(status)), *runbook)
 
@@ -66,9 +66,13 @@ def headline(status: Status) -> Line:
 
 def _tally(status: Status) -> str:
     readings = sorted(
-        (each for _, each in status.members), key=lambda each: (not each.available, by_urgency(each.state))
+        (reading for _, reading in status.members),
+        key=lambda reading: (not reading.available, by_urgency(reading.state)),
     )
-    return ", ".join(f"{count} {word}" for word, count in Counter(each.word for each in readings).items()) or "none"
+    return (
+        ", ".join(f"{count} {word}" for word, count in Counter(reading.word for reading in readings).items())
+        or "none"
+    )
 
 
 def _hosts(status: Status) -> tuple[str, ...]:
@@ -85,9 +89,9 @@ def _cell(reading: Reading | None) -> Text:
     if not reading.available:
         return Text(NOT_AVAILABLE, "dim")
     look = STATES[reading.state]
-    words = reading.role or ("" if reading.state is State.OK else reading.state.value)
+    label = reading.role or ("" if reading.state is State.OK else reading.state.value)
     style = "bold" if reading.role in LEADING_ROLES else "" if reading.role else look.style
-    return Text.assemble((look.symbol, look.style), f" {words}" if not style else (f" {words}", style))
+    return Text.assemble((look.symbol, look.style), f" {label}" if not style else (f" {label}", style))
 
 
 def _grid(status: Status) -> tuple[Line, ...]:
@@ -103,9 +107,9 @@ def _grid(status: Status) -> tuple[Line, ...]:
 def _roll(status: Status) -> tuple[Line, ...]:
     rows = []
     for name in _components(status):
-        own = [(member, reading) for member, reading in status.members if member.component == name]
-        states = [reading.state for _, reading in own if reading.available]
-        rows.append([Text(name), _counts(states), _roles(own) if states else Text(NOT_AVAILABLE, "dim")])
+        members = [(member, reading) for member, reading in status.members if member.component == name]
+        states = [reading.state for _, reading in members if reading.available]
+        rows.append([Text(name), _counts(states), _roles(members) if states else Text(NOT_AVAILABLE, "dim")])
     return columns(rows, indent=2)
 
 
@@ -131,14 +135,21 @@ def _role(role: str, hosts: list[str]) -> Text:
 
 
 def problems(status: Status) -> tuple[Problem, ...]:
-    """Return what is not well, the most urgent first; members of a silent host are told as one."""
+    """Return the problems, most urgent first. The members of an unreachable host are reported as one problem."""
     by_host = grouped((member.host, (member, reading)) for member, reading in status.members)
-    found = [each for host, readings in sorted(by_host.items()) for each in _problems_on(host, dict(readings))]
-    if silent := [each.subject.removeprefix(_HOST) for each in found if each.subject.startswith(_HOST)]:
-        # What has no known cause probably follows from that, and ends with the failover.
-        apply = " --without ".join((APPLY, *silent))
-        found = [replace(each, remedy=each.remedy.replace(APPLY, apply) or _WATCH) for each in found]
-    return tuple(sorted(found, key=lambda each: by_urgency(each.state), reverse=True))
+    all_problems = [
+        problem for host, readings in sorted(by_host.items()) for problem in _problems_on(host, dict(readings))
+    ]
+    if silent := [
+        problem.subject.removeprefix(_HOST) for problem in all_problems if problem.subject.startswith(_HOST)
+    ]:
+        # A problem without a known remedy is probably caused by the lost host, and ends with the failover.
+        apply_command = " --without ".join((APPLY, *silent))
+        all_problems = [
+            replace(problem, remedy=problem.remedy.replace(APPLY, apply_command) or _WATCH)
+            for problem in all_problems
+        ]
+    return tuple(sorted(all_problems, key=lambda problem: by_urgency(problem.state), reverse=True))
 
 
 def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem, ...]:
@@ -167,28 +178,28 @@ def _remedy(reading: Reading) -> str:
 
 
 def _warnings(status: Status) -> Iterable[Line]:
-    warnings = grouped((clean(each.warning), member.name) for member, each in status.members if each.warning)
+    warnings = grouped((clean(reading.warning), member.name) for member, reading in status.members if reading.warning)
     if warnings:
         yield BLANK
     for warning, names in warnings.items():
         yield say(("! ", "yellow"), (listed(names, limit=4), "bold"), f": {warning}", indent=2, hang=2)
 
 
-def _trouble(found: tuple[Problem, ...]) -> Iterable[Line]:
-    if not found:
+def _trouble(all_problems: tuple[Problem, ...]) -> Iterable[Line]:
+    if not all_problems:
         return
     yield BLANK
-    yield say((counted(len(found), "problem"), "bold"))
-    yield from columns((_problem(each) for each in found), indent=2)
-    for remedy in unique(each.remedy for each in found if each.remedy):
-        whom = listed([each.subject for each in found if each.remedy == remedy], limit=4)
-        yield say((f"→ {whom}: {remedy}", "cyan"), indent=2, hang=2)
+    yield say((counted(len(all_problems), "problem"), "bold"))
+    yield from columns((_problem(problem) for problem in all_problems), indent=2)
+    for remedy in unique(problem.remedy for problem in all_problems if problem.remedy):
+        subjects = listed([problem.subject for problem in all_problems if problem.remedy == remedy], limit=4)
+        yield say((f"→ {subjects}: {remedy}", "cyan"), indent=2, hang=2)
 
 
-def _problem(each: Problem) -> tuple[Text, ...]:
-    look = STATES[each.state]
-    subject = Text.assemble((look.symbol, look.style), " ", (each.subject, "bold"))
-    return subject, Text(each.state.value, look.style), Text(each.reason or "no reason given")
+def _problem(problem: Problem) -> tuple[Text, ...]:
+    look = STATES[problem.state]
+    subject = Text.assemble((look.symbol, look.style), " ", (problem.subject, "bold"))
+    return subject, Text(problem.state.value, look.style), Text(problem.reason or "no reason given")
 
 
 def _violations(sentences: tuple[str, ...]) -> Iterable[Line]:

@@ -1,4 +1,4 @@
-"""A design as a picture: self-contained SVG, light and dark, coloured by a status when there is one."""
+"""A design as a self-contained SVG picture, for light and dark themes, optionally coloured by a status."""
 
 from collections.abc import Iterable, Mapping
 
@@ -43,9 +43,10 @@ def topology_svg(design: Design, status: Status | None = None) -> str:
 
 
 def topology_template(design: Design) -> str:
-    """Return the picture without its heading, for a page that knows the status itself.
+    """Return the picture without its heading, for a web page that fills in the status.
 
-    Members and hosts have their names as data, and each sign is in the legend. Releases do not change it.
+    Members and hosts carry their names in data attributes, and the legend has every state symbol. The picture does
+    not depend on the release.
     """
     layout = lay_out(design)
     pending = dict.fromkeys(design.members, Reading(State.STARTING))
@@ -55,7 +56,7 @@ def topology_template(design: Design) -> str:
 def _body(
     design: Design, layout: PictureLayout, status: Status | None, readings: Mapping[Member, Reading]
 ) -> Iterable[str]:
-    """Yield all that is below the heading."""
+    """Yield all elements below the heading."""
     holder = status.vip_holder if status else ""
     yield from (_zone(name, box) for name, box in layout.zones.items())
     yield from map(_label, labels(layout))
@@ -64,8 +65,8 @@ def _body(
         yield _card(design, host, box, _ill(host, readings), host == holder)
     yield from _peers(design, layout)
     yield from _ties(design, layout, readings)
-    yield from (_member(design, layout, each, readings.get(each)) for each in layout.boxes)
-    yield from (_chip(each, box, readings.get(each)) for each, box in layout.chips.items())
+    yield from (_member(design, layout, member, readings.get(member)) for member in layout.boxes)
+    yield from (_chip(member, box, readings.get(member)) for member, box in layout.chips.items())
     yield from _legend(layout, bool(readings))
 
 
@@ -113,26 +114,30 @@ def _zone(name: str, box: Box) -> str:
 
 
 def _label(label: Label) -> str:
-    first = (label.top + label.bottom) / 2 + 4 - 7.5 * (len(label.words) - 1)
-    lines = [text(MARGIN, first + 15 * place, short(word, 12), "label") for place, word in enumerate(label.words)]
+    first_y = (label.top + label.bottom) / 2 + 4 - 7.5 * (len(label.words) - 1)
+    lines = [text(MARGIN, first_y + 15 * index, short(word, 12), "label") for index, word in enumerate(label.words)]
     x = MARGIN + LABELS_WIDTH - 12
     return "".join(lines) + path(f"M{x:g} {label.top:g}V{label.bottom:g}", "bracket")
 
 
 def _door(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
-    doors = entrances(design)
-    if not doors:
+    public_members = entrances(design)
+    if not public_members:
         return
     holder = status.vip_holder if status else ""
-    for host in sorted(unique(each.host for each in doors), key=lambda each: each == holder):
+    for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
         yield _way(layout.door, layout.cards[host], host, host == holder)
-    kinds = {kind: numbers for each in doors for kind, numbers in offered(design, each.component).items()}
-    reach = "; ".join(f"{kind}: port {listed([str(port) for port in numbers])}" for kind, numbers in kinds.items())
+    kinds = {
+        kind: numbers for member in public_members for kind, numbers in offered(design, member.component).items()
+    }
+    port_summary = "; ".join(
+        f"{kind}: port {listed([str(port) for port in numbers])}" for kind, numbers in kinds.items()
+    )
     yield group(
         rect(layout.door, "door", 25),
         text(layout.door.middle, layout.door.y + 22, design.spec.entry.vip or "clients", "door-name", "middle"),
         text(layout.door.middle, layout.door.y + 39, _door_note(design, status), "door-note detail", "middle"),
-        title=f"everybody may reach {reach}",
+        title=f"everybody may reach {port_summary}",
     )
 
 
@@ -142,28 +147,28 @@ def _door_note(design: Design, status: Status | None) -> str:
     return f"floating address, on {short(status.vip_holder, 14) or 'no host'}" if status else "floating address"
 
 
-def _way(door: Box, card: Box, host: str, held: bool) -> str:
-    x1, y1, x2, y2 = door.middle, door.bottom, card.middle, card.y
+def _way(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
+    x1, y1, x2, y2 = entry_box.middle, entry_box.bottom, host_box.middle, host_box.y
     bend = (y2 - y1) / 2
     line = f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend - 8:g} {x2:g} {y2 - 8:g}"
     head = f"M{x2 - 5:g} {y2 - 9:g}h10l-5 8z"
-    return path(line, "way held" if held else "way", f"clients reach {host}") + path(head, "arrow")
+    return path(line, "way held" if holds_vip else "way", f"clients reach {host}") + path(head, "arrow")
 
 
 def _ill(host: str, readings: Mapping[Member, Reading]) -> State | None:
-    """Return the state of a host none of whose members answers."""
-    own = [reading.state for member, reading in readings.items() if member.host == host]
-    return own[0] if own and all(state in _SILENT for state in own) else None
+    """Return the state of a host if all its members are down or unknown, otherwise None."""
+    states = [reading.state for member, reading in readings.items() if member.host == host]
+    return states[0] if states and all(state in _SILENT for state in states) else None
 
 
-def _card(design: Design, host: str, box: Box, ill: State | None, holds: bool) -> str:
+def _card(design: Design, host: str, box: Box, failed_state: State | None, holds_vip: bool) -> str:
     address, zone = design.spec.host(host).address, design.spec.host(host).zone
-    badge = _badge(box.right - 18, box.y + 15, "VIP") if holds else ""
+    badge = _badge(box.right - 18, box.y + 15, "VIP") if holds_vip else ""
     return group(
-        rect(box, "card holder" if holds else "card", 12),
-        text(box.x + 18, box.y + 27, short(host, 12 if holds or ill else 17), "host"),
+        rect(box, "card holder" if holds_vip else "card", 12),
+        text(box.x + 18, box.y + 27, short(host, 12 if holds_vip or failed_state else 17), "host"),
         text(box.x + 18, box.y + 45, address, "address"),
-        _badge(box.right - 18, box.y + 15, ill.value, f"pill {ill}") if ill else badge,
+        _badge(box.right - 18, box.y + 15, failed_state.value, f"pill {failed_state}") if failed_state else badge,
         title=f"{host}, {address}, zone {zone}",
         data_host=xml(host),
     )
@@ -184,16 +189,18 @@ def _peers(design: Design, layout: PictureLayout) -> Iterable[str]:
 
 
 def _ties(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
-    found = drawable(layout, links(design))
-    where = ports(layout, found)
+    drawn_links = drawable(layout, links(design))
+    box_ports = ports(layout, drawn_links)
     silent = {member for member, reading in readings.items() if reading.state in _SILENT}
-    pairs = grouped(((link.client, link.server), link) for link in found)
-    for (client, server), own in pairs.items():
+    pairs = grouped(((link.client, link.server), link) for link in drawn_links)
+    for (client, server), pair_links in pairs.items():
         classes = ["tie", _hue(layout, server.component)]
         classes += ["here"] if client.host == server.host else []
         classes += ["off"] if silent & {client, server} else []
-        yield path(curve(where, own[0]), " ".join(classes), "; ".join(link.sentence for link in own))
-    for x, y, component in dict.fromkeys((*where.reach(link), link.server.component) for link in found):
+        yield path(
+            curve(box_ports, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
+        )
+    for x, y, component in dict.fromkeys((*box_ports.reach(link), link.server.component) for link in drawn_links):
         yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue(layout, component)}")
 
 
@@ -218,24 +225,24 @@ def _member(design: Design, layout: PictureLayout, member: Member, reading: Read
 
 
 def _detail(design: Design, member: Member, box: Box, reading: Reading | None) -> str:
-    """Return the second line of a box: a leading role, another role, what is wrong, or its ports."""
+    """Return the second line of a member's box: its role, else its state if not OK, else its ports."""
     role = reading.role if reading else ""
     if role in design.components[member.component].leading.roles:
         return _badge(box.x + 32 + 6.6 * len(role), box.y + 25, role)
-    words = role or (reading.state.value if reading and reading.state is not State.OK else _offers(design, member))
-    return text(box.x + 18, box.y + 36, short(words, 20), "detail") if words else ""
+    label = role or (reading.state.value if reading and reading.state is not State.OK else _offers(design, member))
+    return text(box.x + 18, box.y + 36, short(label, 20), "detail") if label else ""
 
 
 def _offers(design: Design, member: Member) -> str:
-    found = offered(design, member.component)
-    return ", ".join(f":{port}" for port in sorted({port for numbers in found.values() for port in numbers}))
+    ports_by_kind = offered(design, member.component)
+    return ", ".join(f":{port}" for port in sorted({port for numbers in ports_by_kind.values() for port in numbers}))
 
 
 def _member_words(member: Member, reading: Reading | None) -> str:
     if reading is None:
         return member.name
-    words = [member.name, reading.word, *([reading.role] if reading.role else [])]
-    return ", ".join(words) + (f": {reading.reason}" if reading.reason else "")
+    parts = [member.name, reading.word, *([reading.role] if reading.role else [])]
+    return ", ".join(parts) + (f": {reading.reason}" if reading.reason else "")
 
 
 def _sign(x: float, y: float, reading: Reading | None) -> str:
@@ -261,9 +268,9 @@ def _chip(member: Member, box: Box, reading: Reading | None) -> str:
 def _legend(layout: PictureLayout, coloured: bool) -> Iterable[str]:
     y = layout.height - LEGEND_HEIGHT / 2 + 4
     x = float(MARGIN)
-    for words, sample in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
-        yield path(f"M{x:g} {y - 4:g}h26", sample) + text(x + 33, y, words, "small")
-        x += 54 + 6.6 * len(words)
+    for label, sample in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):
+        yield path(f"M{x:g} {y - 4:g}h26", sample) + text(x + 33, y, label, "small")
+        x += 54 + 6.6 * len(label)
     for state in State if coloured else ():
         yield _sign_of(x + 6, y - 4, state) + text(x + 17, y, state.value, "small")
         x += 38 + 6.6 * len(state.value)

@@ -1,4 +1,4 @@
-"""The symbol and colour of every state, the same on each page. A symbol alone is enough without colour."""
+"""The symbol and colour of every state, shared by all views. The symbols are distinct without colour."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from holdfast.model.probes import State
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """A symbol of one column and the terminal style it is printed in."""
+    """A symbol, one column wide, and its terminal style."""
 
     symbol: str
     style: str
@@ -39,12 +39,12 @@ EFFECTS: Mapping[Effect, str] = {
 }
 ACTIONS: Mapping[str, str] = {"+": "green", "~": "yellow", "-": "red"}
 
-# Roles that one member holds for all: the ones an operator looks for first.
+# Roles that only one member holds. An operator looks for these first.
 LEADING_ROLES = frozenset({"leader", "primary", "writer", "holder"})
 SEVERITIES: Mapping[str, Look] = {"error": Look("✖", "bold red"), "warning": Look("▲", "yellow")}
 REMARK = Look("·", "cyan")
 
 
 def by_urgency(state: State) -> int:
-    """Return how early a state is told: the most urgent has the highest number."""
+    """Return the sort key of a state: the most urgent has the highest number."""
     return (State.OK, State.STARTING, State.UNKNOWN, State.DEGRADED, State.DOWN).index(state)

@@ -1,4 +1,4 @@
-"""Findings, history and explanation as text."""
+"""Text tables of findings, past runs and settings."""
 
 import json
 from collections.abc import Iterable
@@ -16,12 +16,12 @@ from holdfast.views.text import clean, counted
 
 
 def findings_lines(findings: Iterable[Finding]) -> RenderableType:
-    """Return the weaknesses of a design, each with what it costs and the cheapest remedy."""
-    found = tuple(findings)
-    if not found:
+    """Return the weaknesses of a design, each with its consequence and the cheapest remedy."""
+    all_findings = tuple(findings)
+    if not all_findings:
         return Page((say(("● no weakness found in this design", "green")),))
-    lines = [line for each in found for line in _finding(each)]
-    return Page((*lines, BLANK, say((counted(len(found), "finding"), "bold"))))
+    lines = [line for finding in all_findings for line in _finding(finding)]
+    return Page((*lines, BLANK, say((counted(len(all_findings), "finding"), "bold"))))
 
 
 def _finding(finding: Finding) -> tuple[Line, ...]:
@@ -40,8 +40,8 @@ def history_lines(past: Iterable[RunSummary]) -> RenderableType:
 
 
 def _run(run: RunSummary) -> tuple[Text, ...]:
-    said = (Text(clean(each)) for each in (run.by, run.command or run.verb))
-    return Text(run.id, "dim"), Text(_moment(run.begun)), *said, Text(run.digest[:12], "dim"), _result(run.result)
+    cells = (Text(clean(value)) for value in (run.by, run.command or run.verb))
+    return Text(run.id, "dim"), Text(_moment(run.begun)), *cells, Text(run.digest[:12], "dim"), _result(run.result)
 
 
 def _moment(iso: str) -> str:
@@ -58,7 +58,7 @@ def _result(result: str) -> Text:
 
 
 def explain_lines(rows: Iterable[Setting]) -> RenderableType:
-    """Return every setting in force, each meaning told once; what the user gave stands out from the defaults."""
+    """Return all effective settings. Each description appears once, and values set by the user are highlighted."""
     explained: set[str] = set()
     lines = [titles("key", "origin", "value")]
     for row in rows:
@@ -76,9 +76,9 @@ def _setting(row: Setting, doc: str) -> tuple[Text, ...]:
 
 
 def value_words(value: object) -> str:
-    """Return a value of JSON in one line, as it could stand in the file."""
+    """Format a JSON value on one line, as it could appear in the cluster file."""
     if isinstance(value, str):
         return clean(value) or '""'
-    if isinstance(value, list) and all(isinstance(each, str) for each in value):
+    if isinstance(value, list) and all(isinstance(item, str) for item in value):
         return f"[{', '.join(map(value_words, value))}]"
     return json.dumps(value, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""Counting, listing and cleaning text before a person sees it. Pure."""
+"""Pure helpers that count, list and sanitize text for display."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
@@ -8,13 +8,13 @@ T = TypeVar("T")
 
 
 def clean(text: str) -> str:
-    """Return a text as one line without control characters: a server's words must not steer a terminal."""
-    printable = "".join(each if category(each)[0] != "C" else " " for each in text)
+    """Return text as one line without control characters, so that server output cannot control the terminal."""
+    printable = "".join(char if category(char)[0] != "C" else " " for char in text)
     return " ".join(printable.split())
 
 
 def capital(text: str) -> str:
-    """Return a text that begins with a capital, as a sentence does."""
+    """Capitalize the first letter and leave the rest unchanged."""
     return text[:1].upper() + text[1:]
 
 
@@ -29,33 +29,33 @@ def plural(noun: str) -> str:
 
 
 def listed(names: Sequence[str], limit: int = 6) -> str:
-    """Return names in a row, the tail counted when there are more than ``limit``."""
+    """Join names with commas. If there are more than ``limit``, the rest becomes ``and N more``."""
     if len(names) <= limit:
         return ", ".join(names)
     return f"{', '.join(names[: limit - 1])} and {len(names) - limit + 1} more"
 
 
-def joined(names: Sequence[str], word: str = "and") -> str:
-    """Return names as a sentence has them: ``a, b and c``."""
-    return f" {word} ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+def joined(names: Sequence[str], conjunction: str = "and") -> str:
+    """Join names as in a sentence: ``a, b and c``."""
+    return f" {conjunction} ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
-def unique(things: Iterable[T]) -> tuple[T, ...]:
-    """Return things in their order, each once."""
-    return tuple(dict.fromkeys(things))
+def unique(items: Iterable[T]) -> tuple[T, ...]:
+    """Remove duplicates, preserving the order."""
+    return tuple(dict.fromkeys(items))
 
 
-def in_rows(things: Iterable[T], width_of: Callable[[T], float], width: float, gap: float) -> list[list[T]]:
-    """Return things in rows no wider than ``width``, with gaps between them; one that is wider stands alone."""
+def in_rows(items: Iterable[T], width_of: Callable[[T], float], width: float, gap: float) -> list[list[T]]:
+    """Wrap items into rows no wider than ``width``, ``gap`` apart. An item that is too wide gets its own row."""
     rows: list[list[T]] = []
-    for thing in things:
-        if not rows or sum(width_of(each) + gap for each in rows[-1]) + width_of(thing) > width:
+    for item in items:
+        if not rows or sum(width_of(placed) + gap for placed in rows[-1]) + width_of(item) > width:
             rows.append([])
-        rows[-1].append(thing)
+        rows[-1].append(item)
     return rows
 
 
-def hosts_in_words(names: Iterable[str], every: Iterable[str]) -> str:
-    """Return hosts as a list; ``all hosts`` when they are all of more than three."""
-    found, whole = sorted(set(names)), sorted(set(every))
-    return "all hosts" if found == whole and len(found) > 3 else listed(found)
+def hosts_in_words(names: Iterable[str], all_names: Iterable[str]) -> str:
+    """Format a list of hosts; ``all hosts`` if it is complete and has more than three."""
+    hosts, all_hosts = sorted(set(names)), sorted(set(all_names))
+    return "all hosts" if hosts == all_hosts and len(hosts) > 3 else listed(hosts)

@@ -1,4 +1,4 @@
-"""A design as plain text: zones as boxes, hosts with their members, and who may connect to whom."""
+"""A design as plain text: zones as boxes, hosts with their members, and the allowed connections."""
 
 from collections.abc import Iterable, Sequence
 from math import isinf
@@ -15,7 +15,7 @@ _GAP = 2
 
 
 def topology_text(design: Design, width: int = WIDTH) -> str:
-    """Return the picture as lines of text no wider than ``width`` as far as names allow."""
+    """Return the picture as text, no wider than ``width`` unless long names prevent that."""
     order = rows(design)
     boxes = [_zone(design, zone, order) for zone in zones(design)]
     parts = [
@@ -38,10 +38,10 @@ def _title(design: Design) -> str:
 
 
 def spread_words(design: Design) -> str:
-    """Return how many hosts there are, and in how many zones if the file names any."""
+    """Format the number of hosts, and of zones if the cluster file names any."""
     hosts = counted(len(design.spec.hosts), "host")
-    named = any(host.zone != host.name for host in design.spec.hosts)
-    return f"{hosts} in {counted(len(zones(design)), 'zone')}" if named else hosts
+    has_named_zones = any(host.zone != host.name for host in design.spec.hosts)
+    return f"{hosts} in {counted(len(zones(design)), 'zone')}" if has_named_zones else hosts
 
 
 def promise_words(promises: Promises) -> str:
@@ -62,16 +62,19 @@ def hosts_in(design: Design, zone: str) -> tuple[Host, ...]:
 
 
 def _edge(design: Design) -> list[str]:
-    doors = entrances(design)
-    if not doors:
+    public_members = entrances(design)
+    if not public_members:
         return []
-    names, hosts = unique(each.component for each in doors), unique(each.host for each in doors)
-    way = f" ──▶ {design.spec.entry.vip} (floating)" if design.spec.entry.vip else ""
-    return [f"clients{way} ──▶ {', '.join(names)} on {listed(hosts)}"]
+    names, hosts = (
+        unique(member.component for member in public_members),
+        unique(member.host for member in public_members),
+    )
+    vip_hop = f" ──▶ {design.spec.entry.vip} (floating)" if design.spec.entry.vip else ""
+    return [f"clients{vip_hop} ──▶ {', '.join(names)} on {listed(hosts)}"]
 
 
 def _zone(design: Design, zone: str, order: tuple[str, ...]) -> list[str]:
-    """Return one box: the zone's name in its upper edge, its hosts below each other."""
+    """Return the box of a zone, with its name in the top border and its hosts stacked inside."""
     body: list[str] = []
     for host in hosts_in(design, zone):
         body += ([""] if body else []) + _host(design, host, order)
@@ -81,10 +84,10 @@ def _zone(design: Design, zone: str, order: tuple[str, ...]) -> list[str]:
 
 
 def _host(design: Design, host: Host, order: tuple[str, ...]) -> list[str]:
-    own = {member.component for member in design.on(host.name)}
-    above = [f"  {name}" for name in order if name in own]
-    system = [name for name in system_components(design) if name in own]
-    return [f"{host.name}  {host.address}", *above, *([f"  ({', '.join(system)})"] if system else [])]
+    components = {member.component for member in design.on(host.name)}
+    component_lines = [f"  {name}" for name in order if name in components]
+    system = [name for name in system_components(design) if name in components]
+    return [f"{host.name}  {host.address}", *component_lines, *([f"  ({', '.join(system)})"] if system else [])]
 
 
 def _joined(boxes: Sequence[list[str]]) -> list[str]:
@@ -103,23 +106,23 @@ def _table(lines: Sequence[Sequence[str]]) -> list[str]:
 
 def _flow_table(design: Design) -> list[str]:
     reasons = grouped((flow.reason, flow) for flow in design.flows)
-    return _table([_flow_line(design, reason, found) for reason, found in reasons.items()])
+    return _table([_flow_line(design, reason, flows) for reason, flows in reasons.items()])
 
 
 def _flow_line(design: Design, reason: str, flows: Iterable[Flow]) -> tuple[str, str, str]:
-    found, every = tuple(flows), [host.name for host in design.spec.hosts]
-    ports = ", ".join(map(str, sorted({flow.port for flow in found})))
-    sources = {flow.source for flow in found}
-    targets = hosts_in_words((flow.target for flow in found), every)
-    outside = ", ".join(found[0].networks) or "anywhere"
-    way = f"{outside if '' in sources else hosts_in_words(sources, every)} ──▶ {targets}"
-    return f"{found[0].protocol} {ports}", reason, way
+    all_flows, all_hosts = tuple(flows), [host.name for host in design.spec.hosts]
+    ports = ", ".join(map(str, sorted({flow.port for flow in all_flows})))
+    sources = {flow.source for flow in all_flows}
+    targets = hosts_in_words((flow.target for flow in all_flows), all_hosts)
+    outside = ", ".join(all_flows[0].networks) or "anywhere"
+    route = f"{outside if '' in sources else hosts_in_words(sources, all_hosts)} ──▶ {targets}"
+    return f"{all_flows[0].protocol} {ports}", reason, route
 
 
 def _local_table(design: Design) -> list[str]:
-    found = grouped((_local_words(link), link.client.host) for link in links(design) if link.here)
-    every = [host.name for host in design.spec.hosts]
-    return _table([(*words, hosts_in_words(hosts, every)) for words, hosts in found.items()])
+    hosts_by_link = grouped((_local_words(link), link.client.host) for link in links(design) if link.here)
+    all_hosts = [host.name for host in design.spec.hosts]
+    return _table([(*cells, hosts_in_words(hosts, all_hosts)) for cells, hosts in hosts_by_link.items()])
 
 
 def _local_words(link: Link) -> tuple[str, str]:

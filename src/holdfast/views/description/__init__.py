@@ -1,1 +1,1 @@
-"""The design document of a cluster, for whoever pays for it, checks it or inherits it."""
+"""The design document of a cluster, written for its owners, reviewers and future operators."""

@@ -1,4 +1,4 @@
-"""The document as Markdown: a summary to decide on, then the chapters for those who run the cluster."""
+"""Render the design document as Markdown: a summary for decision makers, then chapters for operators."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -26,9 +26,11 @@ from holdfast.views.text import capital, joined, listed, unique
 
 
 def description(subject: Subject, day: str, pictures: Pictures | None = None) -> str:
-    """Return the whole text; ``day`` is its date."""
-    overview, servers = (each.markdown for each in pictures) if pictures else ("", "")
-    chapters = {title: own for title, chapter in _chapters(subject, servers).items() if any(own := list(chapter))}
+    """Return the whole document as Markdown, dated ``day``."""
+    overview, servers = (picture.markdown for picture in pictures) if pictures else ("", "")
+    chapters = {
+        title: content for title, chapter in _chapters(subject, servers).items() if any(content := list(chapter))
+    }
     blocks = [
         f"# Design document: {plain(subject.spec.name)}",
         f"{day} · design {subject.design.name} · written by Holdfast {__version__} · [Contents](#contents)",
@@ -44,7 +46,7 @@ def description(subject: Subject, day: str, pictures: Pictures | None = None) ->
 
 
 def anchor(heading: str) -> str:
-    """Return the name by which a link finds a heading, as GitHub and GitLab derive it."""
+    """Return the link anchor of a heading, as GitHub and GitLab derive it."""
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
@@ -78,7 +80,7 @@ def _architecture(subject: Subject) -> Iterator[str]:
         "the cluster does not depend on an operator's computer."
     )
     if (apps := subject.spec.of_kind("app"))[1:]:
-        yield f"The cluster serves {len(apps)} applications: {joined([each.name for each in apps])}."
+        yield f"The cluster serves {len(apps)} applications: {joined([app.name for app in apps])}."
     yield from subject.notes(Topic.ARCHITECTURE)
     yield (
         "Holdfast does not set up RAID. On physical servers, mirror the disks (RAID 1 or 10): otherwise one failed "
@@ -89,7 +91,7 @@ def _architecture(subject: Subject) -> Iterator[str]:
         "pipeline for GitHub Actions or GitLab CI tries each change in a lab first."
     )
     if subject.spec.sites:
-        main, standby = (each.name for each in subject.spec.sites)
+        main, standby = (site.name for site in subject.spec.sites)
         yield (
             f"The standby site “{standby}” is a cluster of its own that follows “{main}”; writes do not wait for it. "
             "It takes over only on command, because it cannot tell a destroyed site from a broken line. The failure "
@@ -109,7 +111,7 @@ def _servers(design: Design) -> str:
         for host in design.spec.hosts
     ]
     if not any(location for _, _, location, _ in lines):
-        return table(("Server", "Address", "Serves"), ((name, address, own) for name, address, _, own in lines))
+        return table(("Server", "Address", "Serves"), ((name, address, layers) for name, address, _, layers in lines))
     return table(("Server", "Address", "Location", "Serves"), lines)
 
 
@@ -127,14 +129,15 @@ def _security(subject: Subject) -> Iterator[str]:
         yield "Traffic from the edge to the application is not encrypted, so the servers' network must be private."
     yield from map(plain, subject.notes(Topic.SECURITY))
     yield "Holdfast does not encrypt disks. If you need encryption at rest, set it up when you install the servers."
-    who = f" ({joined(list(spec.ssh.operators))})" if spec.ssh.operators else ""
+    names = f" ({joined(list(spec.ssh.operators))})" if spec.ssh.operators else ""
     yield (
-        f"Operators{plain(who)} log in over SSH as {plain(spec.ssh.user)}. All have full rights; there are no roles. "
+        f"Operators{plain(names)} log in over SSH as {plain(spec.ssh.user)}. "
+        "All have full rights; there are no roles. "
         "`holdfast history` shows who changed the cluster, but is not tamper-proof and does not show who read data."
     )
     if subject.databases:
-        whole = subject.design.spec
-        hosts = joined(sorted({*whole.hosts_of("database"), *whole.hosts_of("app")}), "or")
+        full_spec = subject.design.spec
+        hosts = joined(sorted({*full_spec.hosts_of("database"), *full_spec.hosts_of("app")}), "or")
         yield f"An intruder who becomes root on server {hosts} can read and change the database."
     yield (
         "Holdfast generates the cluster's passwords and keeps them out of the cluster file. The recovery key "
@@ -155,7 +158,7 @@ def _monitoring(subject: Subject) -> Iterator[str]:
 def _moves(subject: Subject) -> Iterator[str]:
     answers = subject.proposal.answers if subject.proposal else None
     apps = answers.apps if answers else ()
-    for database in dict.fromkeys(each.database for each in apps if each.database.instead):
+    for database in dict.fromkeys(app.database for app in apps if app.database.instead):
         yield f"Holdfast cannot import {database}. Converting it is a project of its own, and not part of this plan."
     outages = {name: move_outage_words(subject.main, name, move) for name, move in subject.moves.items()}
     if not outages:
@@ -170,20 +173,20 @@ def _moves(subject: Subject) -> Iterator[str]:
 
 
 def _risks(subject: Subject) -> Iterator[str]:
-    if found := unique(_weaknesses(subject)):
+    if weaknesses := unique(_weaknesses(subject)):
         yield "`holdfast check` names a remedy for each of these weaknesses:"
-        yield bullets(map(prose, found))
+        yield bullets(map(prose, weaknesses))
         yield "Other risks:"
     yield bullets(map(prose, _other_risks(subject)))
 
 
 def _weaknesses(subject: Subject) -> Iterator[str]:
-    for each in (*subject.findings, *site_weaknesses(subject.design.spec)):
-        # Every engine warns of a single server in its own words.
-        if subject.alone and each.where == subject.spec.hosts[0].name:
+    for finding in (*subject.findings, *site_weaknesses(subject.design.spec)):
+        # Each engine words its single-server warning differently; use one sentence for all.
+        if subject.alone and finding.where == subject.spec.hosts[0].name:
             yield "Everything runs on one server, which is a single point of failure."
         else:
-            yield f"{capital(each.what.rstrip('.'))}."
+            yield f"{capital(finding.what.rstrip('.'))}."
 
 
 def _other_risks(subject: Subject) -> Iterator[str]:
@@ -228,26 +231,26 @@ def _downtime(subject: Subject) -> Iterator[str]:
 
 
 def _parts(design: Design) -> str:
-    every = len(design.spec.hosts)
+    host_count = len(design.spec.hosts)
     lines = []
     for name in (*rows(design), *system_components(design)):
         hosts = [member.host for member in design.of(name)]
-        where = "all servers" if len(hosts) == every > 1 else listed(hosts)
-        lines.append((name, design.components[name].purpose, where))
+        runs_on = "all servers" if len(hosts) == host_count > 1 else listed(hosts)
+        lines.append((name, design.components[name].purpose, runs_on))
     return table(("Program", "Purpose", "Runs on"), lines)
 
 
 def _connections(design: Design) -> str:
-    found = grouped(
+    endpoints = grouped(
         ((flow.reason, flow.port, flow.protocol), (source, flow.target))
         for flow in design.flows
         for source in flow.networks or (flow.source,)
     )
     ports: dict[tuple[str, str, str], list[str]] = {}
-    for (reason, port, protocol), pairs in sorted(found.items()):
+    for (reason, port, protocol), pairs in sorted(endpoints.items()):
         sources = listed(sorted({source or "everybody" for source, _ in pairs}))
         targets = listed(sorted({target for _, target in pairs}))
-        shown = "VRRP" if protocol == "vrrp" else f"{port}/{protocol}"
-        ports.setdefault((reason, sources, targets), []).append(shown)
-    lines = ((reason, ", ".join(own), sources, targets) for (reason, sources, targets), own in ports.items())
+        label = "VRRP" if protocol == "vrrp" else f"{port}/{protocol}"
+        ports.setdefault((reason, sources, targets), []).append(label)
+    lines = ((reason, ", ".join(labels), sources, targets) for (reason, sources, targets), labels in ports.items())
     return table(("Purpose", "Port", "From", "To"), lines)

@@ -1,4 +1,4 @@
-"""The plan of a move from the old system: what to copy when, the outage, and the way back."""
+"""The plan for moving from the old system: the schedule for copying data, the outage, and the rollback."""
 
 from collections.abc import Iterator, Mapping
 
@@ -15,7 +15,7 @@ from holdfast.views.text import joined
 
 DATABASE, UPLOADS, WORKING_FILES = "the database", "the uploads", "the working files"
 NO_MORE = "Do not import again: that would erase the new data."
-# An outage that is longer does not fit into a night.
+# A longer outage does not fit into one night.
 NIGHT_S = 6 * 3600.0
 
 
@@ -50,21 +50,21 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
 
 
 def move_outage_words(design: Design, application: str, move: Move) -> str:
-    """Return how long the move closes the site; "" if nothing has to be copied."""
+    """Describe how long the move takes the site offline. Returns "" if nothing has to be copied."""
     parts = _parts(design, application, move).values()
     if not parts:
         return ""
-    if not all(each.import_s for each in parts):
+    if not all(part.import_s for part in parts):
         return "Moving in takes the service offline once; a rehearsal will show for how long."
-    basis = "based on the rehearsal" if all(each.rehearsal for each in parts) else "a rough estimate until rehearsed"
-    long = " A database specialist can shorten that." if _too_long(move.dump) else ""
-    if any(_too_long(each) for each in parts if each is not move.dump):
-        long += " Copying the files beforehand shortens that."
-    return f"Moving in takes the service offline once, for about {amount(outage_s(*parts))} ({basis}).{long}"
+    basis = "based on the rehearsal" if all(part.rehearsal for part in parts) else "a rough estimate until rehearsed"
+    advice = " A database specialist can shorten that." if _too_long(move.dump) else ""
+    if any(_too_long(part) for part in parts if part is not move.dump):
+        advice += " Copying the files beforehand shortens that."
+    return f"Moving in takes the service offline once, for about {amount(outage_s(*parts))} ({basis}).{advice}"
 
 
 def bucket_words(answers: Answers) -> str:
-    """Return how today's uploads get into object storage."""
+    """Describe how to copy the existing uploads to object storage."""
     if not answers.uploads_gb:
         return "There are no uploads to copy to object storage yet."
     copy = Transfer(answers.uploads_gb * 1e9)
@@ -74,14 +74,14 @@ def bucket_words(answers: Answers) -> str:
     )
 
 
-def _too_long(dump: Transfer) -> bool:
-    return outage_s(dump) > NIGHT_S
+def _too_long(transfer: Transfer) -> bool:
+    return outage_s(transfer) > NIGHT_S
 
 
 def _export(design: Design, application: str) -> str:
-    """Return the command that dumps an application's old database; "" if the cluster has none for it."""
+    """Return the command that dumps an application's old database, or "" if it has no database in the cluster."""
     servers = design.contexts[design.of(design.serving(application))[0]].bound(SqlTerms)
-    return next((each.offer.terms.dumps.export for each in servers if each.offer.terms.dumps), "")
+    return next((server.offer.terms.dumps.export for server in servers if server.offer.terms.dumps), "")
 
 
 def _folders(design: Design, application: str) -> tuple[str, ...]:
@@ -98,12 +98,12 @@ def _parts(design: Design, application: str, move: Move) -> dict[str, Transfer]:
 
 
 def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
-    for name, each in parts.items():
-        takes = f"Importing {name} ({size_words(each.size_bytes)}) takes about {amount(max(each.import_s, 1))}"
-        if tried := each.rehearsal:
-            yield f"{takes}. On {tried.day}, {size_words(tried.size_bytes)} took {amount(tried.took_s)}."
-        elif each.size_bytes:
-            yield f"{takes}, assuming {size_words(IMPORT_BYTES_PER_S)} a second, uncompressed."
+    for name, part in parts.items():
+        estimate = f"Importing {name} ({size_words(part.size_bytes)}) takes about {amount(max(part.import_s, 1))}"
+        if trial := part.rehearsal:
+            yield f"{estimate}. On {trial.day}, {size_words(trial.size_bytes)} took {amount(trial.took_s)}."
+        elif part.size_bytes:
+            yield f"{estimate}, assuming {size_words(IMPORT_BYTES_PER_S)} a second, uncompressed."
         else:
             yield f"Allow {amount(1e9 / IMPORT_BYTES_PER_S)} for each GB that this application has in {name}."
     yield f"Export and download are assumed to add {FETCH_SHARE:.0%}, and checks and DNS {amount(SWITCH_S)}."
@@ -123,10 +123,10 @@ def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
         )
 
 
-def _steps(design: Design, application: str, what: str) -> Iterator[str]:
+def _steps(design: Design, application: str, contents: str) -> Iterator[str]:
     export, folders = _export(design, application), _folders(design, application)
-    words = f"{' old.dump' if export else ''}{' --files FOLDER' if folders else ''}{_option(design, application)}"
-    each_folder = f", and likewise for {joined(folders[1:])}" if folders[1:] else ""
+    options = f"{' old.dump' if export else ''}{' --files FOLDER' if folders else ''}{_option(design, application)}"
+    other_folders = f", and likewise for {joined(folders[1:])}" if folders[1:] else ""
     into = f" --into {folders[0]}" if folders[1:] else ""
     dump = f" Make the dump with `{export} >old.dump`." if export else ""
     yield (
@@ -135,16 +135,16 @@ def _steps(design: Design, application: str, what: str) -> Iterator[str]:
         "alerts and off-site backups now. The old site keeps running."
     )
     yield (
-        f"**One week before: rehearse.** Copy {what} to your computer, and time that.{dump} Run "
-        f"`holdfast import{words}{into} --replace`{each_folder}. Test the new site with `mail: catch` and with "
+        f"**One week before: rehearse.** Copy {contents} to your computer, and time that.{dump} Run "
+        f"`holdfast import{options}{into} --replace`{other_folders}. Test the new site with `mail: catch` and with "
         "payments switched off, because it now holds real data. Holdfast times the import and uses it in this plan "
         "from then on."
     )
     yield "**Two days before: prepare.** Lower the TTL of your DNS records to 5 minutes. Announce the outage."
     yield "**On the day: close the old site,** and stop its scheduled jobs. The outage begins."
     yield (
-        f"**Copy {what} again,** with the same commands. The import replaces the rehearsal's data and checks that "
-        "everything has arrived. If it fails, repeat it or reopen the old site."
+        f"**Copy {contents} again,** with the same commands. The import replaces the rehearsal's data and checks "
+        "that everything has arrived. If it fails, repeat it or reopen the old site."
     )
     target = "the load balancer" if design.spec.entry.balanced else "the cluster's public address"
     yield f"**Switch.** Test the new site, switch mail and payments on, and point DNS at {target}. The outage ends."

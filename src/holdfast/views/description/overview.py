@@ -1,4 +1,4 @@
-"""The picture for the first page: the way from visitors to their data and its backups, in eight boxes at most."""
+"""The picture on the first page: the path from visitors to their data and its backups, in at most eight boxes."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -25,7 +25,7 @@ _STYLE = f"""
 
 
 class Card(NamedTuple):
-    """A box with a name and two short lines. ``missing``: the design should have this, and has not."""
+    """A box with a name and two short lines. ``missing`` marks something that the design needs but lacks."""
 
     name: str
     first: str
@@ -37,10 +37,14 @@ def overview_svg(subject: Subject) -> str:
     """Return the picture as SVG."""
     spec = subject.spec
     inside = [column for column in _inside(subject) if column]
-    way = (
+    entry_text = (
         "via a load balancer" if spec.entry.balanced else "via one address" if spec.entry.vip else "connect directly"
     )
-    columns = [[Card("Visitors", way, spec.domains[0] if spec.domains else "")], *inside, list(_outside(subject))]
+    columns = [
+        [Card("Visitors", entry_text, spec.domains[0] if spec.domains else "")],
+        *inside,
+        list(_outside(subject)),
+    ]
     site = Box(MARGIN + STEP - 12, MARGIN, (len(inside) - 1) * STEP + CARD_WIDTH + 24, HEIGHT - 2 * MARGIN)
     title = f"{f'Site {spec.site.name}' if spec.site else 'The cluster'}: {counted(len(spec.hosts), 'server')}"
     parts = [
@@ -64,17 +68,17 @@ def _inside(subject: Subject) -> Iterator[list[Card]]:
     for kind, name, task in (("edge", "Edge", "takes requests"), ("app", "Application", "answers them")):
         hosts = subject.spec.hosts_of(kind)
         yield [Card(name, task, f"on {counted(len(hosts), 'server')}")] if hosts else []
-    stores, saved = [], "with backups" if subject.backup else "no backups"
+    stores, backup_label = [], "with backups" if subject.backup else "no backups"
     if subject.databases:
         offering = [
             member.component
-            for member, own in subject.main.declarations.items()
-            if any(each.kind == "sql" for each in own.offers)
+            for member, declaration in subject.main.declarations.items()
+            if any(offer.kind == "sql" for offer in declaration.offers)
         ]
-        stores.append(Card("Database", counted(min(map(offering.count, offering)), "live copy"), saved))
+        stores.append(Card("Database", counted(min(map(offering.count, offering)), "live copy"), backup_label))
     if subject.folders:
         copies = min(len(layer.hosts) if layer else 1 for _, layer in subject.folders)
-        stores.append(Card(subject.files.capitalize(), counted(copies, "live copy"), saved))
+        stores.append(Card(subject.files.capitalize(), counted(copies, "live copy"), backup_label))
     elif subject.spec.of_kind("cache"):
         stores.append(Card("Cache", "speeds up pages", "may be lost"))
     yield stores
@@ -92,7 +96,7 @@ def _outside(subject: Subject) -> Iterator[Card]:
 
 
 def _column(cards: Sequence[Card], x: float, from_x: float) -> Iterator[str]:
-    """Yield boxes above each other, with arrows from the left."""
+    """Yield a vertical stack of boxes at ``x``, with arrows that start at ``from_x``."""
     for row, card in enumerate(cards):
         y, centre = MIDDLE + ROW * (row - (len(cards) - 1) / 2), x + CARD_WIDTH / 2
         if from_x > 0 and not card.missing:

@@ -1,4 +1,4 @@
-"""A description as one page that prints well and fetches nothing."""
+"""Render the design document as a printable, self-contained HTML page."""
 
 import re
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ from holdfast.views.description.pictures import Picture
 from holdfast.views.description.summary import MISSED
 from holdfast.views.report.document import document, rendered
 
-# What was missed is bold and has a thick border, so that it stands out in black and white too.
+# Missed goals and failed tests are bold with a thick border, so that they stand out in black and white too.
 _STYLE = """
 main{max-width:860px}
 .figure svg{display:block;margin:12px auto;max-width:100%;height:auto}
@@ -35,10 +35,10 @@ th,td{padding:5px 8px}hr{break-after:page;margin:0;border:0}
 
 
 def page(title: str, markdown: str, pictures: Iterable[Picture] = ()) -> str:
-    """Return a description in Markdown as HTML, with its pictures embedded."""
+    """Convert the document from Markdown to HTML, and embed its pictures."""
     body = rendered([markdown]).replace("<blockquote>", '<blockquote class="broken">')
-    body = re.sub("<h2>(.*)</h2>", lambda found: f'<h2 id="{anchor(found[1])}">{found[1]}</h2>', body)
+    body = re.sub("<h2>(.*)</h2>", lambda match: f'<h2 id="{anchor(match[1])}">{match[1]}</h2>', body)
     body = re.sub(f"<tr>(?=(\n<td>.*)*\n<td>({MISSED}|{RESULTS[Verdict.BROKEN]})</td>)", '<tr class="broken">', body)
-    for each in pictures:
-        body = body.replace(rendered([each.markdown]), f'<div class="figure">{each.svg}</div>')
+    for picture in pictures:
+        body = body.replace(rendered([picture.markdown]), f'<div class="figure">{picture.svg}</div>')
     return document(title, body, _STYLE)

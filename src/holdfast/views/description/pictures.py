@@ -9,7 +9,7 @@ from holdfast.views.description.subject import Subject
 
 
 class Picture(NamedTuple):
-    """A picture as SVG, and the file that holds it beside a document in Markdown."""
+    """An SVG picture, and the name of its file beside the Markdown document."""
 
     title: str
     file: str
@@ -17,7 +17,7 @@ class Picture(NamedTuple):
 
     @property
     def markdown(self) -> str:
-        """The block that shows it."""
+        """The Markdown block that displays the picture."""
         return f"![{self.title}]({quote(self.file)})"
 
 
@@ -29,7 +29,7 @@ class Pictures(NamedTuple):
 
 
 def pictures(subject: Subject, stem: str) -> Pictures:
-    """Return the pictures of the document whose file is called ``stem``."""
+    """Return the document's pictures. ``stem`` is the document's file name without its suffix."""
     return Pictures(
         Picture("From visitors to their data and its backups", f"{stem}.svg", overview_svg(subject)),
         Picture("The servers and their main programs", f"{stem}-servers.svg", servers_svg(subject.design)),

@@ -18,24 +18,24 @@ def money(proposal: Proposal, price: float) -> str:
 
 
 def outage_length(length_s: float) -> str:
-    """Return how long an outage lasts, which may be until a repair."""
+    """Describe the length of an outage; an infinite length means that it lasts until a repair."""
     return "until it is repaired" if isinf(length_s) else f"up to {amount(length_s)}"
 
 
 def capacity_per_s(cluster: Alternative) -> float:
-    """Return the requests a second that the weakest group of servers can take."""
-    return min(each.capacity_per_s for each in cluster.sizes)
+    """Return the requests per second that the weakest group of servers can handle."""
+    return min(size.capacity_per_s for size in cluster.sizes)
 
 
 def load(proposal: Proposal) -> Iterator[str]:
-    """Yield the estimate with its factors."""
-    found = proposal.load
+    """Yield the load estimate and its factors."""
+    estimate = proposal.load
     yield (
-        f"The busiest minutes of the busiest day bring about {rounded(found.today_per_s)} requests a second today, "
-        f"and {rounded(found.planned_per_s)} in {months(proposal.answers.traffic_horizon_s)}. The estimate has "
-        "these factors:"
+        f"The busiest minutes of the busiest day bring about {rounded(estimate.today_per_s)} requests a second "
+        f"today, and {rounded(estimate.planned_per_s)} in {months(proposal.answers.traffic_horizon_s)}. "
+        "The estimate has these factors:"
     )
-    yield table(("Factor", "Meaning"), found.factors)
+    yield table(("Factor", "Meaning"), estimate.factors)
 
 
 def capacity(proposal: Proposal) -> Iterator[str]:
@@ -45,56 +45,56 @@ def capacity(proposal: Proposal) -> Iterator[str]:
         return
     for size in cluster.sizes:
         yield f"**{plain(str(size))}**"
-        yield bullets(plain(f"{capital(what)}: {why}.") for what, why in size.reasons)
-    most, found = capacity_per_s(cluster), proposal.load
-    weakest = min(cluster.sizes, key=lambda each: each.capacity_per_s)
+        yield bullets(plain(f"{capital(item)}: {reason}.") for item, reason in size.reasons)
+    max_per_s, estimate = capacity_per_s(cluster), proposal.load
+    weakest = min(cluster.sizes, key=lambda size: size.capacity_per_s)
     servers = f"{weakest.role} server{'s' * (weakest.count > 1)}".strip()
     limit = f", limited by the {servers}" if weakest.role else ""
-    today, planned = (_share(each / most) for each in (found.today_per_s, found.planned_per_s))
+    today, planned = (_share(rate / max_per_s) for rate in (estimate.today_per_s, estimate.planned_per_s))
     yield (
-        f"**Headroom.** The cluster can take about {rounded(most)} requests a second{limit}. Today's peak uses "
+        f"**Headroom.** The cluster can take about {rounded(max_per_s)} requests a second{limit}. Today's peak uses "
         f"{today} of that, and the planned peak {planned}. No server was measured for this."
     )
-    largest = weakest.server.processors == max(each.processors for each in proposal.prices.servers)
-    how = "There is no larger server in the price table, so plan again" if largest else "Move to larger servers"
-    more = bool(proposal.answers.databases) and "standby" not in weakest.role
+    largest = weakest.server.processors == max(server.processors for server in proposal.prices.servers)
+    advice = "There is no larger server in the price table, so plan again" if largest else "Move to larger servers"
+    mention_writes = bool(proposal.answers.databases) and "standby" not in weakest.role
     yield (
-        f"**When to grow.** {how} when peaks exceed {rounded(most)} requests a second; the processors are then "
-        f"{FULL:.0%} busy. {_when(most / found.today_per_s, proposal.answers.growth)} "
+        f"**When to grow.** {advice} when peaks exceed {rounded(max_per_s)} requests a second; the processors are "
+        f"then {FULL:.0%} busy. {_when(max_per_s / estimate.today_per_s, proposal.answers.growth)} "
         f"Enlarge a disk when it is {DISK_FULL:.0%} full."
         + " More servers help the application, but do not speed up writes to the database."
-        * more
+        * mention_writes
     )
 
 
-def _share(part: float) -> str:
-    return f"{part:.0%}" if part >= 0.01 else "less than 1%"
+def _share(fraction: float) -> str:
+    return f"{fraction:.0%}" if fraction >= 0.01 else "less than 1%"
 
 
-def _when(room: float, growth: float) -> str:
-    """Say when traffic will be ``room`` times today's, if each year multiplies it by ``growth``."""
-    if growth <= 1 or (away := 12 * log(room) / log(growth)) > HORIZON_MONTHS:
+def _when(headroom: float, growth: float) -> str:
+    """Describe when traffic will reach ``headroom`` times today's, if it is multiplied by ``growth`` each year."""
+    if growth <= 1 or (months_left := 12 * log(headroom) / log(growth)) > HORIZON_MONTHS:
         return f"At the expected growth, such peaks are more than {HORIZON_MONTHS // 12} years away."
-    return f"At the expected growth, such peaks are about {counted(max(1, round(away)), 'month')} away."
+    return f"At the expected growth, such peaks are about {counted(max(1, round(months_left)), 'month')} away."
 
 
 def alternatives(proposal: Proposal) -> Iterator[str]:
-    """Yield the other ways side by side, and what speaks against each."""
+    """Yield a comparison of the alternatives, with the drawbacks of each."""
     rows = (
         (
-            capital(each.name) + (" (this design)" if each == proposal.cluster else ""),
-            money(proposal, each.monthly),
-            counted(each.hours, "hour"),
-            outage_length(each.outage_s),
-            capital("; ".join(why for _, why in each.misses) or _no_miss(proposal, each)),
+            capital(option.name) + (" (this design)" if option == proposal.cluster else ""),
+            money(proposal, option.monthly),
+            counted(option.hours, "hour"),
+            outage_length(option.outage_s),
+            capital("; ".join(reason for _, reason in option.misses) or _no_miss(proposal, option)),
         )
-        for each in proposal.alternatives
+        for option in proposal.alternatives
     )
     yield table(("Alternative", "Price a month", "Work a month", "Outage if a server fails", "Against it"), rows)
-    others = (each for each in proposal.alternatives if each != proposal.cluster)
+    others = (option for option in proposal.alternatives if option != proposal.cluster)
     yield bullets(
-        f"**{plain(capital(each.name))}.** *Survives:* {plain(each.survives)} *Work:* {plain(each.work)}"
-        for each in others
+        f"**{plain(capital(option.name))}.** *Survives:* {plain(option.survives)} *Work:* {plain(option.work)}"
+        for option in others
     )
 
 
@@ -103,10 +103,10 @@ def _no_miss(proposal: Proposal, alternative: Alternative) -> str:
         return ""
     if alternative.tight(proposal.answers):
         return "it meets your limit for outages with little margin"
-    more = alternative.monthly - proposal.cluster.monthly
-    if more > 0:
+    extra_cost = alternative.monthly - proposal.cluster.monthly
+    if extra_cost > 0:
         cheaper = alternative.with_work(proposal.prices) < proposal.cluster.with_work(proposal.prices)
-        return f"it costs {money(proposal, more)} more{', but saves more than that in wages' * cheaper}"
+        return f"it costs {money(proposal, extra_cost)} more{', but saves more than that in wages' * cheaper}"
     return "it takes more work" if alternative.hours > proposal.cluster.hours else "nothing in your goals"
 
 

@@ -1,6 +1,7 @@
-"""The servers and their main programs: the picture of `holdfast topology`, cut down to fit a sheet of paper.
+"""Draw the servers and their main programs: the picture of `holdfast topology`, reduced to fit a sheet of paper.
 
-That one has a column for each host, so twenty hosts are six pages wide. Here cards wrap, and equal servers share one.
+The full picture has a column per host, so twenty hosts are six pages wide. Here the cards wrap, and identical
+servers share a card.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,7 +25,7 @@ WIDTH = COLUMNS * (CARD_WIDTH + CARD_GAP) - CARD_GAP + 2 * ZONE_PAD
 
 
 class Program(NamedTuple):
-    """A box on a card: a component, and its task on that server."""
+    """A box on a card: a component and its role on that server."""
 
     name: str
     task: str
@@ -44,8 +45,8 @@ def servers_svg(design: Design) -> str:
     frames = {f"{role} {site.name}": design.at(site.name) for role, site in sites} or {"The cluster": design}
     order = sorted(rows(design), key=lambda name: not design.components[name].vital)
     for title, site in frames.items():
-        drawn, bottom = _site(site, order, title, bottom + CARD_GAP)
-        parts.append(drawn)
+        frame, bottom = _site(site, order, title, bottom + CARD_GAP)
+        parts.append(frame)
     size = {"width": f"{WIDTH}", "viewBox": f"0 0 {WIDTH} {bottom:g}"}
     return (
         tag("svg", "\n".join(parts), xmlns="http://www.w3.org/2000/svg", class_="holdfast", role="img", **size) + "\n"
@@ -53,7 +54,7 @@ def servers_svg(design: Design) -> str:
 
 
 def _site(design: Design, order: Sequence[str], title: str, top: float) -> tuple[str, float]:
-    """Return the frame of a site with its cards, and the y at which it ends."""
+    """Return the SVG of a site's frame and cards, and the y coordinate of its bottom edge."""
     cards, parts, y = _cards(design, order), list(_door(design, top)), top + DOOR_HEIGHT + ZONE_HEAD
     top += DOOR_HEIGHT
     for first in range(0, len(cards), COLUMNS):
@@ -72,30 +73,32 @@ def _door(design: Design, top: float) -> Iterator[str]:
     if not design.spec.of_kind("edge"):
         return
     entry, box = design.spec.entry, Box(WIDTH / 2 - 170, top, 340, 26)
-    way = f"floating address {entry.vip}" if entry.vip else "your load balancer" if entry.balanced else ""
-    words = f"Visitors, via {way}" if way else "Visitors"
+    route = f"floating address {entry.vip}" if entry.vip else "your load balancer" if entry.balanced else ""
+    caption = f"Visitors, via {route}" if route else "Visitors"
     standby = design.spec.site and design.spec.site.standby
     yield rect(box, "door", 13)
-    yield text(box.middle, top + 17.5, "Visitors, after a switch" if standby else words, "pill-name", "middle")
+    yield text(box.middle, top + 17.5, "Visitors, after a switch" if standby else caption, "pill-name", "middle")
     yield path(f"M{box.middle - 1:g} {box.bottom:g}v9h-4l5 8l5-8h-4v-9z", "arrow")
 
 
 def _cards(design: Design, order: Sequence[str]) -> list[Card]:
     members = (member for name in order for member in design.of(name))
-    main = grouped((it.host, Program(it.component, task)) for it in members if (task := _task(design, it)))
-    each = [(tuple(main.get(host.name, ())), host) for host in design.spec.hosts]
-    if len(each) <= COLUMNS:
-        return [Card(programs, [host]) for programs, host in each]
-    return [Card(programs, hosts) for programs, hosts in grouped(each).items()]
+    main = grouped(
+        (member.host, Program(member.component, task)) for member in members if (task := _task(design, member))
+    )
+    host_programs = [(tuple(main.get(host.name, ())), host) for host in design.spec.hosts]
+    if len(host_programs) <= COLUMNS:
+        return [Card(programs, [host]) for programs, host in host_programs]
+    return [Card(programs, hosts) for programs, hosts in grouped(host_programs).items()]
 
 
 def _task(design: Design, member: Member) -> str:
-    """Return in a word what a member is there for; "" for the agents that only collect or forward."""
+    """Return a member's role in one word, or "" for agents that only collect or forward data."""
     component, kind = design.components[member.component], layer_of(design, member.component)
     offers = {offer.kind for offer in design.declarations[member].offers}
     if component.kind == "backup":
-        places = (each for layer in design.spec.of_kind(kind) for each in repositories(design.spec, layer))
-        return kind if any(each.host == member.host for each in places) else ""
+        repos = (repo for layer in design.spec.of_kind(kind) for repo in repositories(design.spec, layer))
+        return kind if any(repo.host == member.host for repo in repos) else ""
     if kind == "files" and not any(member.host in layer.hosts for layer in design.spec.of_kind(kind)):
         return ""
     if not component.vital:
@@ -108,13 +111,13 @@ def _task(design: Design, member: Member) -> str:
 def _card(card: Card, box: Box, order: Sequence[str]) -> Iterator[str]:
     first, *others = card.hosts
     name = counted(len(card.hosts), "server") if others else first.name
-    below = listed([host.name for host in card.hosts], 3) if others else first.address
+    subtitle = listed([host.name for host in card.hosts], 3) if others else first.address
     yield rect(box, "card", 12)
     yield text(box.x + 12, box.y + 24, short(name, 17), "host")
-    yield text(box.x + 12, box.y + 42, short(below, 27), "address")
+    yield text(box.x + 12, box.y + 42, short(subtitle, 27), "address")
     for row, program in enumerate(card.programs):
-        own = Box(box.x + GUTTER, box.y + HEAD + row * PITCH, box.width - 2 * GUTTER, BOX_HEIGHT)
-        yield rect(own, "box", 6)
-        yield rect(Box(own.x + 4, own.y + 5, 4, own.height - 10), f"stripe h{order.index(program.name) % HUES}", 2)
-        yield text(own.x + 14, own.y + 16.5, short(program.name, 19 - len(program.task)), "name")
-        yield text(own.right - 6, own.y + 16.5, program.task, "detail", "end")
+        cell = Box(box.x + GUTTER, box.y + HEAD + row * PITCH, box.width - 2 * GUTTER, BOX_HEIGHT)
+        yield rect(cell, "box", 6)
+        yield rect(Box(cell.x + 4, cell.y + 5, 4, cell.height - 10), f"stripe h{order.index(program.name) % HUES}", 2)
+        yield text(cell.x + 14, cell.y + 16.5, short(program.name, 19 - len(program.task)), "name")
+        yield text(cell.right - 6, cell.y + 16.5, program.task, "detail", "end")

@@ -1,4 +1,4 @@
-"""What happens if something fails: the failure model and the backups, in an owner's words."""
+"""Describe failures and backups in terms that a site's owner understands."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
@@ -18,7 +18,7 @@ AUTOMATIC = "Automatic"
 
 
 class Situation(NamedTuple):
-    """A row of the summary: an event, what visitors notice, which data is lost, and how the service comes back."""
+    """A row of the summary: an event, its effect on visitors, the data lost, and how the service recovers."""
 
     event: str
     noticed: str
@@ -27,21 +27,23 @@ class Situation(NamedTuple):
 
 
 def situations(subject: Subject) -> Iterator[Situation]:
-    """Yield what an owner asks about, from the likely to the rare."""
-    where = " at the main site" if subject.spec.site else ""
+    """Yield the events that matter to an owner, from the most likely to the rarest."""
+    at_site = " at the main site" if subject.spec.site else ""
     for costs in _by_recovery(subject.servers):
-        names = joined([each.failure.name for each in costs], "or")
+        names = joined([cost.failure.name for cost in costs], "or")
         yield _situation(
             subject,
-            f"Any one server fails{where}" if len(costs) == len(subject.servers) > 1 else f"Server {names} fails",
+            f"Any one server fails{at_site}" if len(costs) == len(subject.servers) > 1 else f"Server {names} fails",
             costs,
         )
     for costs in _by_recovery(subject.zones):
-        yield _situation(subject, f"All of {joined([each.failure.name for each in costs], 'or')} fails", costs)
+        yield _situation(subject, f"All of {joined([cost.failure.name for cost in costs], 'or')} fails", costs)
     for costs in _by_recovery(subject.pairs):
-        some = f"Two servers fail at once{where} ({len(costs)} of the {len(subject.pairs)} possible pairs)"
+        some_pairs = f"Two servers fail at once{at_site} ({len(costs)} of the {len(subject.pairs)} possible pairs)"
         yield _situation(
-            subject, f"Any two servers fail at once{where}" if len(costs) == len(subject.pairs) else some, costs
+            subject,
+            f"Any two servers fail at once{at_site}" if len(costs) == len(subject.pairs) else some_pairs,
+            costs,
         )
     if subject.databases or subject.folders:
         yield _mistake(subject)
@@ -56,24 +58,26 @@ def situations(subject: Subject) -> Iterator[Situation]:
 
 
 def worst(costs: Sequence[Cost]) -> Cost:
-    """Return a cost that is as bad as each of these."""
-    outages = {f"{cost.failure.name}: {name}": each for cost in costs for name, each in cost.outages.items()}
+    """Return a worst-case cost that has the outages of all ``costs``."""
+    outages = {f"{cost.failure.name}: {name}": outage for cost in costs for name, outage in cost.outages.items()}
     return Cost(Failure("any"), outages)
 
 
 def lost_words(cost: Cost) -> str:
-    """Return which confirmed data a failure may lose. What a cache holds does not count."""
+    """Describe the confirmed data that a failure may lose. Cached data does not count."""
     outages = [
-        each for each in cost.outages.values() if each.impact in (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
+        outage
+        for outage in cost.outages.values()
+        if outage.impact in (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
     ]
-    if lost := unique(each.lost for each in outages if each.lost):
+    if lost := unique(outage.lost for outage in outages if outage.lost):
         return f"Possibly {joined(lost)}"
-    return "None, if the disks survive" if any(each.lasts for each in outages) else "None"
+    return "None, if the disks survive" if any(outage.lasts for outage in outages) else "None"
 
 
 def _by_recovery(costs: Sequence[Cost]) -> Iterator[list[Cost]]:
-    """Yield the failures that end by themselves, then those that do not."""
-    return filter(None, ([each for each in costs if (each.noticed_s == LASTING) is lasts] for lasts in (False, True)))
+    """Group failures: first those that the cluster recovers from automatically, then those that need a repair."""
+    return filter(None, ([cost for cost in costs if (cost.noticed_s == LASTING) is lasts] for lasts in (False, True)))
 
 
 def _situation(subject: Subject, event: str, costs: Sequence[Cost]) -> Situation:
@@ -89,9 +93,9 @@ def _noticed(subject: Subject, cost: Cost) -> str:
     return _reworded(subject, noticed_words(cost))
 
 
-def _reworded(subject: Subject, words: str) -> str:
-    """Correct the failure model, which takes every shared folder for one of uploads."""
-    return words.replace("uploaded files", subject.files) if subject.has_bucket else words
+def _reworded(subject: Subject, text: str) -> str:
+    """Correct the wording of the failure model, which assumes that every shared folder holds uploads."""
+    return text.replace("uploaded files", subject.files) if subject.has_bucket else text
 
 
 def _repair(subject: Subject) -> str:
@@ -109,21 +113,23 @@ def _mistake(subject: Subject) -> Situation:
         event = "Somebody deletes data in the cluster by mistake"
     if not subject.backup:
         return Situation(event, noticed, "All that was deleted", "None: there are no backups")
-    young = f", except {subject.files} less than an hour old" if subject.folders else ""
-    lost = f"None if noticed within {subject.backup.keep[:-1]} days{young}"
+    exception = f", except {subject.files} less than an hour old" if subject.folders else ""
+    lost = f"None if noticed within {subject.backup.keep[:-1]} days{exception}"
     return Situation(event, noticed, lost, "Somebody restores it from a backup")
 
 
 def _site(subject: Subject) -> Iterator[Situation]:
     if subject.spec.sites:
-        hand = f" (about {amount(BY_HAND_S[subject.proposal.answers.staff])} in all)" if subject.proposal else ""
+        switch_time = (
+            f" (about {amount(BY_HAND_S[subject.proposal.answers.staff])} in all)" if subject.proposal else ""
+        )
         yield Situation(
             "The main site is cut off or destroyed",
             "Nothing works until the standby site has taken over",
             capital(joined(list(_lost_with_a_site(subject))) or "none"),
             "Somebody decides to switch, and gives one command"
             + ("" if subject.spec.entry.announce else "; then DNS must change")
-            + hand,
+            + switch_time,
         )
         restart = "Nothing, unless the whole main site restarts meanwhile: it then waits for a person"
         yield Situation("The standby site fails", restart, "None", "It catches up when it is back")
@@ -141,38 +147,43 @@ def _lost_with_a_site(subject: Subject) -> Iterator[str]:
         "files": f"{subject.files} not yet copied",
         "cache": "whatever is in the cache, such as sessions",
     }
-    return (words for kind, words in kinds.items() if subject.spec.of_kind(kind))
+    return (loss for kind, loss in kinds.items() if subject.spec.of_kind(kind))
 
 
 def total_loss(subject: Subject) -> Situation:
-    """Return what is left when no server is."""
+    """Return the situation in which all servers are destroyed."""
     fire = "A fire or a failed disk destroys the server" if subject.alone else "A fire destroys all servers"
     event = "Both sites are destroyed" if subject.spec.sites else fire
-    new = "a new server" if subject.alone else "new servers"
+    replacement = "a new server" if subject.alone else "new servers"
     noticed = "The service is unreachable until it is rebuilt"
     if not (subject.databases or subject.folders):
-        return Situation(event, noticed, "Whatever the application kept on disk", f"Somebody sets up {new}")
+        return Situation(event, noticed, "Whatever the application kept on disk", f"Somebody sets up {replacement}")
     if not subject.offsite:
         lost = "Everything but the uploads in object storage" if subject.has_bucket else "Everything"
         return Situation(event, noticed, lost, "None: there is no off-site backup")
     recent = {"the database's last minute": subject.databases, f"the last hour of {subject.files}": subject.folders}
-    lost = joined([words for words, there in recent.items() if there])
+    lost = joined([loss for loss, present in recent.items() if present])
     if subject.spec.sites:
         lost += ", if the main site was in charge"
-    return Situation(event, noticed, capital(lost), f"Somebody restores the off-site backup to {new}")
+    return Situation(event, noticed, capital(lost), f"Somebody restores the off-site backup to {replacement}")
 
 
 def failures(subject: Subject) -> Iterator[str]:
-    """Yield the chapter with every failure: of servers, then of programs."""
+    """Yield the chapter on failures: first of servers, then of programs."""
     if subject.alone:
         yield "One server cannot fail over: while it is down or reboots, the service is unreachable."
     else:
         yield from _server_failures(subject)
     yield f"A bug or a wrong setting can stop a program{'' if subject.alone else ' on all servers at once'}:"
     apps = subject.spec.of_kind("app")
-    own = {subject.main.serving(each.name) for each in apps} if apps[1:] else set()
+    app_components = {subject.main.serving(app.name) for app in apps} if apps[1:] else set()
     programs = grouped(
-        ("that application is unreachable until it is repaired" if name in own else _noticed(subject, cost), name)
+        (
+            "that application is unreachable until it is repaired"
+            if name in app_components
+            else _noticed(subject, cost),
+            name,
+        )
         for cost in subject.costs
         for name in cost.failure.components
     )
@@ -197,32 +208,32 @@ def _server_failures(subject: Subject) -> Iterator[str]:
         "For two servers at once, the table shows only what gets worse; `holdfast check --failures` lists every "
         "combination. A returning server rejoins by itself. If a server is still down after a day, replace it."
         + " With two servers down, the rest may be too slow for peak traffic."
-        * any(each.noticed_s < LASTING for each in subject.pairs)
+        * any(cost.noticed_s < LASTING for cost in subject.pairs)
     )
 
 
 def _reasons(subject: Subject, outages: Iterable[tuple[str, Outage]]) -> tuple[str, ...]:
-    ordered = sorted((each for _, each in outages), key=lambda each: -each.impact)
-    reasons = (f"{each.what}{each.lost and f'; {each.lost} may be lost'}." for each in ordered)
-    return unique(capital(_reworded(subject, each)) for each in reasons)
+    ordered = sorted((outage for _, outage in outages), key=lambda outage: -outage.impact)
+    reasons = (f"{outage.what}{outage.lost and f'; {outage.lost} may be lost'}." for outage in ordered)
+    return unique(capital(_reworded(subject, reason)) for reason in reasons)
 
 
 def uploads_words(subject: Subject) -> Iterator[str]:
-    """Yield where uploaded files live, and whether they are saved."""
+    """Yield sentences on where uploaded files are stored and whether they are backed up."""
     if subject.has_bucket:
         yield "Uploads are in object storage, and Holdfast does not back them up."
     files = "Working files" if subject.has_bucket else "Uploaded files"
     saved = "are backed up every hour" if subject.backup else "are not backed up"
     folders = grouped((len(layer.hosts) if layer else 0, name) for name, layer in subject.folders)
     for copies, names in folders.items():
-        where = f"are kept on {counted(copies, 'server')}" if copies else "stay on the server that received them"
-        yield f"{files} (folder {joined(unique(names))}) {saved if subject.alone else f'{where} and {saved}'}."
+        storage = f"are kept on {counted(copies, 'server')}" if copies else "stay on the server that received them"
+        yield f"{files} (folder {joined(unique(names))}) {saved if subject.alone else f'{storage} and {saved}'}."
     if not (subject.folders or subject.has_bucket) and subject.spec.of_kind("app"):
         yield "There is no folder for uploads: files written to disk are neither shared nor backed up."
 
 
 def backups(subject: Subject) -> Iterator[str]:
-    """Yield the chapter on backups and the loss of everything."""
+    """Yield the chapter on backups and disaster recovery."""
     if not (subject.backup or subject.databases or subject.folders):
         yield "There are no backups, and neither a database nor a folder for uploads that would need them."
         yield from uploads_words(subject) if subject.has_bucket else ()
@@ -232,7 +243,7 @@ def backups(subject: Subject) -> Iterator[str]:
             not subject.alone
         )
         return
-    places = joined([each.place if each.elsewhere else f"server {each.host}" for each in subject.repositories])
+    places = joined([repo.place if repo.elsewhere else f"server {repo.host}" for repo in subject.repositories])
     lines = [f"A complete, encrypted set of backups is kept on {places}."]
     if subject.databases:
         lines.append(
@@ -241,18 +252,18 @@ def backups(subject: Subject) -> Iterator[str]:
             f"can be restored to any time in the last {subject.backup.keep[:-1]} days. A restore test runs weekly."
         )
     if subject.spec.sites:
-        where = (
+        ending = (
             " and in its own folder off-site. Each site can restore the other one's off-site backups."
             if subject.offsite
             else ". After a switch, only those can be restored."
         )
         lines.append(
             "The standby site has no copy of these backups. It makes its own only while it is in charge, and keeps "
-            f"them on its own servers{where}"
+            f"them on its own servers{ending}"
         )
     yield bullets(map(plain, (*lines, *uploads_words(subject), *subject.notes(Topic.BACKUPS))))
     several = len(subject.design.spec.hosts) > 1
-    lost, new = (
+    lost, replacement = (
         ("all servers are", "new ones at the same addresses")
         if several
         else ("the server is", "a new one at the same address")
@@ -263,7 +274,7 @@ def backups(subject: Subject) -> Iterator[str]:
         return
     key = "the recovery key" if subject.design.state_copies() else "the folder `.holdfast` beside it"
     yield (
-        f"**If {lost} lost,** you need {new}, the cluster file, {key}, and access "
+        f"**If {lost} lost,** you need {replacement}, the cluster file, {key}, and access "
         f"to {plain(joined(subject.offsite, 'or'))}. The outage lasts as long as it takes to get servers and to "
         "download the data, at best 40 GB an hour on a line of 100 Mbit/s."
     )

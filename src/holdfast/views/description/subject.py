@@ -20,20 +20,23 @@ from holdfast.views.text import unique
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A run, and the results that it has kept."""
+    """A run and its stored results."""
 
     run: RunSummary
     results: Mapping[str, Any]
 
     @property
     def day(self) -> str:
-        """The date on which it began, in UTC."""
+        """The date on which the run began, in UTC."""
         return self.run.begun.partition("T")[0]
 
 
 @dataclass(frozen=True)
 class Subject:
-    """A design with all that is known about it. ``proposal``: None without answers. ``moves``: by application."""
+    """A design with its findings, proposal and test records.
+
+    ``proposal`` is None if there are no answers to `holdfast init`. ``moves`` is keyed by application.
+    """
 
     design: Design
     findings: tuple[Finding, ...] = ()
@@ -59,39 +62,39 @@ class Subject:
 
     @cached_property
     def costs(self) -> tuple[Cost, ...]:
-        """What each single failure costs, as in `holdfast check --failures`."""
-        return tuple(cost_of(self.main, each) for each in single_failures(self.main))
+        """The cost of each single failure, as in `holdfast check --failures`."""
+        return tuple(cost_of(self.main, failure) for failure in single_failures(self.main))
 
     @property
     def servers(self) -> tuple[Cost, ...]:
-        """The failures of one server."""
-        return tuple(each for each in self.costs if len(each.failure.hosts) == 1)
+        """The costs of losing one server."""
+        return tuple(cost for cost in self.costs if len(cost.failure.hosts) == 1)
 
     @property
     def zones(self) -> tuple[Cost, ...]:
-        """The failures of a zone with several servers."""
-        return tuple(each for each in self.costs if len(each.failure.hosts) > 1)
+        """The costs of losing a zone that has several servers."""
+        return tuple(cost for cost in self.costs if len(cost.failure.hosts) > 1)
 
     @cached_property
     def pairs(self) -> tuple[Cost, ...]:
-        """The failures of two servers at once."""
-        found = (each for each in double_failures(self.main) if each.hosts == set(each.parts))
-        return tuple(cost_of(self.main, each) for each in found)
+        """The costs of losing two servers at once."""
+        failures = (failure for failure in double_failures(self.main) if failure.hosts == set(failure.parts))
+        return tuple(cost_of(self.main, failure) for failure in failures)
 
     @property
     def backup(self) -> BackupOptions | None:
-        """How backups are made; None without any."""
+        """The backup options, or None if there is no backup layer."""
         return next(map(BackupOptions.of, self.spec.of_kind("backup")), None)
 
     @property
     def repositories(self) -> tuple[Repository, ...]:
-        """The places that keep backups."""
-        return tuple(each for layer in self.spec.of_kind("backup") for each in repositories(self.spec, layer))
+        """The backup repositories."""
+        return tuple(repo for layer in self.spec.of_kind("backup") for repo in repositories(self.spec, layer))
 
     @property
     def offsite(self) -> tuple[str, ...]:
-        """Those of them that outlive all servers."""
-        return tuple(each.place for each in self.repositories if each.elsewhere)
+        """The locations of the repositories that survive the loss of all servers."""
+        return tuple(repo.place for repo in self.repositories if repo.elsewhere)
 
     @property
     def databases(self) -> tuple[Layer, ...]:
@@ -115,17 +118,17 @@ class Subject:
 
     @property
     def files(self) -> str:
-        """What the folders hold."""
+        """The term for the folders' contents: "working files" or "uploads"."""
         return "working files" if self.has_bucket else "uploads"
 
     @property
     def alerts_somebody(self) -> bool:
-        """Whether a person hears of a failure."""
+        """Whether alerts have a receiver."""
         return any(MonitoringOptions.of(layer).alerts_somebody for layer in self.spec.layers.values())
 
     def notes(self, topic: Topic) -> tuple[str, ...]:
-        """Return what the engines say about a topic, from the edge down."""
+        """Return the engines' notes on a topic, ordered from the edge down."""
         layers = {member.component: context.layer for member, context in self.main.contexts.items()}
         names = (*rows(self.main), *system_components(self.main))
-        found = (self.main.components[name].rules.notes(self.spec, layers[name]) for name in names)
-        return unique(note.text for notes in found for note in notes if note.topic is topic)
+        all_notes = (self.main.components[name].rules.notes(self.spec, layers[name]) for name in names)
+        return unique(note.text for notes in all_notes for note in notes if note.topic is topic)

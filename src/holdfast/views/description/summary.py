@@ -1,4 +1,4 @@
-"""The first two pages: what somebody needs in order to decide."""
+"""The first two pages of the design document: the summary for decision makers."""
 
 from collections.abc import Iterator
 
@@ -29,7 +29,7 @@ FIRE = "Protection against fire"
 
 
 def summary(subject: Subject, picture: str) -> Iterator[str]:
-    """Yield the blocks; ``picture``: the block that shows the overview, "" for none."""
+    """Yield the summary's Markdown blocks. ``picture`` is the block with the overview picture, or "" for none."""
     proposal = subject.proposal
     yield "## Summary"
     yield "\n>\n".join("> " + block.replace("\n", "\n> ") for block in _shortfalls(subject))
@@ -40,7 +40,9 @@ def summary(subject: Subject, picture: str) -> Iterator[str]:
         yield f"**The cost.** {' '.join(_cost(subject, proposal, proposal.cluster))}"
     if proposal:
         yield f"**The verdict.** {prose(' '.join(_verdict(subject, proposal)))}"
-        yield bullets(prose(f"{capital(each.because)}. {each.instead}".strip()) for each in proposal.refusals)
+        yield bullets(
+            prose(f"{capital(refusal.because)}. {refusal.instead}".strip()) for refusal in proposal.refusals
+        )
         if relied_on := " ".join(conditions(proposal)):
             yield f"**The conditions.** {plain(relied_on)}"
     yield picture
@@ -57,30 +59,30 @@ def summary(subject: Subject, picture: str) -> Iterator[str]:
 
 
 def _shortfalls(subject: Subject) -> Iterator[str]:
-    """Yield what no reader may overlook: missed goals and failed tests."""
+    """Yield prominent warnings about missed goals and failed tests."""
     proposal = subject.proposal
     if proposal and proposal.refusals:
         yield "**✗ This design does not fit your needs.** The verdict below says why."
     goals = _goal_rows(subject, proposal, proposal.cluster) if proposal and proposal.cluster else ()
-    missed = [f"{goal}: {reached}. Wanted: {wanted}." for goal, wanted, reached, met in goals if met == MISSED]
+    missed = [f"{goal}: {reached}. Wanted: {target}." for goal, target, reached, met in goals if met == MISSED]
     if proposal and not proposal.refusals and len(missed) == 1 and missed[0].startswith(FIRE):
         yield "**✗ Off-site backups are in the price, but you still have to set them up.**"
     elif missed:
         yield f"**✗ As it stands, this design misses {counted(len(missed), 'goal')}.**"
         yield bullets(map(plain, missed))
-    if failed := [each.test for each in checks(subject) if each.verdict is Verdict.BROKEN]:
+    if failed := [check.test for check in checks(subject) if check.verdict is Verdict.BROKEN]:
         yield f"**✗ These tests have failed: {plain(joined(failed))}.**"
 
 
 def _scenario(proposal: Proposal) -> str:
     answers = proposal.answers
     stored = {"in its database": answers.data_gb, "of uploads": answers.uploads_gb}
-    holds = joined([f"{size:,g} GB {what}" for what, size in stored.items() if size])
+    volume = joined([f"{size:,g} GB {label}" for label, size in stored.items() if size])
     growth = f"{answers.growth:.4g}-fold growth" if answers.growth >= 2 else f"{answers.growth - 1:.0%} growth"
     peaks = f", and for peaks of {answers.rush or f'{answers.peak:g} times the usual traffic'}" * (answers.peak > 1)
     return (
-        f"The service runs {answers}. It handles {answers.traffic}{holds and f' and holds {holds}'}. The plan allows "
-        f"for {f'{growth} a year' if answers.growth > 1 else 'no growth in traffic'}{peaks}."
+        f"The service runs {answers}. It handles {answers.traffic}{volume and f' and holds {volume}'}. The plan "
+        f"allows for {f'{growth} a year' if answers.growth > 1 else 'no growth in traffic'}{peaks}."
     )
 
 
@@ -88,27 +90,27 @@ def _design(subject: Subject) -> Iterator[str]:
     spec = subject.spec
     standby = f" at its main site, and {len(spec.other.hosts)} at a standby site" if spec.other else ""
     yield f"The cluster has {counted(len(spec.hosts), 'server')}{standby}."
-    if fatal := [each for each in subject.servers if each.noticed_s == LASTING]:
-        names = joined([each.failure.name for each in fatal], "or")
+    if fatal := [cost for cost in subject.servers if cost.noticed_s == LASTING]:
+        names = joined([cost.failure.name for cost in fatal], "or")
         cluster = subject.proposal and subject.proposal.cluster
         by_dns = cluster and cluster.outage_s < LASTING and DNS_FAILOVER in dict(cluster.costs) and spec.hosts[1:]
         if by_dns:
             yield "It needs a DNS service with health checks. That is in the price, but you must set it up."
             yield "The goals count on it; the table of events shows what happens without it."
-        there, it = ("Without it there", "With it, the cluster") if by_dns else ("There", "It")
-        yield f"{there} is a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
+        opening, pronoun = ("Without it there", "With it, the cluster") if by_dns else ("There", "It")
+        yield f"{opening} is a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
         if cluster:
-            yield f"{it} survives {cluster.survives[0].lower()}{cluster.survives[1:]}"
+            yield f"{pronoun} survives {cluster.survives[0].lower()}{cluster.survives[1:]}"
     else:
         longest_s = worst(subject.servers).noticed_s
         within = f" within {longest_s:g} s" if longest_s else ""
-        where = " at the main site" if spec.other else ""
-        yield f"If any one fails{where}, the others take over automatically{within}."
+        at_site = " at the main site" if spec.other else ""
+        yield f"If any one fails{at_site}, the others take over automatically{within}."
         if subject.proposal and (cluster := subject.proposal.cluster) and cluster.outage_s > longest_s:
             yield f"At your provider, allow {amount(cluster.outage_s)}."
         if spec.entry.vip and spec.entry.announce and spec.entry.moved_by_provider:
             yield f"This assumes that your provider moves the address within {amount(spec.entry.announce.takes_s)}."
-    if subject.proposal and any(each.database is EXTERNAL for each in subject.proposal.answers.apps):
+    if subject.proposal and any(app.database is EXTERNAL for app in subject.proposal.answers.apps):
         yield "Your database is not in the cluster: no figure here includes its failures, backups or costs."
     if subject.folders or not subject.proposal or subject.proposal.answers.has_uploads:
         yield from uploads_words(subject)
@@ -124,7 +126,7 @@ def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterato
     yield from purchase(proposal, cluster)
     answers = proposal.answers
     if len(subject.moves) == 1 and not proposal.refusals:
-        yield from filter(None, (move_outage_words(subject.main, *each) for each in subject.moves.items()))
+        yield from filter(None, (move_outage_words(subject.main, *item) for item in subject.moves.items()))
     elif (stored_gb := answers.data_gb + answers.uploads_gb * answers.on_disk) and not proposal.refusals:
         data = "all but the uploads" if subject.has_bucket else "all data"
         total = amount(outage_s(Transfer(stored_gb * 1e9)))
@@ -152,35 +154,39 @@ def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
 def _goal_rows(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterator[tuple[str, str, str, str]]:
     answers, misses = proposal.answers, dict(cluster.misses)
     unset = {"downtime": answers.downtime_s == LASTING, "budget": not answers.budget}
-    for key, (goal, wanted, reached, met) in _goals(subject, proposal, cluster).items():
+    for key, (goal, target, reached, met) in _goals(subject, proposal, cluster).items():
         if unset.get(key):
             yield goal, "no goal", reached, ""
         else:
             assumed = "" if key in answers.given else " (assumed)"
-            yield goal, wanted + assumed, reached, MET if met and key not in misses else MISSED
+            yield goal, target + assumed, reached, MET if met and key not in misses else MISSED
 
 
 def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[str, Goal]:
-    """Return by question: the goal, what is wanted, what is reached, and whether the file as it stands allows it."""
-    answers, one = proposal.answers, worst(subject.servers)
+    """Map each question to its goal's title, target and achieved value, and whether the cluster file meets it."""
+    answers, server_loss = proposal.answers, worst(subject.servers)
     needed, capacity = proposal.load.planned_per_s, capacity_per_s(cluster)
-    lost = "that server's uploads" if answers.has_uploads and not subject.folders else lost_words(one).lower()
-    tolerable = lost == "none" or (answers.loss in LOSSES and one.noticed_s < LASTING and "uploads" not in lost)
+    lost = "that server's uploads" if answers.has_uploads and not subject.folders else lost_words(server_loss).lower()
+    tolerable = lost == "none" or (
+        answers.loss in LOSSES and server_loss.noticed_s < LASTING and "uploads" not in lost
+    )
     if len(subject.spec.hosts) == 1 and cluster.loses in LOSSES and answers.has_data:
-        once = "" if subject.offsite or subject.spec.sites else ", once off-site backups are set up"
-        lost, tolerable = LOSSES[cluster.loses] + once, True
+        condition = "" if subject.offsite or subject.spec.sites else ", once off-site backups are set up"
+        lost, tolerable = LOSSES[cluster.loses] + condition, True
     places = {
         SecondPlace.NONE: "none",
         SecondPlace.BACKUPS: "off-site backups",
         SecondPlace.STANDBY: "a standby site",
     }
-    has = SecondPlace.STANDBY if subject.spec.sites else SecondPlace.BACKUPS if subject.offsite else SecondPlace.NONE
-    enough = list(places).index(has) >= list(places).index(answers.second_place)
+    protection = (
+        SecondPlace.STANDBY if subject.spec.sites else SecondPlace.BACKUPS if subject.offsite else SecondPlace.NONE
+    )
+    enough = list(places).index(protection) >= list(places).index(answers.second_place)
     if not (subject.databases or subject.folders or answers.has_uploads or subject.spec.sites):
         reached, enough = "no data in the cluster", answers.second_place is not SecondPlace.STANDBY
     else:
-        reached = places[has] if has is not SecondPlace.NONE else "not set up"
-    said = answers.given.get("loss", "")
+        reached = places[protection] if protection is not SecondPlace.NONE else "not set up"
+    loss_answer = answers.given.get("loss", "")
     budget = proposal.prices.in_words(answers.budget) if answers.budget else ""
     yearly = (
         f"about {amount(cluster.downtime_s)}, counting power and network failures"
@@ -196,7 +202,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
         ),
         "loss": (
             "Data lost when a server fails",
-            LOSSES.get(answers.loss, "none") if said in (answers.loss, "") else said,
+            LOSSES.get(answers.loss, "none") if loss_answer in (answers.loss, "") else loss_answer,
             lost,
             tolerable,
         ),
@@ -250,7 +256,7 @@ def _open_questions(subject: Subject) -> Iterator[str]:
         yield "**Who may switch sites, also at night?** The standby site waits until a person decides."
     if spec.sites and not spec.entry.announce:
         yield "**How do visitors find the standby site?** If the main site is lost, somebody must change DNS by hand."
-    if untried := [" with ".join(each) for each in read_record().untried(subject.design.spec)]:
+    if untried := [" with ".join(pair) for pair in read_record().untried(subject.design.spec)]:
         yield f"**Do these work together?** No soak test has combined {plain(joined(untried))}. Try them in a lab."
     if not proposal and spec.of_kind("app"):
         yield "**What are the goals?** With the answers to `holdfast init`, this document also covers load and costs."

@@ -1,4 +1,4 @@
-"""The calendar of duties, and first aid. Both name only what the cluster has."""
+"""The maintenance calendar and the troubleshooting table. Both mention only features that the cluster has."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,7 @@ CLUSTER, YOU = "automatic", "you"
 
 
 def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
-    """Yield when something is done, what, and by whom."""
+    """Yield the schedule, description and responsible party of each recurring task."""
     spec = subject.spec
     if subject.backup and subject.folders:
         yield "Hourly", f"Back up the {subject.files}", CLUSTER
@@ -19,8 +19,8 @@ def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
         yield "Weekly", "Restore a backup beside the database and check it", CLUSTER
     yield "Every two months", "Renew the certificates inside the cluster", CLUSTER
     if spec.patch_every:
-        how = "; a reboot interrupts the service" if subject.alone else ", one server at a time"
-        yield f"{spec.patch_every} UTC", f"Install security updates{how}", CLUSTER
+        impact = "; a reboot interrupts the service" if subject.alone else ", one server at a time"
+        yield f"{spec.patch_every} UTC", f"Install security updates{impact}", CLUSTER
     else:
         yield "Weekly", "Install security updates: holdfast patch", YOU
     yield "Weekly" if subject.alerts_somebody else "Daily", "Check the cluster's health: holdfast status", YOU
@@ -34,7 +34,7 @@ def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
 
 
 def symptoms(subject: Subject) -> Iterator[tuple[str, str]]:
-    """Yield what somebody sees, and what to do."""
+    """Yield pairs of symptom and remedy."""
     spec = subject.spec
     yield "Requests fail", "holdfast status names the cause and a remedy"
     if spec.of_kind("metrics"):
@@ -48,15 +48,15 @@ def symptoms(subject: Subject) -> Iterator[tuple[str, str]]:
         yield "The latest release is broken", "holdfast release rollback"
     for layer in subject.databases if subject.backup else ():
         restore = "holdfast restore" + (f" --layer {layer.name}" if layer.name != layer.kind else "")
-        where = f" in {layer.name}" if subject.databases[1:] else ""
-        yield f"Somebody dropped a table{where}", f"{restore} --before-drop --table NAME"
-        yield f"Somebody deleted rows{where}", f"{restore} --to MOMENT --beside opens an earlier copy"
+        in_layer = f" in {layer.name}" if subject.databases[1:] else ""
+        yield f"Somebody dropped a table{in_layer}", f"{restore} --before-drop --table NAME"
+        yield f"Somebody deleted rows{in_layer}", f"{restore} --to MOMENT --beside opens an earlier copy"
     if subject.backup and subject.folders:
         yield f"Somebody deleted {subject.files}", "holdfast restore --layer APPLICATION --to MOMENT --missing"
     if subject.has_bucket:
         yield "Somebody deleted uploads", "Restore earlier versions in the bucket, with its provider's tools"
     if spec.sites:
-        main, standby = (each.name for each in spec.sites)
+        main, standby = (site.name for site in spec.sites)
         yield "The main site is lost", f"Make sure that it is off, then: holdfast site switch {standby} --lost {main}"
         yield "The standby site is lost, and the main site waits", f"holdfast site switch {main} --lost {standby}"
     elif subject.offsite:

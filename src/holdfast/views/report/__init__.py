@@ -1,4 +1,4 @@
-"""Reports of drills: Markdown, one self-contained page, JUnit, and lines for a terminal."""
+"""Drill reports as Markdown, as a self-contained HTML page, as JUnit XML, and for the terminal."""
 
 from holdfast.views.report.html import html
 from holdfast.views.report.junit import junit

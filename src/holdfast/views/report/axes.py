@@ -1,4 +1,4 @@
-"""Axes that the pictures of a drill share: one scale of time, so that they can be read one below the other."""
+"""The axes of a drill's plots. All plots share one time scale, so that they line up vertically."""
 
 import math
 from collections.abc import Iterable, Sequence
@@ -11,63 +11,63 @@ from holdfast.views.svg_elements import group, rect, tag, text
 
 WIDTH = 1000.0
 LEFT, RIGHT = 118.0, 984.0
-# A fault of an instant (a kill) is still to be seen.
+# Keeps an instantaneous fault, such as a kill, visible.
 _THINNEST = 2.0
 _TICKS = 12
 
 
 @dataclass(frozen=True, slots=True)
 class Time:
-    """The time of a drill from left to right, in seconds."""
+    """The horizontal scale, which maps a drill's time in seconds to x coordinates."""
 
     length_s: float
 
     def x(self, moment_s: float) -> float:
-        """Return the place of a moment; what lies outside the drill is drawn at its edge."""
+        """Return the x coordinate of a time, clamped to the duration of the drill."""
         share = min(max(moment_s / self.length_s, 0.0), 1.0) if self.length_s > 0 else 0.0
         return round(LEFT + (RIGHT - LEFT) * share, 1)
 
     def box(self, from_s: float, to_s: float, y: float, height: float) -> Box:
-        """Return the rectangle of a stretch of time."""
+        """Return the rectangle that covers a time span."""
         left = self.x(from_s)
         return Box(left, y, max(self.x(to_s) - left, _THINNEST), height)
 
     def ticks(self) -> Sequence[float]:
-        """Return round moments, at most a dozen."""
+        """Return round times for the ticks, which divide the axis into at most twelve steps."""
         step = nice(self.length_s / _TICKS)
         return [index * step for index in range(int(self.length_s / step + 1e-9) + 1)]
 
 
-def nice(least: float) -> float:
-    """Return the smallest of 1, 2, 5, 10, 20, 50, … (and tenths of these) that is not less."""
-    if least <= 0:
+def nice(minimum: float) -> float:
+    """Round ``minimum`` up to 1, 2 or 5 times a power of ten."""
+    if minimum <= 0:
         return 1.0
-    scale = 10.0 ** math.floor(math.log10(least))
-    return next(factor * scale for factor in (1, 2, 5, 10) if factor * scale >= least * (1 - 1e-9))
+    scale = 10.0 ** math.floor(math.log10(minimum))
+    return next(factor * scale for factor in (1, 2, 5, 10) if factor * scale >= minimum * (1 - 1e-9))
 
 
 def time_axis(time: Time, top: float, bottom: float) -> str:
-    """Return the lines of time from top to bottom, with their seconds below."""
-    lines = (tag("path", d=f"M{time.x(each):g} {top:g}V{bottom:g}", class_="grid") for each in time.ticks())
-    words = (text(time.x(each), bottom + 16, f"{each:g} s", "tick", "middle") for each in time.ticks())
-    return "".join((*lines, *words))
+    """Return the vertical grid lines, with their times in seconds below them."""
+    lines = (tag("path", d=f"M{time.x(tick):g} {top:g}V{bottom:g}", class_="grid") for tick in time.ticks())
+    labels = (text(time.x(tick), bottom + 16, f"{tick:g} s", "tick", "middle") for tick in time.ticks())
+    return "".join((*lines, *labels))
 
 
 def fault_bands(drill: DrillRecord, time: Time, top: float, bottom: float) -> str:
-    """Return a band for each fault, to lie behind everything else."""
+    """Return a background band for each fault."""
     bands = (
         group(
-            rect(time.box(each.from_s, each.to_s, top, bottom - top), "band", 0),
-            title=f"{each.title}, {at(each.from_s)} to {at(each.to_s)}",
+            rect(time.box(fault.from_s, fault.to_s, top, bottom - top), "band", 0),
+            title=f"{fault.title}, {at(fault.from_s)} to {at(fault.to_s)}",
         )
-        for each in drill.faults
+        for fault in drill.faults
     )
     return "".join(bands)
 
 
-def picture(name: str, title: str, about: str, height: float, parts: Iterable[str]) -> str:
-    """Return a picture with its title and description, for eyes and for readers of screens; ``name`` is its id."""
+def picture(name: str, title: str, description: str, height: float, parts: Iterable[str]) -> str:
+    """Return an SVG plot with a title and a description for screen readers. ``name`` is the prefix of its ids."""
     size = f"0 0 {WIDTH:g} {height:g}"
-    words = tag("title", title, id=f"{name}-title") + tag("desc", about, id=f"{name}-desc")
+    metadata = tag("title", title, id=f"{name}-title") + tag("desc", description, id=f"{name}-desc")
     labels = f"{name}-title {name}-desc"
-    return tag("svg", words + "".join(parts), viewBox=size, role="img", aria_labelledby=labels, class_="plot")
+    return tag("svg", metadata + "".join(parts), viewBox=size, role="img", aria_labelledby=labels, class_="plot")

@@ -1,4 +1,4 @@
-"""Markdown as a self-contained HTML page: the reports of drills and audits, and the description of a cluster."""
+"""Convert Markdown to a self-contained HTML page, for drill and audit reports and the design document."""
 
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
@@ -11,12 +11,12 @@ from holdfast.views.picture_palette import SIGNS
 from holdfast.views.report.style import STATES, css
 from holdfast.views.svg_elements import tag, xml
 
-# Raw HTML stays text: the Markdown holds what servers and users wrote.
+# Raw HTML is escaped, because the Markdown contains text from servers and users.
 _PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")
 
 
 def document(title: str, body: str, style: str = "", script: str = "") -> str:
-    """Return a whole page that fetches nothing; ``body``: HTML, ``style``: rules beside the common ones."""
+    """Return an HTML page without external resources. ``body`` is HTML; ``style`` extends the common CSS."""
     return (
         '<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
         '<meta name="viewport" content="width=device-width,initial-scale=1">\n'
@@ -26,23 +26,23 @@ def document(title: str, body: str, style: str = "", script: str = "") -> str:
 
 
 def rendered(blocks: Iterable[str], verdicts: Mapping[str, Verdict] | None = None) -> str:
-    """Return blocks of Markdown as HTML. A table cell that is a key of ``verdicts`` gets that sign and colour."""
+    """Convert Markdown blocks to HTML. A table cell that is a key of ``verdicts`` gets its icon and colour."""
     tokens = _PARSER.parse("\n\n".join(blocks))
     for cell, content in pairwise(tokens):
         if cell.type == "td_open" and verdicts and (verdict := verdicts.get(content.content)):
             cell.attrSet("class", f"verdict {verdict.value}")
             content.children = [Token("html_inline", "", 0, content=sign(verdict)), *(content.children or ())]
     text: str = _PARSER.renderer.render(tokens, _PARSER.options, {})
-    # On a phone a wide table scrolls by itself, not the page.
+    # On a phone, scroll a wide table instead of the whole page.
     return text.replace("<table>", '<div class="wide"><table>').replace("</table>", "</table></div>")
 
 
 def banner(verdict: Verdict, blocks: Iterable[str]) -> str:
-    """Return the first blocks of a report in the colour of its verdict."""
+    """Return a report's header, in the colour of its verdict."""
     return f'<header class="glance {verdict.value}">{sign(verdict)}<div>{rendered(blocks)}</div></header>\n'
 
 
 def sign(verdict: Verdict) -> str:
-    """Return the sign of a verdict, which can be told by its shape alone."""
+    """Return the SVG icon of a verdict, which is recognizable by its shape alone."""
     shape = tag("path", d=SIGNS[STATES[verdict]], fill_rule="evenodd")
     return tag("svg", shape, viewBox="-6 -6 12 12", aria_hidden="true", class_="sign")

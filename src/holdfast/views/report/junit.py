@@ -1,7 +1,7 @@
-"""A proof as JUnit XML, which every build server reads: one test case for each drill.
+"""Render a proof as JUnit XML for build servers, with one test case per drill.
 
-An unknown drill is an *error*, not *skipped*: build servers show skipped in green, and a drill that showed nothing
-must not look like one that held. A fault that cannot be injected here is skipped: nothing was tried.
+A drill with an unknown verdict is an *error*, not *skipped*: build servers show skipped tests in green, and an
+inconclusive drill must not look like a pass. A fault that cannot be injected here is skipped: it was never tried.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,19 +14,19 @@ from holdfast.views.svg_elements import tag, xml
 def junit(proof: Proof) -> str:
     """Return the JUnit document of a proof."""
     counts = tally(proof)
-    sums: dict[str, str | float] = {
+    totals: dict[str, str | float] = {
         "tests": str(len(proof.drills) + len(proof.unsupported)),
         "failures": str(counts[Verdict.BROKEN]),
         "errors": str(counts[Verdict.UNKNOWN]),
         "skipped": str(len(proof.unsupported)),
         "time": f"{proof.length_s:.3f}",
     }
-    cases = [_case(proof, each) for each in proof.drills] + [_skipped(proof, each) for each in proof.unsupported]
-    about = _properties(_facts(proof))
+    cases = [_case(proof, entry) for entry in proof.drills] + [_skipped(proof, entry) for entry in proof.unsupported]
+    properties = _properties(_facts(proof))
     name = xml(f"holdfast {proof.suite}")
-    suite = tag("testsuite", _lines([about, *cases]), name_=name, timestamp=xml(proof.begun), **sums)
-    whole = tag("testsuites", _lines([suite]), name_=xml(f"drills of {proof.cluster}"), **sums)
-    return f'<?xml version="1.0" encoding="UTF-8"?>\n{whole}\n'
+    suite = tag("testsuite", _lines([properties, *cases]), name_=name, timestamp=xml(proof.begun), **totals)
+    root = tag("testsuites", _lines([suite]), name_=xml(f"drills of {proof.cluster}"), **totals)
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n{root}\n'
 
 
 def _facts(proof: Proof) -> Mapping[str, str]:
@@ -54,8 +54,8 @@ def _lines(parts: Iterable[str]) -> str:
 
 
 def _case(proof: Proof, drill: DrillRecord) -> str:
-    said = tag("system-out", _lines(map(xml, _said(drill))))
-    body = _lines([_properties({"seed": str(drill.seed), "verdict": drill.verdict.value}), _outcome(drill), said])
+    output = tag("system-out", _lines(map(xml, _said(drill))))
+    body = _lines([_properties({"seed": str(drill.seed), "verdict": drill.verdict.value}), _outcome(drill), output])
     return tag("testcase", body, name_=xml(drill.name), classname=_class(proof), time=f"{drill.length_s:.3f}")
 
 

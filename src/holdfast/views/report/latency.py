@@ -1,4 +1,4 @@
-"""The latency plot of a drill as SVG: every operation by when it was intended and how long it took."""
+"""Draw a drill's latency plot as SVG: each operation by its scheduled start and its duration."""
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,15 +14,15 @@ TOP, BOTTOM = 10.0, 250.0
 MOST_POINTS = 3000
 _LEAST_S = 0.001
 _SLICES = 12
-# Drawn in this order: what did not succeed lies on top of what did.
+# In drawing order, so that unsuccessful operations cover successful ones.
 OUTCOMES: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indeterminate", "fail": "failed"}
-# Around a point: a dot (a line of no length with a round end), an open diamond, a cross.
+# Markers: a dot (a zero-length line with round caps), an open diamond and a cross.
 _SHAPES: Mapping[str, str] = {"ok": "h0", "indeterminate": "m-4 0l4-4 4 4-4 4z", "fail": "m-3-3l6 6m0-6l-6 6"}
 
 
 @dataclass(frozen=True, slots=True)
 class Slice:
-    """The operations intended in one part of the drill: how they ended, and the longest that one took."""
+    """The operations scheduled in one time span of a drill: their count per outcome and their highest latency."""
 
     from_s: float
     to_s: float
@@ -32,23 +32,23 @@ class Slice:
 
 @dataclass(frozen=True, slots=True)
 class Scale:
-    """Latencies from the bottom to the top, by powers of ten."""
+    """The logarithmic vertical scale, from ``10**low`` seconds at the bottom to ``10**high`` at the top."""
 
     low: int
     high: int
 
     def y(self, took_s: float) -> float:
-        """Return the height of a latency."""
+        """Return the y coordinate of a latency."""
         share = (math.log10(max(took_s, 10.0**self.low)) - self.low) / (self.high - self.low)
         return BOTTOM - (BOTTOM - TOP) * min(share, 1.0)
 
 
-def latency_plot(drill: DrillRecord, name: str, most: int = MOST_POINTS) -> str:
-    """Return the plot with at most so many points; "" when the drill has none. ``name`` makes its ids unique."""
+def latency_plot(drill: DrillRecord, name: str, max_points: int = MOST_POINTS) -> str:
+    """Return the plot with at most ``max_points`` points, or "" if there are none. ``name`` makes its ids unique."""
     if not drill.points:
         return ""
     time, scale = Time(drill.length_s), scale_for(drill.points)
-    points = thinned(drill.points, drill.length_s, most)
+    points = thinned(drill.points, drill.length_s, max_points)
     body = (
         fault_bands(drill, time, TOP, BOTTOM),
         *_grid(scale),
@@ -56,31 +56,31 @@ def latency_plot(drill: DrillRecord, name: str, most: int = MOST_POINTS) -> str:
         *(_dots(outcome, points, time, scale) for outcome in OUTCOMES),
     )
     shown = "" if len(points) == len(drill.points) else f", {number(len(points))} of them drawn, the extremes kept"
-    about = f"{number(len(drill.points))} operations{shown}. The table below says the same."
-    return picture(f"{name}-latency", xml(f"Latency during {drill.title}"), xml(about), BOTTOM + 24, body)
+    description = f"{number(len(drill.points))} operations{shown}. The table below says the same."
+    return picture(f"{name}-latency", xml(f"Latency during {drill.title}"), xml(description), BOTTOM + 24, body)
 
 
 def scale_for(points: Iterable[LatencyPoint]) -> Scale:
-    """Return whole powers of ten that hold all latencies, from a millisecond at least."""
-    slowest_s = max((each.took_s for each in points), default=1.0)
-    least_s = min((each.took_s for each in points), default=_LEAST_S)
-    low = math.floor(math.log10(max(least_s, _LEAST_S)))
+    """Return a scale of whole powers of ten that covers all latencies, starting no lower than one millisecond."""
+    slowest_s = max((point.took_s for point in points), default=1.0)
+    fastest_s = min((point.took_s for point in points), default=_LEAST_S)
+    low = math.floor(math.log10(max(fastest_s, _LEAST_S)))
     return Scale(low, max(math.ceil(math.log10(max(slowest_s, _LEAST_S))), low + 1))
 
 
 def _grid(scale: Scale) -> Iterator[str]:
     for power in range(scale.low, scale.high + 1):
         y = scale.y(10.0**power)
-        words = f"{10**power:g} s" if power >= 0 else f"{10 ** (power + 3):g} ms"
+        label = f"{10**power:g} s" if power >= 0 else f"{10 ** (power + 3):g} ms"
         yield tag("path", d=f"M{LEFT:g} {y:g}H{RIGHT:g}", class_="grid") + text(
-            LEFT - 12, y + 4, words, "tick", "end"
+            LEFT - 12, y + 4, label, "tick", "end"
         )
 
 
 def _dots(outcome: str, points: Iterable[LatencyPoint], time: Time, scale: Scale) -> str:
-    # Whole pixels, each once: what would be drawn on the same place is not drawn twice.
-    places = {(round(time.x(each.at_s)), round(scale.y(each.took_s))) for each in points if _is(each, outcome)}
-    shapes = "".join(f"M{x} {y}{_SHAPES[outcome]}" for x, y in sorted(places))
+    # Round to pixels, and draw each position only once.
+    pixels = {(round(time.x(point.at_s)), round(scale.y(point.took_s))) for point in points if _is(point, outcome)}
+    shapes = "".join(f"M{x} {y}{_SHAPES[outcome]}" for x, y in sorted(pixels))
     return tag("path", d=shapes, class_=f"dot {outcome}") if shapes else ""
 
 
@@ -88,23 +88,23 @@ def _is(point: LatencyPoint, outcome: str) -> bool:
     return (point.outcome if point.outcome in OUTCOMES else "indeterminate") == outcome
 
 
-def thinned(points: Sequence[LatencyPoint], length_s: float, most: int) -> tuple[LatencyPoint, ...]:
-    """Return at most ``most`` points: of every part of time the fastest and slowest of each outcome, then others.
+def thinned(points: Sequence[LatencyPoint], length_s: float, max_points: int) -> tuple[LatencyPoint, ...]:
+    """Reduce the points to at most ``max_points``, sorted by time.
 
-    An outage is made of extremes: they are what must not get lost.
+    Outages show in the extremes, so the fastest and slowest point of each outcome in each time span are kept.
     """
-    if len(points) <= most:
+    if len(points) <= max_points:
         return tuple(points)
-    parts = max(most // (4 * len(OUTCOMES)), 1)
+    parts = max(max_points // (4 * len(OUTCOMES)), 1)
     groups: dict[tuple[int, str], list[LatencyPoint]] = {}
-    for each in points:
-        part = int(min(max(each.at_s / length_s, 0), 1) * (parts - 1)) if length_s > 0 else 0
-        groups.setdefault((part, each.outcome if each.outcome in OUTCOMES else ""), []).append(each)
-    found = {end for own in groups.values() for end in (min(own, key=_took), max(own, key=_took))}
-    others = [each for each in points if each not in found]
-    room = max(most - len(found), 0)
-    step = math.ceil(len(others) / room) if room else len(others) + 1
-    return tuple(sorted([*found, *others[::step]], key=lambda each: each.at_s)[:most])
+    for point in points:
+        part = int(min(max(point.at_s / length_s, 0), 1) * (parts - 1)) if length_s > 0 else 0
+        groups.setdefault((part, point.outcome if point.outcome in OUTCOMES else ""), []).append(point)
+    extremes = {end for group in groups.values() for end in (min(group, key=_took), max(group, key=_took))}
+    others = [point for point in points if point not in extremes]
+    remaining = max(max_points - len(extremes), 0)
+    step = math.ceil(len(others) / remaining) if remaining else len(others) + 1
+    return tuple(sorted([*extremes, *others[::step]], key=lambda point: point.at_s)[:max_points])
 
 
 def _took(point: LatencyPoint) -> float:
@@ -112,19 +112,19 @@ def _took(point: LatencyPoint) -> float:
 
 
 def slices(drill: DrillRecord) -> tuple[Slice, ...]:
-    """Return the operations in a dozen parts of time: the plot as numbers."""
+    """Summarize the operations in twelve equal time spans, as a numeric version of the plot."""
     width_s = drill.length_s / _SLICES if drill.length_s > 0 else 1.0
-    groups = grouped((min(max(int(each.at_s / width_s), 0), _SLICES - 1), each) for each in drill.points)
+    groups = grouped((min(max(int(point.at_s / width_s), 0), _SLICES - 1), point) for point in drill.points)
     return tuple(_slice(index, width_s, groups[index]) for index in sorted(groups))
 
 
-def _slice(index: int, width_s: float, own: Sequence[LatencyPoint]) -> Slice:
-    counts = {outcome: sum(_is(each, outcome) for each in own) for outcome in OUTCOMES}
-    return Slice(index * width_s, (index + 1) * width_s, counts, max(map(_took, own)))
+def _slice(index: int, width_s: float, points: Sequence[LatencyPoint]) -> Slice:
+    counts = {outcome: sum(_is(point, outcome) for point in points) for outcome in OUTCOMES}
+    return Slice(index * width_s, (index + 1) * width_s, counts, max(map(_took, points)))
 
 
 def legend() -> Iterator[tuple[str, str]]:
-    """Yield each outcome: its shape as a small picture, and its word."""
-    for outcome, words in OUTCOMES.items():
+    """Yield the SVG marker and the label of each outcome."""
+    for outcome, label in OUTCOMES.items():
         shape = tag("path", d=f"M0 0{_SHAPES[outcome]}", class_=f"dot {outcome}")
-        yield tag("svg", shape, viewBox="-7 -7 14 14", width=14, height=14, aria_hidden="true", class_="key"), words
+        yield tag("svg", shape, viewBox="-7 -7 14 14", width=14, height=14, aria_hidden="true", class_="key"), label

@@ -1,4 +1,4 @@
-"""A proof as Markdown: what goes into a repository, a ticket or a mail."""
+"""Render a proof as Markdown, for a repository, a ticket or an email."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -28,7 +28,7 @@ from holdfast.views.report.outcomes import (
 from holdfast.views.text import capital, clean, counted
 
 WIDTH = 120
-# What would open a link, an emphasis, a tag or an entity, or end a cell. An underscore inside a name opens nothing.
+# Characters that start a link, emphasis, tag or entity, or end a cell. An underscore inside a name is harmless.
 _SPECIAL = re.compile(r"([\\`*\[\]<>|&~$]|(?<![^\W_])_)")
 _TERMS = (
     ("kept", "there is evidence of the fault, and every promise held during it and afterwards"),
@@ -48,26 +48,26 @@ def markdown(proof: Proof) -> str:
     return "\n\n".join(filter(None, [*blocks, *closing(proof)])) + "\n"
 
 
-def plain(words: str) -> str:
-    """Return words that mean themselves in Markdown, in one line."""
-    return _SPECIAL.sub(r"\\\1", clean(words))
+def plain(text: str) -> str:
+    """Escape Markdown's special characters in a text, and collapse the text to one line."""
+    return _SPECIAL.sub(r"\\\1", clean(text))
 
 
-def prose(words: str) -> str:
-    """Return words as `plain` does, but keep what stands between backticks as code."""
-    return re.sub(rf"`[^`]+`|{_SPECIAL.pattern}", lambda found: "\\" * bool(found[1]) + found[0], clean(words))
+def prose(text: str) -> str:
+    """Escape a text as `plain` does, but keep code spans in backticks."""
+    return re.sub(rf"`[^`]+`|{_SPECIAL.pattern}", lambda match: "\\" * bool(match[1]) + match[0], clean(text))
 
 
-def code(words: str) -> str:
-    """Return one line as a block of code, whose fence is longer than any that the line holds."""
-    line = clean(words) or "not told"
-    longest = max((len(each) for each in re.findall("`+", line)), default=0)
+def code(text: str) -> str:
+    """Return one line as a code block, with a fence longer than any run of backticks in the line."""
+    line = clean(text) or "not told"
+    longest = max((len(run) for run in re.findall("`+", line)), default=0)
     fence = "`" * max(3, longest + 1)
     return f"{fence}sh\n{line}\n{fence}"
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]], numeric: int = 99) -> str:
-    """Return a table with its columns aligned; from ``numeric`` on they hold numbers. "" without rows."""
+    """Return an aligned table, or "" if there are no rows. Columns from index ``numeric`` on are right-aligned."""
     lines = [[plain(cell) for cell in row] for row in rows]
     if not lines:
         return ""
@@ -85,12 +85,12 @@ def _row(cells: Sequence[str], widths: Sequence[int], numeric: int) -> str:
 
 
 def bullets(items: Iterable[str]) -> str:
-    """Return a list of lines that are Markdown already."""
+    """Return a bullet list of items that are already Markdown."""
     return "\n".join(f"- {item}" for item in items)
 
 
 def folded(blocks: Iterable[str]) -> str:
-    """Return blocks as one text with its prose wrapped; tables, headings, pictures and code stay whole."""
+    """Join blocks into one text and wrap its prose. Tables, headings, pictures and code spans are not broken."""
     return "\n\n".join("\n".join(map(_fold, block.split("\n"))) for block in blocks if block) + "\n"
 
 
@@ -98,8 +98,8 @@ def _fold(line: str) -> str:
     if line.startswith(("|", "#", "!")):
         return line
     item = re.match(r"- |\d+\. ", line)
-    # No break in a command, nor before what would start a list.
-    glued = re.sub(r"`[^`]*`| (?=\d+\. |[-+#] )", lambda found: found[0].replace(" ", "\0"), line)
+    # Never break inside a code span, or before text that would start a list.
+    glued = re.sub(r"`[^`]*`| (?=\d+\. |[-+#] )", lambda match: match[0].replace(" ", "\0"), line)
     lines = wrap(
         glued,
         WIDTH,
@@ -127,14 +127,14 @@ def overview(proof: Proof) -> Iterator[str]:
 def _promises(proof: Proof) -> str:
     rows = (
         (
-            each.promise.sentence,
-            each.promise.target,
-            each.promise.measured,
-            each.promise.verdict.value,
-            each.drill,
-            str(each.drills),
+            worst.promise.sentence,
+            worst.promise.target,
+            worst.promise.measured,
+            worst.promise.verdict.value,
+            worst.drill,
+            str(worst.drills),
         )
-        for each in worst_promises(proof.drills)
+        for worst in worst_promises(proof.drills)
     )
     return table(("promise", "target", "worst measured", "verdict", "in the drill", "drills"), rows, 5)
 
@@ -156,7 +156,7 @@ def _matrix(proof: Proof) -> str:
 
 
 def drill_summary(index: int, drill: DrillRecord) -> Iterator[str]:
-    """Yield the heading of a drill, then the blocks that say why it got its verdict and what was done."""
+    """Yield a drill's heading, the reason for its verdict, and the injected faults."""
     yield f"## {index}. {plain(drill.title)}: {drill.verdict.value}"
     yield f"{plain(capital(drill.reason))}."
     yield f"Diagnosis: {plain(drill.diagnosis)}" if drill.diagnosis else ""
@@ -164,10 +164,10 @@ def drill_summary(index: int, drill: DrillRecord) -> Iterator[str]:
 
 
 def drill_details(drill: DrillRecord) -> Iterator[str]:
-    """Yield the blocks with what was measured in a drill."""
+    """Yield the blocks with a drill's measurements."""
     yield table(
         ("promise", "target", "measured", "verdict"),
-        ((each.sentence, each.target, each.measured, each.verdict.value) for each in drill.promises),
+        ((promise.sentence, promise.target, promise.measured, promise.verdict.value) for promise in drill.promises),
     )
     yield _paths(drill.paths)
     yield bullets(_after(drill))
@@ -175,9 +175,9 @@ def drill_details(drill: DrillRecord) -> Iterator[str]:
     yield code(drill.repeat)
 
 
-def _injected(each: InjectedFault) -> str:
-    evidence = "; ".join(each.evidence) or "none"
-    return f"**{plain(each.title)}** ({plain(whom(each))}), {when(each)}. Evidence: {plain(evidence)}."
+def _injected(fault: InjectedFault) -> str:
+    evidence = "; ".join(fault.evidence) or "none"
+    return f"**{plain(fault.title)}** ({plain(whom(fault))}), {when(fault)}. Evidence: {plain(evidence)}."
 
 
 def _paths(paths: Sequence[PathNumbers]) -> str:
@@ -195,12 +195,12 @@ def _paths(paths: Sequence[PathNumbers]) -> str:
     )
     rows = (
         (
-            each.name,
-            *map(number, (each.acknowledged, each.indeterminate, each.took_effect, each.failed, each.lost)),
-            f"{duration(each.longest_gap_s)} from {at(each.gap_from_s)}",
-            *map(duration, (each.p50_s, each.p99_s, each.p999_s)),
+            path.name,
+            *map(number, (path.acknowledged, path.indeterminate, path.took_effect, path.failed, path.lost)),
+            f"{duration(path.longest_gap_s)} from {at(path.gap_from_s)}",
+            *map(duration, (path.p50_s, path.p99_s, path.p999_s)),
         )
-        for each in paths
+        for path in paths
     )
     return table(head, rows, 1)
 
@@ -215,34 +215,34 @@ def _after(drill: DrillRecord) -> Iterable[str]:
 
 
 def events(drill: DrillRecord) -> str:
-    """Return the table of what happened when."""
+    """Return a chronological table of a drill's events."""
     rows = (
-        (at(each.at_s), each.kind, happened(each), "" if each.until_s is None else at(each.until_s))
-        for each in sorted(drill.moments, key=lambda each: each.at_s)
+        (at(moment.at_s), moment.kind, happened(moment), "" if moment.until_s is None else at(moment.until_s))
+        for moment in sorted(drill.moments, key=lambda moment: moment.at_s)
     )
     return table(("when", "kind", "what", "until"), rows)
 
 
 def _checks(checks: Sequence[CheckResult]) -> str:
-    rows = ((each.rule, each.verdict.value, _found(each)) for each in checks)
+    rows = ((check.rule, check.verdict.value, _found(check)) for check in checks)
     return table(("rule", "verdict", "found"), rows)
 
 
-def _found(each: CheckResult) -> str:
-    return f"{each.text} (for example {', '.join(each.examples)})" if each.examples else each.text
+def _found(check: CheckResult) -> str:
+    return f"{check.text} (for example {', '.join(check.examples)})" if check.examples else check.text
 
 
 def closing(proof: Proof) -> Iterator[str]:
-    """Yield the blocks that say what was not tried, and how to repeat and to read the report."""
+    """Yield the final sections: untried faults, limits, how to repeat the drills, and how to read the report."""
     if proof.unsupported:
         yield f"## Not tried: {counted(len(proof.unsupported), 'fault')} unsupported here"
-        rows = ((each.name, " ".join(each.codes), unaimed(each), each.reason) for each in proof.unsupported)
+        rows = ((fault.name, " ".join(fault.codes), unaimed(fault), fault.reason) for fault in proof.unsupported)
         yield table(("fault", "catalogue", "what it does", "why not"), rows)
     if proof.limits:
         yield "## Limits"
         yield bullets(map(plain, proof.limits))
     yield "## What was tested, and how to repeat it"
-    yield table(("setting", "value"), (each for each in setting(proof).items() if each[1]))
+    yield table(("setting", "value"), (row for row in setting(proof).items() if row[1]))
     yield code(proof.repeat)
     yield "## How to read this"
     yield table(("term", "meaning"), _TERMS)

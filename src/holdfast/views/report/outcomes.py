@@ -1,4 +1,4 @@
-"""What all reports say alike: verdicts, counts and the worst of everything, in words. Pure."""
+"""Pure helpers shared by all drill reports: they format verdicts, counts and worst results."""
 
 import re
 from collections import Counter
@@ -29,7 +29,7 @@ PHASES = ("detect", "elect", "promote", "route")
 
 @dataclass(frozen=True, slots=True)
 class Worst:
-    """A promise over all drills: the worst that was measured, in which drill, and in how many it was measured."""
+    """The worst result of a promise. ``drill`` produced it; ``drills`` counts the drills that tested the promise."""
 
     promise: Promise
     drill: str
@@ -37,7 +37,7 @@ class Worst:
 
 
 def duration(value_s: float | None) -> str:
-    """Return a length of time for people, rounded up: ``830 ms``, ``21.4 s``, ``12 min 5 s``; ``–`` for None."""
+    """Format a duration, rounded up: ``830 ms``, ``21.4 s``, ``12 min 5 s``; ``–`` for None."""
     if value_s is None or value_s < 120:
         return seconds(value_s)
     minutes, rest = divmod(int(rounded_up(value_s, 0)), 60)
@@ -45,12 +45,12 @@ def duration(value_s: float | None) -> str:
 
 
 def at(moment_s: float) -> str:
-    """Return a moment of the drill's clock for people."""
+    """Format a time on the drill's clock."""
     return f"{moment_s:.1f} s"
 
 
 def day(iso: str) -> str:
-    """Return a moment as ``2026-11-21 05:11:02 UTC``; words that are no moment as they are."""
+    """Format an ISO timestamp as ``2026-11-21 05:11:02 UTC``. Any other text is returned unchanged."""
     try:
         return f"{datetime.fromisoformat(iso).astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
     except ValueError:
@@ -58,7 +58,7 @@ def day(iso: str) -> str:
 
 
 def setting(proof: Proof) -> dict[str, str]:
-    """Return what was proven where, by what it is called; "" for what is not known."""
+    """Return the facts about a proof's setup, keyed by label. Unknown values are empty."""
     return {
         "cluster": proof.cluster,
         "design": proof.digest,
@@ -72,26 +72,26 @@ def setting(proof: Proof) -> dict[str, str]:
 
 
 def number(value: int | None) -> str:
-    """Return a count with its thousands apart; ``–`` for None."""
+    """Format a count with thousands separators; ``–`` for None."""
     return "–" if value is None else f"{value:,}"
 
 
 def tally(proof: Proof) -> Counter[Verdict]:
     """Return how many drills ended with each verdict."""
-    return Counter(each.verdict for each in proof.drills)
+    return Counter(drill.verdict for drill in proof.drills)
 
 
 def headline(proof: Proof) -> str:
     """Return the outcome of all drills in one short sentence."""
-    counts, every = tally(proof), len(proof.drills)
-    if not every:
+    counts, total = tally(proof), len(proof.drills)
+    if not total:
         return "No drill was run"
-    if counts[Verdict.KEPT] == every:
+    if counts[Verdict.KEPT] == total:
         return (
-            "Every promise was kept in the only drill" if every == 1 else f"Every promise was kept in {every} drills"
+            "Every promise was kept in the only drill" if total == 1 else f"Every promise was kept in {total} drills"
         )
-    parts = [f"{counts[each]} {each.value}" for each in WORST_FIRST if counts[each]]
-    return f"{', '.join(parts)}, of {counted(every, 'drill')}"
+    parts = [f"{counts[verdict]} {verdict.value}" for verdict in WORST_FIRST if counts[verdict]]
+    return f"{', '.join(parts)}, of {counted(total, 'drill')}"
 
 
 def is_write(path: PathNumbers) -> bool:
@@ -110,25 +110,25 @@ def faults(proof: Proof) -> tuple[InjectedFault, ...]:
 
 
 def violations(drills: Iterable[DrillRecord]) -> int:
-    """Return how many rules and promises were found broken, and how often an invariant was seen violated."""
-    every = tuple(drills)
-    found = [each.verdict for drill in every for each in drill.checks]
-    found += [each.verdict for drill in every for each in drill.promises]
-    return found.count(Verdict.BROKEN) + sum(len(moments(drill, "violation")) for drill in every)
+    """Count the broken rules, broken promises and observed violations of invariants."""
+    records = tuple(drills)
+    verdicts = [check.verdict for drill in records for check in drill.checks]
+    verdicts += [promise.verdict for drill in records for promise in drill.promises]
+    return verdicts.count(Verdict.BROKEN) + sum(len(moments(drill, "violation")) for drill in records)
 
 
 def claim(proof: Proof) -> str:
-    """Return what was seen and of how much: counts and the seed, for nothing more can be said."""
-    injected = [each for each in faults(proof) if each.confirmed]
-    seen = f"{counted(len(proof.drills), 'drill')}, {_many(writes(proof), 'acknowledged write')}"
-    return f"{_seen_broken(proof)} in {seen}, {counted(len(injected), 'fault')}, seed {proof.seed}"
+    """Summarize a proof as counts of violations, drills, writes and faults, plus its seed. It proves no more."""
+    injected = [fault for fault in faults(proof) if fault.confirmed]
+    totals = f"{counted(len(proof.drills), 'drill')}, {_many(writes(proof), 'acknowledged write')}"
+    return f"{_seen_broken(proof)} in {totals}, {counted(len(injected), 'fault')}, seed {proof.seed}"
 
 
 def _seen_broken(proof: Proof) -> str:
-    found, broken = violations(proof.drills), tally(proof)[Verdict.BROKEN]
-    if found:
-        return counted(found, "violation")
-    # A drill can be broken by what is no rule and no promise, a cluster that stays ill for one.
+    violation_count, broken = violations(proof.drills), tally(proof)[Verdict.BROKEN]
+    if violation_count:
+        return counted(violation_count, "violation")
+    # A drill can be broken without violating a rule or promise, for example if the cluster stays unhealthy.
     return f"{counted(broken, 'broken drill')}" if broken else "no violation"
 
 
@@ -142,7 +142,7 @@ def path_names(drills: Iterable[DrillRecord]) -> tuple[str, ...]:
 
 
 def gap(drill: DrillRecord, name: str) -> float | None:
-    """Return the longest gap of a path in seconds; None when the drill did not watch it."""
+    """Return the longest gap of a path in seconds, or None if the drill did not monitor the path."""
     return next((path.longest_gap_s for path in drill.paths if path.name == name), None)
 
 
@@ -153,33 +153,35 @@ def lost(paths: Sequence[PathNumbers]) -> int | None:
 
 
 def where_lost(paths: Sequence[PathNumbers]) -> str:
-    """Return on which paths writes were lost, and which could not be read back; "" when none and all could."""
-    gone = unique(path.name for path in paths if path.lost)
-    blind = unique(path.name for path in paths if is_write(path) and path.lost is None and path.acknowledged)
-    return "; ".join((*gone, *(f"{name} not read back" for name in blind)))
+    """List the paths that lost writes or could not be read back. Returns "" if there are none."""
+    with_loss = unique(path.name for path in paths if path.lost)
+    unverified = unique(path.name for path in paths if is_write(path) and path.lost is None and path.acknowledged)
+    return "; ".join((*with_loss, *(f"{name} not read back" for name in unverified)))
 
 
 def loss(paths: Sequence[PathNumbers]) -> str:
-    """Return how many acknowledged writes were lost and on which paths, in words: ``3 (write order)``."""
-    where = where_lost(paths)
-    return f"{number(lost(paths))} ({where})" if where else number(lost(paths))
+    """Describe how many acknowledged writes were lost, and on which paths: ``3 (write order)``."""
+    details = where_lost(paths)
+    return f"{number(lost(paths))} ({details})" if details else number(lost(paths))
 
 
 def worst_promises(drills: Iterable[DrillRecord]) -> tuple[Worst, ...]:
-    """Return every promise with the worst that was measured of it."""
-    groups = grouped(((each.sentence, each.target), (each, run.title)) for run in drills for each in run.promises)
-    return tuple(_worst(own) for own in groups.values())
+    """Return the worst result of each promise."""
+    groups = grouped(
+        ((promise.sentence, promise.target), (promise, run.title)) for run in drills for promise in run.promises
+    )
+    return tuple(_worst(results) for results in groups.values())
 
 
-def _worst(own: Sequence[tuple[Promise, str]]) -> Worst:
-    promise, drill = max(own, key=lambda each: (-WORST_FIRST.index(each[0].verdict), amount(each[0].measured)))
-    return Worst(promise, drill, len(own))
+def _worst(results: Sequence[tuple[Promise, str]]) -> Worst:
+    promise, drill = max(results, key=lambda pair: (-WORST_FIRST.index(pair[0].verdict), amount(pair[0].measured)))
+    return Worst(promise, drill, len(results))
 
 
-def amount(words: str) -> float:
-    """Return the first amount in words, times in seconds (``830 ms`` is 0.83); -1 when there is none."""
-    found = _AMOUNT.search(words)
-    return float(found[1].replace(",", "")) * _UNITS_S.get(found[2] or "", 1.0) if found else -1.0
+def amount(text: str) -> float:
+    """Parse the first number in a text, converting times to seconds (``830 ms`` is 0.83); -1 if there is none."""
+    match = _AMOUNT.search(text)
+    return float(match[1].replace(",", "")) * _UNITS_S.get(match[2] or "", 1.0) if match else -1.0
 
 
 def phases(drill: DrillRecord) -> tuple[tuple[str, float], ...]:
@@ -190,7 +192,7 @@ def phases(drill: DrillRecord) -> tuple[tuple[str, float], ...]:
 
 
 def healed(drill: DrillRecord) -> str:
-    """Return how the cluster recovered."""
+    """Describe how the cluster recovered."""
     if drill.by_hand:
         return f"by hand: {drill.by_hand}"
     if drill.whole_after_s is None:
@@ -199,7 +201,7 @@ def healed(drill: DrillRecord) -> str:
 
 
 def old_side(drill: DrillRecord) -> str:
-    """Return how long the cut-off side still acknowledged writes."""
+    """Describe how long the isolated side kept acknowledging writes."""
     if drill.old_side_acked_s is None:
         return "not watched"
     if drill.old_side_acked_s <= 0:
@@ -208,19 +210,19 @@ def old_side(drill: DrillRecord) -> str:
 
 
 def happened(moment: Moment) -> str:
-    """Return what happened, its host before it unless the words name that already."""
-    named = set(re.findall(r"[\w.-]+", moment.text)) >= set(re.findall(r"[\w.-]+", moment.host))
-    return moment.text if named else f"{moment.host}: {moment.text}"
+    """Return an event's text, prefixed with its host unless the text already names the host."""
+    names_host = set(re.findall(r"[\w.-]+", moment.text)) >= set(re.findall(r"[\w.-]+", moment.host))
+    return moment.text if names_host else f"{moment.host}: {moment.text}"
 
 
 def whom(injected: InjectedFault) -> str:
-    """Return where a fault was injected: the word and the hosts it meant then."""
+    """Describe where a fault was injected: its target, and the hosts that the target resolved to."""
     hosts = listed(injected.hosts, 9)
     return f"{injected.target} = {hosts}" if injected.target and injected.target != hosts else hosts or "nobody"
 
 
 def when(injected: InjectedFault) -> str:
-    """Return when a fault was in force."""
+    """Describe when a fault was active."""
     if injected.to_s <= injected.from_s:
         return f"at {at(injected.from_s)}"
     switch = ", ended by its dead man's switch" if injected.by_switch else ""
@@ -228,10 +230,10 @@ def when(injected: InjectedFault) -> str:
 
 
 def unaimed(fault: Unsupported) -> str:
-    """Return what a fault would do; its title may still have a place for the hosts that it would have hit."""
+    """Return the title of an unsupported fault, with "a host" in place of the ``{hosts}`` placeholder."""
     return fault.title.replace("{hosts}", "a host")
 
 
 def moments(drill: DrillRecord, *kinds: str) -> tuple[Moment, ...]:
-    """Return the moments of some kinds, by time."""
-    return tuple(sorted((each for each in drill.moments if each.kind in kinds), key=lambda each: each.at_s))
+    """Return a drill's events of the given kinds, sorted by time."""
+    return tuple(sorted((moment for moment in drill.moments if moment.kind in kinds), key=lambda moment: moment.at_s))

@@ -1,4 +1,4 @@
-"""The story of ``make demo``: one power cut among customers of the shop, as data and in plain words."""
+"""The result of ``make demo``, one power cut while customers use the shop, as data and as plain sentences."""
 
 from dataclasses import asdict, dataclass
 from typing import Any
@@ -9,13 +9,13 @@ from holdfast.drills.history import History, Kind, of_kind
 from holdfast.drills.record import CheckResult, PathNumbers, Verdict
 from holdfast.drills.statistics import longest_gap, path_numbers, seconds, steady, successes
 
-# Orders are back when they have come without a pause for so long, before the machine itself is back.
+# Ordering has recovered if orders succeed without a pause for this long, before power is restored.
 STEADY_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """A part of the story, in seconds of the history's clock."""
+    """A time span of the demo, in seconds on the history's clock."""
 
     from_s: float
     to_s: float
@@ -23,11 +23,11 @@ class Phase:
 
 @dataclass(frozen=True, slots=True)
 class DemoResult:
-    """Everything that was measured.
+    """The measurements of the demo.
 
-    ``host``: whose power was cut; ``leader``: who led the database in the end. ``outage``: from the cut until power
-    on; ``recovery``: from then until the customers left. ``healthy_after_s``: from power on until every member was
-    healthy; None when that did not come in time. ``writes_came_back``: whether orders were placed without it.
+    ``host`` lost its power, and ``leader`` led the database at the end. ``outage`` runs from the cut to power-on, and
+    ``recovery`` from then until the load ended. ``healthy_after_s`` is the time from power-on until every member was
+    healthy, or None after a timeout. ``writes_came_back`` is whether orders resumed while the host was off.
     """
 
     host: str
@@ -44,25 +44,25 @@ class DemoResult:
     checks: tuple[CheckResult, ...]
 
     def gap_s(self, kind: Kind, phase: Phase | None = None) -> float:
-        """Return the longest time without success in a phase; in the whole story when none is given."""
-        whole = phase or Phase(self.calm.from_s, self.recovery.to_s)
-        return longest_gap(successes(self.history, kind), whole.from_s, whole.to_s).length_s
+        """Return the longest time without a success in ``phase``, by default in the whole demo."""
+        span = phase or Phase(self.calm.from_s, self.recovery.to_s)
+        return longest_gap(successes(self.history, kind), span.from_s, span.to_s).length_s
 
     @property
     def kept(self) -> bool | None:
-        """Whether the promises were kept; None when nothing was written before the cut, so nothing was shown."""
-        if not [each for each in successes(self.history, Kind.WRITE) if each < self.outage.from_s]:
+        """Whether the promises were kept; None (inconclusive) if no write succeeded before the cut."""
+        if not [at_s for at_s in successes(self.history, Kind.WRITE) if at_s < self.outage.from_s]:
             return None
         in_time = self.writes_came_back and self.gap_s(Kind.WRITE) <= self.promised_rto_s
         return in_time and not self.broken and self.healthy_after_s is not None
 
     @property
     def broken(self) -> tuple[CheckResult, ...]:
-        """What the checker found wrong with the orders."""
-        return tuple(each for each in self.checks if each.verdict is Verdict.BROKEN)
+        """The checks of the orders that failed."""
+        return tuple(check for check in self.checks if check.verdict is Verdict.BROKEN)
 
     def as_json(self) -> dict[str, Any]:
-        """Return the result as stable JSON data (``schema_version`` 1); the history is kept apart."""
+        """Return the result as stable JSON data (``schema_version`` 1), without the history."""
         return {
             "schema_version": 1,
             "host": self.host,
@@ -77,22 +77,22 @@ class DemoResult:
             "writes_came_back": self.writes_came_back,
             "reads": asdict(self.reads),
             "writes": asdict(self.writes),
-            "orders": [asdict(each) for each in self.checks],
+            "orders": [asdict(check) for check in self.checks],
         }
 
 
 def result_of(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoResult:
-    """Return what customers saw of a drill that cuts one machine's power.
+    """Measure how a drill that cuts one machine's power affected the customers.
 
-    Raises DrillError when the orders could not be read back, for then nothing can be said of them.
+    Raises DrillError if the orders could not be read back, because they cannot be verified then.
     """
     (fault,), loads = drill.faults, drill.loads
-    shop = next((each for each in loads.customers.values() if each.is_shop), None)
+    shop = next((customer for customer in loads.customers.values() if customer.is_shop), None)
     orders = shop.history if shop else None
     if not shop or not orders or not orders.final:
         raise DrillError(f"the orders could not be counted: {', '.join(drill.unread.values()) or 'there is no shop'}")
-    on_s = fault.from_s + (drill.scenario.faults[0].hold_s or 0.0)
-    history = tuple(each for seen in shop.histories.values() for each in seen)
+    power_on_s = fault.from_s + (drill.scenario.faults[0].hold_s or 0.0)
+    history = tuple(operation for operations in shop.histories.values() for operation in operations)
     reads, writes = of_kind(history, Kind.READ), of_kind(history, Kind.WRITE)
     span_s = loads.begun_s, loads.ended_s, fault.from_s
     return DemoResult(
@@ -100,10 +100,10 @@ def result_of(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoResult
         leader=leader,
         promised_rto_s=promised_rto_s,
         calm=Phase(drill.loads.begun_s, fault.from_s),
-        outage=Phase(fault.from_s, on_s),
-        recovery=Phase(on_s, drill.loads.ended_s),
-        healthy_after_s=None if drill.whole_after_s is None else drill.healed_s + drill.whole_after_s - on_s,
-        writes_came_back=steady(successes(writes, Kind.WRITE), on_s, STEADY_S, PAUSE_MAX_S),
+        outage=Phase(fault.from_s, power_on_s),
+        recovery=Phase(power_on_s, drill.loads.ended_s),
+        healthy_after_s=None if drill.whole_after_s is None else drill.healed_s + drill.whole_after_s - power_on_s,
+        writes_came_back=steady(successes(writes, Kind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
         history=history,
         reads=path_numbers("reads", reads, *span_s),
         writes=path_numbers("orders", writes, *span_s, *shop.present.values()),
@@ -126,29 +126,29 @@ def story(result: DemoResult) -> tuple[str, ...]:
 
 def _writes(result: DemoResult) -> tuple[str, ...]:
     writes, gap_s = result.writes, result.gap_s(Kind.WRITE)
-    every = writes.acknowledged + writes.failed + writes.indeterminate
+    total = writes.acknowledged + writes.failed + writes.indeterminate
     return (
         f"Ordering: the longest gap between two acknowledged orders was {seconds(gap_s)} "
         f"(promised: at most {seconds(result.promised_rto_s)}); {_failed(result, Kind.WRITE)} and were repeated by "
         f"their customers ({_latency(writes)}).",
-        f"In the end {writes.acknowledged} of {every} orders were acknowledged, {writes.failed} were certainly not "
+        f"In the end {writes.acknowledged} of {total} orders were acknowledged, {writes.failed} were certainly not "
         f"placed, and {writes.indeterminate} stayed in doubt ({writes.took_effect} of these took effect).",
     )
 
 
 def _failed(result: DemoResult, kind: Kind) -> str:
-    made = of_kind(result.history, kind)
-    return f"{sum(each.failed_tries for each in made)} of {sum(each.tries for each in made)} requests failed"
+    operations = of_kind(result.history, kind)
+    return f"{sum(op.failed_tries for op in operations)} of {sum(op.tries for op in operations)} requests failed"
 
 
-def _latency(counted: PathNumbers) -> str:
-    return f"half took at most {seconds(counted.p50_s)}, 99 % at most {seconds(counted.p99_s)}"
+def _latency(numbers: PathNumbers) -> str:
+    return f"half took at most {seconds(numbers.p50_s)}, 99 % at most {seconds(numbers.p99_s)}"
 
 
 def _orders(result: DemoResult) -> tuple[str, ...]:
     writes = result.writes
     main = f"Loss: {writes.lost} of {writes.acknowledged} acknowledged orders lost (all were read back)."
-    return (main, *(f"  {each.rule}: {each.text} {', '.join(each.examples)}" for each in result.broken))
+    return (main, *(f"  {check.rule}: {check.text} {', '.join(check.examples)}" for check in result.broken))
 
 
 def _recovery(result: DemoResult) -> str:
@@ -162,7 +162,7 @@ def _recovery(result: DemoResult) -> str:
 
 
 def verdict(result: DemoResult) -> str:
-    """Return what this shows, and of what: one power cut proves nothing about the next."""
+    """Return the verdict with its sample size, because one power cut proves nothing about the next."""
     if result.kept is None:
         return "Verdict: unknown, for no order was acknowledged before the power was cut."
     count = f"1 power cut, {result.writes.acknowledged} acknowledged orders"

@@ -1,4 +1,4 @@
-"""The style sheet of the page: calm, light and dark, for a phone, a screen and paper. Nothing is fetched."""
+"""The style sheet of the HTML reports: light and dark, for phones, screens and print, without external resources."""
 
 from collections.abc import Mapping
 
@@ -11,7 +11,7 @@ STATES: Mapping[Verdict, State] = {
     Verdict.BROKEN: State.DOWN,
     Verdict.UNKNOWN: State.UNKNOWN,
 }
-# The signs' own colours are too pale for small words on a white page: these have a contrast above 4.5.
+# The icon colours are too pale for small text on white. These have a contrast ratio above 4.5.
 _INKS: Mapping[str, Mapping[Verdict, str]] = {
     LIGHT.page: {Verdict.KEPT: "#0b6b34", Verdict.BROKEN: "#b01c1c", Verdict.UNKNOWN: "#64517a"},
     DARK.page: {Verdict.KEPT: "#6fdc8c", Verdict.BROKEN: "#ff9c95", Verdict.UNKNOWN: "#cdb8df"},
@@ -126,27 +126,27 @@ th{font-size:7.5pt}
 
 
 def css() -> str:
-    """Return the whole style sheet; paper is always light."""
+    """Return the whole style sheet. Printing always uses the light theme."""
     dark = f"@media screen and (prefers-color-scheme:dark){{{_colours(DARK)}}}"
     scheme = ":root{color-scheme:light dark}@media print{:root{color-scheme:light}}"
     return "\n".join((scheme, _colours(LIGHT), dark, _PAGE, _TABLES, _DRILLS, _PLOTS, _NARROW))
 
 
-def _colours(shade: Shade) -> str:
-    inks, signs = _INKS[shade.page], {each: shade.states[state][0] for each, state in STATES.items()}
-    light = shade is LIGHT
+def _colours(theme: Shade) -> str:
+    inks, signs = _INKS[theme.page], {verdict: theme.states[state][0] for verdict, state in STATES.items()}
+    light = theme is LIGHT
     root = {
-        "page": shade.page,
-        "zone": shade.zone,
-        "card": shade.card,
-        "edge": shade.card_edge,
+        "page": theme.page,
+        "zone": theme.zone,
+        "card": theme.card,
+        "edge": theme.card_edge,
         "line": "#e6ebf2" if light else "#263445",
-        "text": shade.text,
+        "text": theme.text,
         "muted": "#526176" if light else "#a3b1c2",
-        "accent": shade.accent,
+        "accent": theme.accent,
         "good": signs[Verdict.KEPT],
         "bad": inks[Verdict.BROKEN],
-        "warn": "#a85800" if light else shade.states[State.DEGRADED][0],
+        "warn": "#a85800" if light else theme.states[State.DEGRADED][0],
         "fault": "#d98a1f" if light else "#d79a3f",
         "on-fault": "#231500",
         "served": "#b9cbe6" if light else "#3b5273",
@@ -154,7 +154,7 @@ def _colours(shade: Shade) -> str:
     }
     rules = [_rule(":root", root)]
     for verdict in Verdict:
-        colours = {"sign": signs[verdict], "ink": inks[verdict], "tint": _TINTS[shade.page][verdict]}
+        colours = {"sign": signs[verdict], "ink": inks[verdict], "tint": _TINTS[theme.page][verdict]}
         rules.append(_rule(f".{verdict.value}", colours))
     return "".join(rules)
 

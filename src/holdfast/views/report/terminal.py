@@ -1,4 +1,4 @@
-"""Drills on a terminal: a few lines after each, and the matrix of them all."""
+"""Render drills for the terminal: a short summary of each, and a table of all."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -41,12 +41,12 @@ VERDICTS: Mapping[Verdict, Look] = {
     Verdict.UNKNOWN: Look("?", "bold magenta"),
 }
 _MOST_PATHS, _MOST_FAULTS = 4, 2
-# Letters of a title in the matrix: a table that fits is worth more than the end of a long title.
+# Titles in the table are cut to this many characters, so that the table fits the terminal.
 _TITLE = 44
 
 
 def summary(drill: DrillRecord) -> RenderableType:
-    """Return a drill in at most 15 lines: verdict, what was done, what was measured, how to repeat it."""
+    """Summarize a drill in at most 15 lines: its verdict, faults, measurements, and the command to repeat it."""
     look = VERDICTS[drill.verdict]
     first = say(
         (f"{look.symbol} {drill.verdict.value.upper()}", look.style), "  ", (clean(drill.title), "bold"), hang=2
@@ -68,52 +68,55 @@ def summary(drill: DrillRecord) -> RenderableType:
 
 
 def _faults(injected: Sequence[InjectedFault]) -> Iterable[Line]:
-    for each in injected[:_MOST_FAULTS]:
-        evidence = "; ".join(each.evidence) or "no evidence"
-        yield say(("done: ", "dim"), clean(f"{each.title} ({whom(each)}); {evidence}"), indent=2, hang=6)
+    for fault in injected[:_MOST_FAULTS]:
+        evidence = "; ".join(fault.evidence) or "no evidence"
+        yield say(("done: ", "dim"), clean(f"{fault.title} ({whom(fault)}); {evidence}"), indent=2, hang=6)
     if len(injected) > _MOST_FAULTS:
         yield say(("done: ", "dim"), f"and {counted(len(injected) - _MOST_FAULTS, 'more fault')}", indent=2)
 
 
 def _paths(paths: Sequence[PathNumbers]) -> Iterable[Line]:
-    # The longest gaps are what a person looks for: when there are more ways in than lines, these are shown.
+    # If there are too many paths, show those with the longest gaps.
     longest = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MOST_PATHS]
     return columns((_path(paths[index]) for index in sorted(longest)), indent=2)
 
 
-def _path(each: PathNumbers) -> tuple[Text, ...]:
-    doubt = f", {number(each.indeterminate)} in doubt" if each.indeterminate else ""
+def _path(path: PathNumbers) -> tuple[Text, ...]:
+    doubt = f", {number(path.indeterminate)} in doubt" if path.indeterminate else ""
     return (
-        Text(clean(each.name)),
-        Text.assemble("longest gap ", (duration(each.longest_gap_s), "bold")),
-        Text(f"{number(each.acknowledged)} acknowledged, {number(each.failed)} failed{doubt}"),
-        Text(f"p50 {duration(each.p50_s)}, p99 {duration(each.p99_s)}", "dim"),
+        Text(clean(path.name)),
+        Text.assemble("longest gap ", (duration(path.longest_gap_s), "bold")),
+        Text(f"{number(path.acknowledged)} acknowledged, {number(path.failed)} failed{doubt}"),
+        Text(f"p50 {duration(path.p50_s)}, p99 {duration(path.p99_s)}", "dim"),
     )
 
 
 def _worst_promise(promises: Sequence[Promise]) -> Iterable[Line]:
-    kept = sum(each.verdict is Verdict.KEPT for each in promises)
-    seen = worst(each.verdict for each in promises)
+    kept = sum(promise.verdict is Verdict.KEPT for promise in promises)
+    worst_verdict = worst(promise.verdict for promise in promises)
     if not promises:
         return
-    bad = next((each for each in promises if each.verdict is seen and seen is not Verdict.KEPT), None)
-    words = f": {bad.sentence}: promised {bad.target}, measured {bad.measured}" if bad else ""
+    unmet = next(
+        (promise for promise in promises if promise.verdict is worst_verdict and worst_verdict is not Verdict.KEPT),
+        None,
+    )
+    detail = f": {unmet.sentence}: promised {unmet.target}, measured {unmet.measured}" if unmet else ""
     count = f"{kept} of {counted(len(promises), 'promise')} kept"
-    yield say(("promises: ", "dim"), (count, VERDICTS[seen].style), clean(words), indent=2, hang=10)
+    yield say(("promises: ", "dim"), (count, VERDICTS[worst_verdict].style), clean(detail), indent=2, hang=10)
 
 
 def _loss(drill: DrillRecord) -> Line:
-    gone, where = lost(drill.paths), where_lost(drill.paths)
-    style = "bold red" if gone else "magenta" if gone is None or where else "green"
+    lost_count, lossy_paths = lost(drill.paths), where_lost(drill.paths)
+    style = "bold red" if lost_count else "magenta" if lost_count is None or lossy_paths else "green"
     return say(("acknowledged writes lost: ", "dim"), (clean(loss(drill.paths)), style), indent=2, hang=4)
 
 
 def _allowed(drill: DrillRecord) -> Iterable[Line]:
-    """Say of a loss that is allowed how large it was, and how near to the fault."""
+    """Yield the size of a permitted loss, and how close to the fault it occurred."""
     if lost(drill.paths):
-        for each in drill.checks:
-            if each.rule.endswith(CACHE_LOST) and each.verdict is Verdict.KEPT:
-                yield say(("allowed: ", "dim"), clean(each.text), indent=2, hang=9)
+        for check in drill.checks:
+            if check.rule.endswith(CACHE_LOST) and check.verdict is Verdict.KEPT:
+                yield say(("allowed: ", "dim"), clean(check.text), indent=2, hang=9)
 
 
 def _after(drill: DrillRecord) -> Line:
@@ -123,20 +126,20 @@ def _after(drill: DrillRecord) -> Line:
 
 
 def _broken(checks: Sequence[CheckResult]) -> Iterable[Line]:
-    bad = [each for each in checks if each.verdict is Verdict.BROKEN]
-    if bad:
-        others = f" (and {counted(len(bad) - 1, 'more rule')} broken)" if len(bad) > 1 else ""
-        words = clean(f"{bad[0].rule}: {bad[0].text}{others}")
-        yield say((f"✖ {words}", "bold red"), indent=2, hang=2)
+    failed = [check for check in checks if check.verdict is Verdict.BROKEN]
+    if failed:
+        others = f" (and {counted(len(failed) - 1, 'more rule')} broken)" if len(failed) > 1 else ""
+        message = clean(f"{failed[0].rule}: {failed[0].text}{others}")
+        yield say((f"✖ {message}", "bold red"), indent=2, hang=2)
 
 
 def matrix(proof: Proof) -> RenderableType:
-    """Return all drills of a proof as a table, what could not be tried, and what this shows in counts."""
+    """Render a proof as a table of its drills, followed by the totals and the number of unsupported faults."""
     names = path_names(proof.drills)
     head = titles("drill", "verdict", *map(clean, names), "lost")
     rows = columns([head, *(_row(drill, names) for drill in proof.drills)])
     skipped = counted(len(proof.unsupported), "fault")
-    lines = [*rows, BLANK, say((headline(proof), VERDICTS[worst(each.verdict for each in proof.drills)].style))]
+    lines = [*rows, BLANK, say((headline(proof), VERDICTS[worst(drill.verdict for drill in proof.drills)].style))]
     lines += [say(claim(proof))]
     lines += [say((f"{skipped} unsupported here: the report says why", "dim"))] if proof.unsupported else []
     return Page((*lines, say(("repeat: ", "dim"), (clean(proof.repeat), "cyan"))))
@@ -145,10 +148,10 @@ def matrix(proof: Proof) -> RenderableType:
 def _row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:
     look = VERDICTS[drill.verdict]
     gaps = (Text(duration(gap(drill, name))) for name in names)
-    gone = Text(clean(loss(drill.paths)), "bold red" if lost(drill.paths) else "")
+    loss_cell = Text(clean(loss(drill.paths)), "bold red" if lost(drill.paths) else "")
     return (
         Text(short(clean(drill.title), _TITLE)),
         Text(f"{look.symbol} {drill.verdict.value}", look.style),
         *gaps,
-        gone,
+        loss_cell,
     )

@@ -14,12 +14,12 @@ from holdfast.views.svg_elements import group, path, rect, short, tag, text, xml
 from holdfast.views.text import listed
 
 _LANE, _ROW = 30.0, 19.0
-_LETTER = 5.9  # the mean width of a letter of a note, in px
+_LETTER = 5.9  # mean width of a character in a label, in px
 _MOST_ROWS = 6
-# Shorter gaps than this are not drawn: they would be specks.
+# Shorter gaps would be too small to see, so they are not drawn.
 _SPECK_S = 1.0
 
-# Signs of 10 px around their own middle: a kind can be told by its form alone.
+# Symbols of 10 px, centred on the origin. The shape alone identifies the kind.
 MARKS: Mapping[str, str] = {
     "role": "M0-5.2L5.2 0L0 5.2L-5.2 0z",
     "milestone": "M-3.6-5L5 0L-3.6 5z",
@@ -38,7 +38,7 @@ LANES: Mapping[str, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """A moment with the row it was given, and where its words stand; no words where there was no room."""
+    """A moment placed in a row. ``words`` is its label, empty if none fits; ``before`` puts it left of the mark."""
 
     moment: Moment
     row: int
@@ -55,27 +55,27 @@ def timeline(drill: DrillRecord, name: str) -> str:
         body.append(_fault(injected, time, y))
         y += 22
     body.append(_label("faults", 8, y - 8) if drill.faults else "")
-    for each in drill.paths:
-        body.append(_lane(drill, each, time, y + 6))
+    for path_numbers in drill.paths:
+        body.append(_lane(drill, path_numbers, time, y + 6))
         y += _LANE
     y += 8
     for kind in LANES:
         placed = notes(moments(drill, kind), time)
         if placed:
             body += [_rule(y), *_notes(kind, placed, time, y + 4)]
-            y += 8 + _ROW * (1 + max(each.row for each in placed))
+            y += 8 + _ROW * (1 + max(note.row for note in placed))
     grounds = (fault_bands(drill, time, 4, y), time_axis(time, 4, y))
     return picture(f"{name}-time", xml(f"Timeline of {drill.title}"), xml(_about(drill)), y + 24, (*grounds, *body))
 
 
 def _about(drill: DrillRecord) -> str:
-    faults = "; ".join(f"{each.title} from {at(each.from_s)} to {at(each.to_s)}" for each in drill.faults)
-    gaps = "; ".join(f"{each.name}: longest gap {duration(each.longest_gap_s)}" for each in drill.paths)
+    faults = "; ".join(f"{fault.title} from {at(fault.from_s)} to {at(fault.to_s)}" for fault in drill.faults)
+    gaps = "; ".join(f"{numbers.name}: longest gap {duration(numbers.longest_gap_s)}" for numbers in drill.paths)
     return f"{faults or 'no fault'}. {gaps}. The table below says the same."
 
 
-def _label(words: str, top: float, height: float) -> str:
-    return text(LEFT - 12, top + height / 2 + 4, short(words, 15), "lane-name", "end")
+def _label(label: str, top: float, height: float) -> str:
+    return text(LEFT - 12, top + height / 2 + 4, short(label, 15), "lane-name", "end")
 
 
 def _rule(y: float) -> str:
@@ -84,74 +84,76 @@ def _rule(y: float) -> str:
 
 def _fault(injected: InjectedFault, time: Time, y: float) -> str:
     box = time.box(injected.from_s, injected.to_s, y, 16)
-    doubt = "" if injected.confirmed else " (without evidence)"
-    words = short(f"{injected.fault}: {listed(injected.hosts, 4)}{doubt}", 60)
-    needed = _LETTER * len(words) + 12
+    caveat = "" if injected.confirmed else " (without evidence)"
+    label = short(f"{injected.fault}: {listed(injected.hosts, 4)}{caveat}", 60)
+    label_width = _LETTER * len(label) + 12
     class_ = "fault" if injected.confirmed else "fault blunt"
-    if box.width > needed:
-        said = text(box.x + 8, y + 12, words, "on-fault" if injected.confirmed else "note")
-    elif box.right + needed < RIGHT:
-        said = text(box.right + 6, y + 12, words, "note")
+    if box.width > label_width:
+        caption = text(box.x + 8, y + 12, label, "on-fault" if injected.confirmed else "note")
+    elif box.right + label_width < RIGHT:
+        caption = text(box.right + 6, y + 12, label, "note")
     else:
-        said = text(box.x - 6, y + 12, words, "note", "end")
-    return group(rect(box, class_, 3), said, title=f"{injected.title}{doubt}")
+        caption = text(box.x - 6, y + 12, label, "note", "end")
+    return group(rect(box, class_, 3), caption, title=f"{injected.title}{caveat}")
 
 
-def gaps(drill: DrillRecord, each: PathNumbers) -> tuple[Gap, ...]:
-    """Return the gaps of a path that can be seen: its longest, and others that its points show."""
-    longest = Gap(each.gap_from_s, each.gap_from_s + each.longest_gap_s)
-    done = sorted(
-        point.at_s + point.took_s for point in drill.points if point.path == each.name and point.outcome == "ok"
+def gaps(drill: DrillRecord, numbers: PathNumbers) -> tuple[Gap, ...]:
+    """Return the visible gaps of a client path: the longest one, and any others between its successful requests."""
+    longest = Gap(numbers.gap_from_s, numbers.gap_from_s + numbers.longest_gap_s)
+    success_times_s = sorted(
+        point.at_s + point.took_s for point in drill.points if point.path == numbers.name and point.outcome == "ok"
     )
-    found = [Gap(before, after) for before, after in pairwise(done)]
-    # Points may have been thinned: only what is far longer than the usual step is a gap.
-    least_s = max(_SPECK_S, drill.length_s / 150, 8 * median(gap.length_s for gap in found)) if found else 0.0
-    others = (gap for gap in found if gap.length_s >= least_s and not _touch(gap, longest))
+    intervals = [Gap(before, after) for before, after in pairwise(success_times_s)]
+    # The points may be a sample, so only an interval far longer than the median counts as a gap.
+    threshold_s = (
+        max(_SPECK_S, drill.length_s / 150, 8 * median(gap.length_s for gap in intervals)) if intervals else 0.0
+    )
+    others = (gap for gap in intervals if gap.length_s >= threshold_s and not _touch(gap, longest))
     shown = [longest] if longest.length_s >= min(_SPECK_S, drill.length_s / 150) else []
     return tuple(sorted((*shown, *others), key=lambda gap: gap.from_s))
 
 
-def _touch(one: Gap, other: Gap) -> bool:
-    return one.from_s < other.to_s and other.from_s < one.to_s
+def _touch(first: Gap, second: Gap) -> bool:
+    return first.from_s < second.to_s and second.from_s < first.to_s
 
 
-def _lane(drill: DrillRecord, each: PathNumbers, time: Time, y: float) -> str:
-    found = gaps(drill, each)
-    edges = [0.0, *(edge for gap in found for edge in (gap.from_s, gap.to_s)), drill.length_s]
+def _lane(drill: DrillRecord, numbers: PathNumbers, time: Time, y: float) -> str:
+    visible_gaps = gaps(drill, numbers)
+    edges = [0.0, *(edge for gap in visible_gaps for edge in (gap.from_s, gap.to_s)), drill.length_s]
     served = zip(edges[::2], edges[1::2], strict=True)
     bars = [rect(time.box(start, end, y, 18), "served", 3) for start, end in served if end > start]
-    holes = [_hole(gap, time, y) for gap in found]
-    title = f"{each.name}: longest gap {duration(each.longest_gap_s)} from {at(each.gap_from_s)}"
-    return _label(each.name, y, 18) + group(*bars, *holes, title=title)
+    holes = [_hole(gap, time, y) for gap in visible_gaps]
+    title = f"{numbers.name}: longest gap {duration(numbers.longest_gap_s)} from {at(numbers.gap_from_s)}"
+    return _label(numbers.name, y, 18) + group(*bars, *holes, title=title)
 
 
 def _hole(gap: Gap, time: Time, y: float) -> str:
     box = time.box(gap.from_s, gap.to_s, y, 18)
-    words = duration(gap.length_s)
-    if box.width >= _LETTER * len(words) + 8:
-        return rect(box, "hole", 2) + text(box.middle, y + 13, words, "hole-name", "middle")
-    fits = box.right + _LETTER * len(words) + 12 < RIGHT
-    beside = text(box.right + 6 if fits else box.x - 6, y + 13, words, "on-served", "start" if fits else "end")
+    label = duration(gap.length_s)
+    if box.width >= _LETTER * len(label) + 8:
+        return rect(box, "hole", 2) + text(box.middle, y + 13, label, "hole-name", "middle")
+    fits = box.right + _LETTER * len(label) + 12 < RIGHT
+    beside = text(box.right + 6 if fits else box.x - 6, y + 13, label, "on-served", "start" if fits else "end")
     return rect(box, "hole", 2) + beside
 
 
-def notes(found: Sequence[Moment], time: Time) -> tuple[Note, ...]:
-    """Give every moment a row in which its words cover no others; moments beyond the last row lose their words."""
-    free = [0.0] * _MOST_ROWS
+def notes(lane_moments: Sequence[Moment], time: Time) -> tuple[Note, ...]:
+    """Assign each moment a row in which its label overlaps no other. If no row is free, the label is dropped."""
+    row_ends = [0.0] * _MOST_ROWS
     placed = []
-    for moment in found:
-        words = short(happened(moment), 64)
-        left, right, before = _reach(moment, words, time)
-        row = next((index for index, end in enumerate(free) if end <= left), None)
-        placed.append(Note(moment, _MOST_ROWS - 1, "") if row is None else Note(moment, row, words, before))
+    for moment in lane_moments:
+        label = short(happened(moment), 64)
+        left, right, before = _reach(moment, label, time)
+        row = next((index for index, end in enumerate(row_ends) if end <= left), None)
+        placed.append(Note(moment, _MOST_ROWS - 1, "") if row is None else Note(moment, row, label, before))
         if row is not None:
-            free[row] = right
+            row_ends[row] = right
     return tuple(placed)
 
 
-def _reach(moment: Moment, words: str, time: Time) -> tuple[float, float, bool]:
-    """Return from where to where a moment and its words reach, and whether the words stand before it."""
-    begin, width = time.x(moment.at_s), _LETTER * len(words) + 14
+def _reach(moment: Moment, label: str, time: Time) -> tuple[float, float, bool]:
+    """Return the left and right edge of a moment with its label, and whether the label precedes the mark."""
+    begin, width = time.x(moment.at_s), _LETTER * len(label) + 14
     end = time.x(moment.until_s) if moment.until_s is not None else begin
     inside = end - begin > width + 8
     right = max(end, begin + width + 6) if inside or end == begin else end + width
@@ -172,8 +174,8 @@ def _note(kind: str, note: Note, time: Time, y: float) -> str:
     bar = rect(Box(x, y - 5, end - x, 10), f"span {kind}", 3) if end > x else ""
     mark = tag("path", d=MARKS[kind], transform=f"translate({x:g} {y:g})", class_=f"mark {kind}")
     until = "" if moment.until_s is None else f" to {at(moment.until_s)}"
-    said = f"{at(moment.at_s)}{until}: {happened(moment)}"
-    return group(bar, mark, _words(note, x, end, y + 4), title=said)
+    title = f"{at(moment.at_s)}{until}: {happened(moment)}"
+    return group(bar, mark, _words(note, x, end, y + 4), title=title)
 
 
 def _words(note: Note, x: float, end: float, y: float) -> str:
@@ -186,8 +188,8 @@ def _words(note: Note, x: float, end: float, y: float) -> str:
 
 
 def legend() -> Iterable[tuple[str, str, str]]:
-    """Yield each kind of moment, its sign as a small picture, and its word."""
-    for kind, words in LANES.items():
+    """Yield each kind of moment with its icon and label."""
+    for kind, label in LANES.items():
         sign = path(MARKS[kind], f"mark {kind}")
-        drawn = tag("svg", sign, viewBox="-7 -7 14 14", width=14, height=14, aria_hidden="true", class_="key")
-        yield kind, drawn, words
+        icon = tag("svg", sign, viewBox="-7 -7 14 14", width=14, height=14, aria_hidden="true", class_="key")
+        yield kind, icon, label
