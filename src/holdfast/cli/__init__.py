@@ -21,8 +21,8 @@ app = typer.Typer(
 )
 
 
-def _print_version(wanted: bool) -> None:
-    if wanted:
+def _print_version(requested: bool) -> None:
+    if requested:
         typer.echo(f"holdfast {__version__}")
         raise typer.Exit
 
@@ -38,14 +38,14 @@ def holdfast(
 
 def main() -> None:
     """Run the command line. Exit codes are those of `Exit`."""
-    # Ctrl-C waits until `VerbGroup.invoke` can answer it: Typer would end without a word.
+    # Block Ctrl-C until `VerbGroup.invoke` can handle it: Typer would exit without a message.
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
-    # A command makes many values and few that die: looking for those takes a tenth of its time.
+    # A command allocates many objects and frees few: frequent garbage collection costs a tenth of its run time.
     gc.set_threshold(50_000, 20, 20)
-    # At its end Python would look once more, through all that was imported: another tenth.
+    # Skip the final collection over all imported modules, which costs another tenth.
     atexit.register(gc.freeze)
     for stream in (sys.stdout, sys.stderr):
-        # A sign that the terminal does not know becomes a question mark, not a traceback.
+        # Print a question mark, not a traceback, for characters that the terminal cannot encode.
         stream.reconfigure(errors="replace")  # type: ignore[union-attr]
     with files_owned_by_user():
         app()

@@ -1,4 +1,4 @@
-"""Verbs about alerts: which are in force, and whether they reach people."""
+"""Commands that list the firing alerts and test their delivery."""
 
 import asyncio
 
@@ -13,9 +13,9 @@ def alert_list(
 ) -> None:
     """Show the firing alerts, urgent ones first, each with what to do."""
     cluster = open_cluster(file, without=without)
-    found = asyncio.run(cluster.alerts())
-    data = {"schema_version": 1, "cluster": cluster.design.spec.name, "alerts": [each.as_json() for each in found]}
-    emit(output, data, alerts_lines(found))
+    alerts = asyncio.run(cluster.alerts())
+    data = {"schema_version": 1, "cluster": cluster.design.spec.name, "alerts": [alert.as_json() for alert in alerts]}
+    emit(output, data, alerts_lines(alerts))
 
 
 def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -> None:

@@ -1,4 +1,4 @@
-"""The verb that brings the servers to the design."""
+"""The ``apply`` command: bring the servers to the design."""
 
 import asyncio
 import json

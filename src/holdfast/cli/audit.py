@@ -1,4 +1,4 @@
-"""The verb that looks for ways into a cluster."""
+"""The ``audit`` command: check the security of a cluster."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -40,32 +40,32 @@ def audit(
     known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS settings.
     Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
-    cluster, former = open_cluster(file, without=without), _former(file)
+    cluster, previous = open_cluster(file, without=without), _former(file)
     stay_in_lab(file, cluster.design.spec)
     with recorded(file, "audit", cluster.design.digest) as run:
-        found = compared(asyncio.run(_audit(cluster, lists)), former)
-        run.write(RESULT, found.as_json())
-        run.write_text("report.md", audit_markdown(found))
-        run.write_text("report.html", audit_page(found))
-    emit(output, found.as_json(), audit_lines(found))
+        result = compared(asyncio.run(_audit(cluster, lists)), previous)
+        run.write(RESULT, result.as_json())
+        run.write_text("report.md", audit_markdown(result))
+        run.write_text("report.html", audit_page(result))
+    emit(output, result.as_json(), audit_lines(result))
     say(f"the report: {run.folder}/report.html (also report.md, {RESULT})")
-    raise typer.Exit(_exit_code(found))
+    raise typer.Exit(_exit_code(result))
 
 
-async def _audit(cluster: Cluster, carried: Path | None) -> Audit:
+async def _audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
     async with cluster.reachable() as fleet:
         say("scanning the servers from outside, from each other and locally; this takes about a minute")
-        lists = await newest_lists(cluster.file, carried)
+        lists = await newest_lists(cluster.file, lists_folder)
         return await audited(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
 
 
 def _former(file: Path) -> dict[str, Any]:
-    """Return the last audit as it was kept; {} for none."""
-    past = (read_json(Path(each.folder) / RESULT) for each in reversed(past_runs(file)) if each.verb == "audit")
+    """Return the stored result of the last audit, or {} if there is none."""
+    past = (read_json(Path(run.folder) / RESULT) for run in reversed(past_runs(file)) if run.verb == "audit")
     return next(filter(None, past), {})
 
 
-def _exit_code(found: Audit) -> Exit:
-    if any(each.severity > Severity.LOW for each in found.findings):
+def _exit_code(result: Audit) -> Exit:
+    if any(finding.severity > Severity.LOW for finding in result.findings):
         return Exit.DEGRADED
-    return Exit.UNKNOWN if found.unknown else Exit.OK
+    return Exit.UNKNOWN if result.unknown else Exit.OK

@@ -1,4 +1,4 @@
-"""Verbs about backups: which there are, whether all is well with them, and one more now."""
+"""Commands that list, check, take and test backups."""
 
 import asyncio
 from collections.abc import Sequence
@@ -39,13 +39,13 @@ FromOption = Annotated[
 
 
 def other_folder(cluster: Cluster, source: str) -> str:
-    """Return the folder that --from means; "" for that of the site in charge. Raises UsageError, RunError."""
+    """Return the off-site folder that --from selects; "" for the site in charge. Raises UsageError, RunError."""
     if not source:
         return ""
     spec = cluster.design.spec
     if not folder_of(spec):
         raise UsageError("--from needs s3 or sftp in the backup layer: only a site itself reads those on its hosts")
-    names = [each.name for each in spec.sites]
+    names = [site.name for site in spec.sites]
     if source not in names and not source.isdecimal():
         raise UsageError(f"--from takes {' or '.join((*names, 'the number of a removed site, such as 1'))}")
     folder = folder_of(spec.at(source) if source in names else replace(spec, site_number=int(source)))
@@ -60,8 +60,8 @@ def backup_list(
 ) -> None:
     """List each backup repository, with the period that can be restored and the space used."""
     cluster = without_standby(open_cluster(file, without=without))
-    found = asyncio.run(cluster.backups(folder=other_folder(cluster, source)))
-    emit(output, _as_json(cluster, found), backups_lines(found))
+    backups = asyncio.run(cluster.backups(folder=other_folder(cluster, source)))
+    emit(output, _as_json(cluster, backups), backups_lines(backups))
 
 
 def backup_check(
@@ -72,21 +72,25 @@ def backup_check(
     It also tries to delete a canary in each off-site storage with a server's keys, and warns if a thief could.
     """
     cluster = without_standby(open_cluster(file, without=without))
-    found = asyncio.run(cluster.backups(thorough=True))
-    canaries, missing = asyncio.run(try_canaries(cluster)), unlisted(cluster.design, cluster.without, found)
-    checked = {"unlisted": missing, "canaries": [asdict(each) for each in canaries]}
-    emit(output, _as_json(cluster, found) | checked, backups_lines(found, canaries))
-    faults = [f"{each.database} on {each.place}: {each.shortfall}" for each in found if each.shortfall]
-    faults += [f"{each.database} on {each.place}: {each.fault}" for each in found if each.fault]
+    backups = asyncio.run(cluster.backups(thorough=True))
+    canaries, missing = asyncio.run(try_canaries(cluster)), unlisted(cluster.design, cluster.without, backups)
+    checked = {"unlisted": missing, "canaries": [asdict(canary) for canary in canaries]}
+    emit(output, _as_json(cluster, backups) | checked, backups_lines(backups, canaries))
+    faults = [f"{entry.database} on {entry.place}: {entry.shortfall}" for entry in backups if entry.shortfall]
+    faults += [f"{entry.database} on {entry.place}: {entry.fault}" for entry in backups if entry.fault]
     if missing:
         faults.append(f"no repository lists a backup of: {', '.join(missing)}. Next: holdfast backup run")
-    if faults or not found:
+    if faults or not backups:
         complain("; ".join(faults) or "no backups")
         raise typer.Exit(Exit.DEGRADED)
 
 
-def _as_json(cluster: Cluster, found: Sequence[Backups]) -> dict[str, object]:
-    return {"schema_version": 1, "cluster": cluster.design.spec.name, "backups": [each.as_json() for each in found]}
+def _as_json(cluster: Cluster, backups: Sequence[Backups]) -> dict[str, object]:
+    return {
+        "schema_version": 1,
+        "cluster": cluster.design.spec.name,
+        "backups": [entry.as_json() for entry in backups],
+    }
 
 
 def backup_run(
@@ -98,9 +102,11 @@ def backup_run(
     """Take a full backup to every repository now. It continues if you disconnect; run it again to follow it."""
     design = open_design(file)
     cluster = without_standby(cluster_of(file, design, timeout_s, without))
-    makers = tuple(each for each in design.contexts if design.components[each.component].backups.back_up)
-    readings = asyncio.run(cluster.observe(makers)) if makers else {}
-    leaders = frozenset(each for each in makers if gate.leads(design, each, readings))
+    backup_members = tuple(
+        member for member in design.contexts if design.components[member.component].backups.back_up
+    )
+    readings = asyncio.run(cluster.observe(backup_members)) if backup_members else {}
+    leaders = frozenset(member for member in backup_members if gate.leads(design, member, readings))
     corrupt = frozenset(member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings)
     operation = back_up(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt)
     show_and_perform(cluster, operation, yes)
@@ -117,7 +123,9 @@ def backup_prove(
     design = open_design(file)
     cluster = cluster_of(file, design, timeout_s)
     active = design.at(site_in_charge(cluster))
-    readings = {member: each for member, each in asyncio.run(cluster.status()).members if member in active.contexts}
+    readings = {
+        member: reading for member, reading in asyncio.run(cluster.status()).members if member in active.contexts
+    }
     operation = prove(active, datetime.now(UTC), readings)
     show_and_perform(cluster, operation, yes)
     say("done: the restore test passed. Next: holdfast backup list")

@@ -1,4 +1,4 @@
-"""Changes of a running cluster. Nothing is changed, here or on a server, before it is shown and confirmed."""
+"""Change a running cluster. Every change, local or on a server, is shown and confirmed first."""
 
 import asyncio
 
@@ -22,9 +22,9 @@ def apply_plan(
     command: str = "apply",
     skip_preflight: bool = False,
 ) -> None:
-    """Show a plan, ask, and make its changes. Raises UnreachableError for hosts that did not answer, UnfitError.
+    """Show a plan, confirm it and apply it. Raises UnreachableError if a host did not answer, or UnfitError.
 
-    ``command``: the words that ask for it, and by which it goes on after an interruption.
+    ``command`` is the subcommand that requested the plan, and that resumes it after an interruption.
     """
     spec = cluster.design.spec
     require_all_hosts(plan, "nothing was changed; --without leaves a host out")
@@ -36,10 +36,10 @@ def apply_plan(
         require_fit(cluster, plan)
     refuse_takeovers(plan, take_over)
     if not plan.empty:
-        first = cluster.vault.is_new
+        is_first_apply = cluster.vault.is_new
         perform(cluster, Operation(command, (plan,)), yes, take_over)
         say(f"done: cluster {spec.name} is at design {cluster.design.name}. Next: holdfast status")
-        if first:
+        if is_first_apply:
             say("Write the recovery key on paper (holdfast state key): another computer will need it")
     elif plan.unfinished:
         perform(cluster, Operation(command, (plan,)), yes=True)
@@ -50,7 +50,7 @@ def apply_plan(
 
 
 def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:
-    """Ask, and carry out what was shown."""
+    """Confirm and carry out an operation that has already been shown."""
     _confirm(cluster, yes)
     build_missing(cluster)
     with under_way(f"run holdfast {operation.command} again to continue, or see holdfast status"):
@@ -58,13 +58,13 @@ def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool =
 
 
 def show_and_perform(cluster: Cluster, operation: Operation, yes: bool) -> None:
-    """Show every step of an operation, ask, and carry it out."""
+    """Show every step of an operation, confirm it and carry it out."""
     show_and_confirm(cluster, operation, yes)
     perform(cluster, operation, yes=True)
 
 
 def show_and_confirm(cluster: Cluster, operation: Operation, yes: bool) -> None:
-    """Show every step of an operation, and ask."""
+    """Show every step of an operation and ask for confirmation."""
     for step in operation.steps:
         show(step_lines(step))
     _confirm(cluster, yes)
@@ -74,16 +74,16 @@ def _confirm(cluster: Cluster, yes: bool) -> None:
     confirm(f"Make these changes to cluster {cluster.design.spec.name}?", yes)
 
 
-def require_all_hosts(plan: Plan, therefore: str) -> None:
-    """Raise UnreachableError when a host did not answer: what it needs is not in the plan."""
+def require_all_hosts(plan: Plan, consequence: str) -> None:
+    """Raise UnreachableError if a host did not answer, because the plan then lacks that host's changes."""
     if plan.unreachable:
-        raise UnreachableError("\n".join([*plan.unreachable.values(), therefore]))
+        raise UnreachableError("\n".join([*plan.unreachable.values(), consequence]))
 
 
 def _keep_first_release(cluster: Cluster) -> None:
-    """Before the first release of a layer is chosen, what lies beside the file is its release."""
+    """Store and pin the source directory as the first release of each layer that has no release yet."""
     releases = Releases.beside(cluster.file)
-    new = [each for each in cluster.design.spec.sources.values() if not releases.line(each.name)]
-    for source in new:
+    new_sources = [source for source in cluster.design.spec.sources.values() if not releases.line(source.name)]
+    for source in new_sources:
         store(cluster.file, cluster.design.spec, source)
-    releases.pin({each.name: each.digest for each in new})
+    releases.pin({source.name: source.digest for source in new_sources})

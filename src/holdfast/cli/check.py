@@ -1,4 +1,4 @@
-"""The verb that checks a cluster file."""
+"""The ``check`` command: validate a cluster file."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -39,29 +39,30 @@ def check(
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)
     spec = design.spec
-    found = findings(file, design)
+    all_findings = findings(file, design)
     rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
         "cluster": spec.name,
         "digest": design.digest,
         "sources": list(spec.sources),
-        "findings": [plain(each) for each in found],
+        "findings": [plain(finding) for finding in all_findings],
     }
     if show_all:
         data["settings"] = as_json(rows)
         data["members"] = [member.name for member in design.members]
     if failures:
-        first = design.at(spec.sites[0].name) if spec.sites else design
+        site_design = design.at(spec.sites[0].name) if spec.sites else design
         singles, doubles = (
-            tuple(cost_of(first, each) for each in kind(first)) for kind in (single_failures, double_failures)
+            tuple(cost_of(site_design, failure) for failure in list_failures(site_design))
+            for list_failures in (single_failures, double_failures)
         )
-        data["failures"] = [each.as_json() for each in (*singles, *doubles)]
+        data["failures"] = [cost.as_json() for cost in (*singles, *doubles)]
     if output is Format.TEXT and show_all:
         show(explain_lines(rows))
     if output is Format.TEXT and failures:
         show(failure_lines(singles, doubles, remedy(spec)))
-    emit(output, data, findings_lines(found))
+    emit(output, data, findings_lines(all_findings))
     if not spec.patch_every:
         say('this file schedules no security updates: run holdfast patch, or add patch: {every: "Sun 03:00"}')
     warn_of_untried(spec)
@@ -72,20 +73,27 @@ def check(
 def findings(file: Path, design: Design) -> tuple[Finding, ...]:
     """Return every weakness of a cluster file and its applications."""
     spec = design.spec
-    first = design.at(spec.sites[0].name) if spec.sites else design
-    return (*weaknesses(file, spec), *failure_findings(first), *site_findings(design), *source_findings(file, design))
+    site_design = design.at(spec.sites[0].name) if spec.sites else design
+    return (
+        *weaknesses(file, spec),
+        *failure_findings(site_design),
+        *site_findings(design),
+        *source_findings(file, design),
+    )
 
 
 def source_findings(file: Path, design: Design) -> Iterator[Finding]:
-    """Yield what the files of the applications show will go wrong, each with its place and its cure.
+    """Yield the problems found in the applications' source files, each with its location and remedy.
 
-    What many applications have in common is said once.
+    A finding that occurs in many places is reported once.
     """
-    for first, *more in grouped(((it.what, it.remedy), it) for it in _in_sources(file, design)).values():
-        if len(more) < MANY_PLACES:
-            yield from (first, *more)
+    for first, *duplicates in grouped(
+        ((finding.what, finding.remedy), finding) for finding in _in_sources(file, design)
+    ).values():
+        if len(duplicates) < MANY_PLACES:
+            yield from (first, *duplicates)
         else:
-            yield replace(first, what=f"{first.what} (and in {len(more)} more places)")
+            yield replace(first, what=f"{first.what} (and in {len(duplicates)} more places)")
 
 
 def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
@@ -94,15 +102,15 @@ def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
         weaknesses_of = design.components[design.serving(name)].releases.weaknesses
         # Once there is a release, the folder need not be on this computer.
         with suppress(SourceError, OSError):
-            found = tree_of(file, spec, source)
-            names = tuple(each for each, _, mode in found if mode != LINK_MODE)
-            links = tuple(each for each, _, mode in found if mode == LINK_MODE)
+            entries = tree_of(file, spec, source)
+            names = tuple(path for path, _, mode in entries if mode != LINK_MODE)
+            links = tuple(path for path, _, mode in entries if mode == LINK_MODE)
             read = partial(_beginning, file.resolve().parent / source.path)
             yield from weaknesses_of(spec, spec.layers[name], Tree(names, read, links))
 
 
 def _beginning(root: Path, name: str) -> str:
-    """Return the text of a file, or as much of it as code ever has."""
+    """Return the first MAX_FILE_BYTES of a file as text, or "" if it cannot be read."""
     with suppress(OSError), (root / name).open("rb") as file:
         return file.read(MAX_FILE_BYTES).decode(errors="replace")
     return ""

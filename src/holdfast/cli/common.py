@@ -1,4 +1,4 @@
-"""What the verbs of a cluster share: their options, the design of the file, and the ways to its hosts."""
+"""Shared by the cluster commands: common options, loading the design, and connecting to hosts."""
 
 import asyncio
 from collections.abc import Sequence
@@ -38,7 +38,7 @@ _FILE_HELP = "The cluster file; - is standard input."
 FileOption = Annotated[Path, typer.Option("--file", "-f", envvar="HOLDFAST_FILE", help=_FILE_HELP, show_default=True)]
 _APP_HELP = "The application, when the file has several."
 AppOption = Annotated[str, typer.Option("--app", help=_APP_HELP, show_default=False)]
-# For verbs that follow something, where -f means that.
+# For commands in which -f means --follow.
 LongFileOption = Annotated[Path, typer.Option("--file", envvar="HOLDFAST_FILE", help=_FILE_HELP, show_default=True)]
 TimeoutOption = Annotated[
     float, typer.Option("--timeout", min=1, help="Seconds a changed member may stay unhealthy without progress.")
@@ -56,7 +56,7 @@ CLUSTER_FILE = Path("cluster.yaml")
 
 
 def note_newer_source(file: Path, spec: Spec) -> None:
-    """Say so when what lies in a source directory is not the release that is live."""
+    """Print a notice for each source directory that differs from the live release."""
     releases = Releases.beside(file)
     for source in spec.sources.values():
         if releases.line(source.name) and release_of(file, spec, source) != source.digest:
@@ -65,32 +65,32 @@ def note_newer_source(file: Path, spec: Spec) -> None:
 
 
 def release_word(spec: Spec, layer: str) -> str:
-    """Return how a layer is named behind ``holdfast release``: not at all while there is one application only."""
+    """Return the layer argument for ``holdfast release``, with a leading space; "" if there is one application."""
     return f" {layer}" if len(spec.sources) > 1 else ""
 
 
 def application(file: Path, spec: Spec, name: str, option: str = "--app") -> str:
-    """Return the layer of the application that is meant. Raises UsageError when that is not clear."""
+    """Return the layer name of the selected application. Raises UsageError if it is unknown or ambiguous."""
     known = [layer.name for layer in spec.of_kind("app")]
     if name in known or (not name and len(known) == 1):
         return name or known[0]
     if not known:
         raise UsageError(f"{file} has no application")
-    which = f"{file}: there is no application {name}" if name else "which application?"
-    raise UsageError(f"{which} {option} takes one of: {', '.join(known)}")
+    problem = f"{file}: there is no application {name}" if name else "which application?"
+    raise UsageError(f"{problem} {option} takes one of: {', '.join(known)}")
 
 
 def store(file: Path, spec: Spec, source: Source) -> None:
-    """Keep what lies in a source directory as the release that was planned. Raises RunError when it changed since.
+    """Store a source directory as the planned release. Raises RunError if it has changed since the plan.
 
-    A release that is built has to be there: its name is not that of the files it is made of.
+    A built release must exist already: its digest is not that of its source files.
     """
     _refuse_change(file, spec, source)
-    own, recipe = contents(source.digest)[0], recipe_of(file, spec, source)
-    if recipe and own in recipe.made(source.digest):
-        Releases.beside(file).packed(own)
+    source_part, recipe = contents(source.digest)[0], recipe_of(file, spec, source)
+    if recipe and source_part in recipe.made(source.digest):
+        Releases.beside(file).packed(source_part)
     else:
-        Releases.beside(file).keep(own, lambda: tree_of(file, spec, source))
+        Releases.beside(file).keep(source_part, lambda: tree_of(file, spec, source))
 
 
 def _refuse_change(file: Path, spec: Spec, source: Source) -> None:
@@ -99,7 +99,7 @@ def _refuse_change(file: Path, spec: Spec, source: Source) -> None:
 
 
 def build_missing(cluster: Cluster) -> None:
-    """Have a server make what the releases of a design need and nobody has yet. Raises RunError."""
+    """Build on a server the release artifacts that the design needs and that are missing. Raises RunError."""
     file, spec, releases = cluster.file, cluster.design.spec, Releases.beside(cluster.file)
     for source in spec.sources.values():
         missing = releases.missing(source.digest)
@@ -111,7 +111,7 @@ def build_missing(cluster: Cluster) -> None:
 
 
 def open_design(file: Path) -> Design:
-    """Read a cluster file and design it. Raises SpecError, or BindError for a layer that is missing."""
+    """Load a cluster file and return its design. Raises SpecError, or BindError if a layer is missing."""
     try:
         return make_design(load(file))
     except BindError as error:
@@ -119,16 +119,16 @@ def open_design(file: Path) -> Design:
 
 
 def open_cluster(file: Path, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None) -> Cluster:
-    """Return the cluster as its file designs it. Raises what `open_design` and `cluster_of` do."""
+    """Return the Cluster for a cluster file. Raises the errors of `open_design` and `cluster_of`."""
     return cluster_of(file, open_design(file), timeout_s, without)
 
 
 def cluster_of(
     file: Path, design: Design, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None
 ) -> Cluster:
-    """Return the cluster of a file.
+    """Return the Cluster for a cluster file and its design.
 
-    Raises VaultError, and UsageError for unknown hosts, when none is left, or if a lab and production would mix.
+    Raises VaultError, and UsageError if ``without`` has an unknown host or all hosts, or if lab and production mix.
     """
     if is_lab(file):
         refuse_real_state(state_folder(file))
@@ -138,9 +138,9 @@ def cluster_of(
     known, without = {host.name for host in design.spec.hosts}, without or ()
     vault = Vault.beside(file)
     layout = read_layout(vault.path.parent) if without else None
-    former = layout.names if layout else set()
+    former_hosts = layout.names if layout else set()
     for host in without:
-        if host not in known | former:
+        if host not in known | former_hosts:
             raise UsageError(f"--without {host}: no such host in {file}; known: {', '.join(sorted(known))}")
     if known <= set(without):
         raise UsageError(f"--without leaves out every host of {file}: no host is left to ask")
@@ -151,13 +151,13 @@ def cluster_of(
     async def reach(host: Host) -> Wire:
         return await connect(address_of(file, replace(design.spec, hosts=(host,)), host.name))
 
-    # Most verbs need neither, and a plan asks for them several times.
-    drawn = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
-    return Cluster(file, design, vault, open_wire, tell, timeout_s, frozenset(without), drawn, reach)
+    # Lazy and cached: most commands need neither value, and a plan reads them several times.
+    rendered = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
+    return Cluster(file, design, vault, open_wire, tell, timeout_s, frozenset(without), rendered, reach)
 
 
 def _runbook(spec: Spec) -> dict[str, str]:
-    """Return the runbook as a value, if the cluster has a console to show it."""
+    """Return the runbook page, keyed by RUNBOOK, if the cluster has a console to show it."""
     if not spec.of_kind("metrics"):
         return {}
     from holdfast.views.runbook import runbook_page
@@ -166,7 +166,7 @@ def _runbook(spec: Spec) -> dict[str, str]:
 
 
 def site_in_charge(cluster: Cluster) -> str:
-    """Ask the servers which site is in charge; "" without sites. Raises RunError when none of them can tell."""
+    """Ask the servers which site is in charge; "" without sites. Raises RunError if no server reports one."""
     if not cluster.design.spec.sites:
         return ""
     if site := in_charge(asyncio.run(cluster.observe(keepers(cluster.design)))):
@@ -182,16 +182,16 @@ def without_standby(cluster: Cluster) -> Cluster:
 
 
 async def keep_open(wire: Wire) -> None:
-    """Keep a way open for others until the connection is lost, or Ctrl-C."""
+    """Keep a connection open for its forwarded ports until it is lost or the user presses Ctrl-C."""
     while not (await wire.run(("true",))).exit_code:
         await asyncio.sleep(10)
 
 
-async def connect(where: Address) -> Wire:
-    """Open a connection to a host. Raises WireError with the reason in words."""
+async def connect(address: Address) -> Wire:
+    """Open a connection to a host. Raises WireError with a readable reason."""
     from holdfast.wire import ssh
 
-    return await ssh.connect(where)
+    return await ssh.connect(address)
 
 
 def state_folder(file: Path) -> Path:
@@ -200,27 +200,27 @@ def state_folder(file: Path) -> Path:
 
 
 def authority_file(file: Path) -> Path:
-    """Return where the certificate of a cluster's own authority is; not there before the first apply."""
+    """Return the path of the cluster's CA certificate. The file exists only after the first apply."""
     return state_folder(file) / "ca.crt"
 
 
 def address_of(file: Path, spec: Spec, host: str) -> Address:
-    """Return where a host is and with which key it is entered.
+    """Return the SSH address of a host, including the login key.
 
-    From the folder of a lab nothing leads further than to its machines, whatever the file says of real servers.
-    Raises LabError where they cannot be reached.
+    In a lab's folder the address always leads to a lab machine, even if the file describes real servers.
+    Raises LabError if the lab's machines cannot be reached from here.
     """
     folder, server = file.resolve().parent, spec.host(host)
-    where = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
+    address = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
     if is_lab(file):
         # Only the lab's own key is offered. While the lab is off, its addresses may lead to real servers.
         name = server.public if reached_from_outside(folder) else ""
-        return replace(where, key=folder / FOLDER / LAB_KEY_FILE, in_lab=True, name=name)
+        return replace(address, key=folder / FOLDER / LAB_KEY_FILE, in_lab=True, name=name)
     return replace(
-        where,
+        address,
         user=spec.ssh.user if spec.ssh.names_user else "",
         key=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
-        # Whoever applies a list of keys has logged in with one of them, so nobody can lock themselves out.
+        # An operator must log in with one of the listed keys to apply the list, so nobody can lock themselves out.
         listed=tuple(spec.ssh.operators.values()),
         name=server.ssh or server.public,
         jump=spec.ssh.jump,
@@ -229,20 +229,24 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
 
 
 def is_lab(file: Path) -> bool:
-    """Tell whether the hosts of a cluster file are lab machines."""
+    """Return whether the hosts of a cluster file are lab machines."""
     return has_lab(state_folder(file)) or is_lab_copy(file)
 
 
 def beyond_lab(file: Path, spec: Spec) -> tuple[str, ...]:
-    """Return the public and floating addresses of a lab's file that lead to real servers; none without a lab.
+    """Return the public and floating addresses in a lab's file that lead to real servers; none without a lab.
 
-    Raises LabError for a lab that plays a provider, except in its outside.
+    Raises LabError for a lab that plays a provider, unless called from its "outside" network namespace.
     """
     if not is_lab(file) or reached_from_outside(file.resolve().parent):
         return ()
-    named = (*(host.public for host in spec.hosts), *(site.entry.vip for site in spec.by_site))
+    addresses = (*(host.public for host in spec.hosts), *(site.entry.vip for site in spec.by_site))
     networks = [site.network for site in spec.by_site]
-    return tuple(each for each in named if each and not any(IPv4Address(each) in own for own in networks))
+    return tuple(
+        address
+        for address in addresses
+        if address and not any(IPv4Address(address) in network for network in networks)
+    )
 
 
 def stay_in_lab(file: Path, spec: Spec) -> None:
@@ -256,27 +260,27 @@ def stay_in_lab(file: Path, spec: Spec) -> None:
 
 def refuse_exits(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
-    if found := tuple(exits(spec, lambda name: small_text(file.parent / name), OUTSIDE)):
+    if lab_exits := tuple(exits(spec, lambda name: small_text(file.parent / name), OUTSIDE)):
         raise UsageError(
-            f"{file}: in a lab, {', and '.join(found)}: take that out, or use a holdfast lab copy; "
+            f"{file}: in a lab, {', and '.join(lab_exits)}: take that out, or use a holdfast lab copy; "
             "before you go on to real servers, run holdfast lab down"
         )
 
 
 def is_lab_copy(file: Path) -> bool:
-    """Tell whether ``holdfast lab copy`` wrote a cluster file."""
+    """Return whether ``holdfast lab copy`` wrote the cluster file."""
     return file.is_file() and file.read_text().startswith(HEADING)
 
 
 def parse_time(option: str, text: str, now: datetime) -> datetime:
-    """Return a moment that a person wrote in ISO 8601, in UTC. Without a zone it is meant in that of ``now``."""
+    """Parse an ISO 8601 time into UTC; local time is the default. Raises UsageError if invalid or after ``now``."""
     try:
-        found = datetime.fromisoformat(text)
+        moment = datetime.fromisoformat(text)
     except ValueError:
         raise UsageError(
             f"{option} {text}: not a time; write it like '2026-12-18 14:03:00' or '… 14:03:00+01:00'"
         ) from None
-    found = found.astimezone() if found.tzinfo is None else found
-    if found > now:
+    moment = moment.astimezone() if moment.tzinfo is None else moment
+    if moment > now:
         raise UsageError(f"{option} {text}: that is in the future; it is {now:%Y-%m-%d %H:%M:%S %Z} now")
-    return found.astimezone(UTC)
+    return moment.astimezone(UTC)

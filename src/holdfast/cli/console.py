@@ -1,4 +1,4 @@
-"""The verb that opens the page on which a cluster shows itself."""
+"""The ``console`` command: open the cluster's web console."""
 
 import asyncio
 import webbrowser
@@ -28,7 +28,7 @@ def console(file: FileOption = CLUSTER_FILE) -> None:
 
 
 async def _serve(pages: Mapping[str, WebConsole], connect_to: Connect) -> None:
-    """Lead to the page of the first host that answers."""
+    """Forward a local port to the console of the first host that answers, and open it in the browser."""
     for host, page in pages.items():
         try:
             wire = await connect_to(host)

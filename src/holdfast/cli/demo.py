@@ -1,4 +1,4 @@
-"""The demo: a cluster on real machines, a power cut, and what clients saw of it."""
+"""The ``demo`` command: start a lab cluster, cut the leader's power, and report the effect on clients."""
 
 import asyncio
 import os
@@ -31,9 +31,9 @@ from holdfast.views.report.story import DemoResult, result_of, story
 
 EXAMPLE = Path(__file__).parents[1] / "demo-files"
 LED_LAYER = "database"
-# The drill whose story is told, and for how long the machine is off: the others must take over without it.
+# The narrated drill, and how long the machine stays off: long enough that the others must take over.
 POWER_CUT, OFF_S = "leader-power-off", 20.0
-# The drill that the demo ends with: short, and something other than what it has just shown.
+# The closing drill: short, and a different fault from the first.
 LAST_DRILL = "leader-crash"
 
 
@@ -68,17 +68,17 @@ def demo(
 
 
 def write_example(folder: Path) -> None:
-    """Put the example's cluster file and its shop into a folder."""
+    """Copy the example cluster file and its shop into a folder."""
     shutil.copytree(EXAMPLE / "examples", folder / "examples", ignore=shutil.ignore_patterns("__pycache__", ".*"))
     shutil.copy(EXAMPLE / CLUSTER_FILE, folder)
     say(f"wrote the example: {folder / CLUSTER_FILE}, and a shop in {folder / 'examples/shop'}")
 
 
 def _power_cut(file: Path, cluster: Cluster) -> DemoResult:
-    """Cut the power of the database's leader among customers. Raises RunError when the cluster is not fit for it."""
+    """Cut the database leader's power under customer load. Raises RunError if the drill cannot be run."""
     design, pace = cluster.design, CustomerPace()
     scenario = scenario_named(design, POWER_CUT)
-    scenario = replace(scenario, faults=tuple(replace(each, hold_s=OFF_S) for each in scenario.faults))
+    scenario = replace(scenario, faults=tuple(replace(fault, hold_s=OFF_S) for fault in scenario.faults))
     say(
         f"customers come in: {pace.reads_per_s:g} look at goods and {pace.writes_per_s:g} order every second, "
         "through the floating address"
@@ -96,26 +96,26 @@ def leading_host(design: Design, status: Status) -> str:
     """Return the host that leads the database layer, "" when none does."""
     engine = design.serving(LED_LAYER)
     roles = design.components[engine].leading.roles
-    found = (
+    leaders = (
         member.host for member, reading in status.members if member.component == engine and reading.role in roles
     )
-    return next(found, "")
+    return next(leaders, "")
 
 
 def _farewell(file: Path, design: Design) -> tuple[str, ...]:
-    named = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
+    file_option = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
     # sudo searches only the system's folders for programs.
     is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")
     program = "holdfast" if is_installed else shlex.quote(sys.argv[0])
     as_root = f"sudo {program}" if "SUDO_UID" in os.environ else program
     suggestions = {
-        f"{program} status{named} --watch": "the whole cluster on one page",
-        f"{program} drill list{named}": "the disasters it can be put through",
-        f"{as_root} prove{named}": "a dozen of them, with a report to show",
-        f"{program} switchover{named}": "move the database leader in a planned way",
-        f"{as_root} lab power off NAME{named}": "your own power cut; then: power on",
-        f"{program} topology{named} --svg FILE": "a picture of it",
-        f"{as_root} lab down{named}": "remove the machines",
+        f"{program} status{file_option} --watch": "the whole cluster on one page",
+        f"{program} drill list{file_option}": "the disasters it can be put through",
+        f"{as_root} prove{file_option}": "a dozen of them, with a report to show",
+        f"{program} switchover{file_option}": "move the database leader in a planned way",
+        f"{as_root} lab power off NAME{file_option}": "your own power cut; then: power on",
+        f"{program} topology{file_option} --svg FILE": "a picture of it",
+        f"{as_root} lab down{file_option}": "remove the machines",
     }
     width = max(map(len, suggestions))
     return (

@@ -1,4 +1,4 @@
-"""The verb that writes the design document of a cluster."""
+"""The ``describe`` command: write the design document of a cluster."""
 
 from datetime import UTC, datetime
 from pathlib import Path
@@ -41,22 +41,22 @@ def describe(
     if not out:
         typer.echo(description(subject, day), nl=False)
         return
-    drawn = pictures(subject, out.stem)
-    text = description(subject, day, drawn)
+    diagrams = pictures(subject, out.stem)
+    text = description(subject, day, diagrams)
     if out.suffix == HTML:
-        out.write_text(page(subject.spec.name, text, drawn), encoding="utf-8")
+        out.write_text(page(subject.spec.name, text, diagrams), encoding="utf-8")
     else:
         out.write_text(text, encoding="utf-8")
-        for each in drawn:
-            out.with_name(each.file).write_text(each.svg, encoding="utf-8")
+        for diagram in diagrams:
+            out.with_name(diagram.file).write_text(diagram.svg, encoding="utf-8")
     say(f"written: {out}")
 
 
-def _subject(file: Path, named: Path | None) -> Subject:
-    design, answers, past = open_design(file), load_answers(file, named), tuple(records(file))
+def _subject(file: Path, answers_file: Path | None) -> Subject:
+    design, answers, past = open_design(file), load_answers(file, answers_file), tuple(records(file))
     apps = design.spec.of_kind("app")
     proposal = assess(answers, load_prices(file), design) if answers and apps else None
-    # The answers do not say how much of the data belongs to which application.
-    moves = {each.name: move_of(each.name, past, answers if len(apps) == 1 else None) for each in apps}
+    # The answers do not break the data size down by application.
+    moves = {app.name: move_of(app.name, past, answers if len(apps) == 1 else None) for app in apps}
     findings = (*weaknesses(file, design.spec), *source_findings(file, design))
     return Subject(design, findings, proposal, past, moves)

@@ -1,4 +1,4 @@
-"""The verb that tells what is wrong, and what an outage was."""
+"""The ``diagnose`` command: explain current problems and the last outage."""
 
 import asyncio
 from datetime import datetime, timedelta
@@ -16,7 +16,7 @@ from holdfast.runner.errors import RunError
 from holdfast.views.diagnosis import diagnosis_lines, present_lines
 from holdfast.views.page import BLANK
 
-# An outage is looked for within this time before now, or around a moment.
+# The window searched for an outage: RECENT before now, or BEFORE and AFTER the time given with --at.
 RECENT, BEFORE, AFTER = timedelta(minutes=30), timedelta(minutes=5), timedelta(minutes=10)
 MOST_LINES = 200_000
 
@@ -37,9 +37,9 @@ def diagnose(
     moment = parse_time("--at", at, now) if at else None
     since, until = (moment - BEFORE, moment + AFTER) if moment else (now - RECENT, None)
     cluster = cluster_of(file, design, without=without)
-    now_wrong = None if moment else asyncio.run(cluster.status(thorough=True))
-    data = {"schema_version": 1} | ({"now": now_wrong.as_json()} if now_wrong else {})
-    pages = [present_lines(now_wrong)] if now_wrong else []
+    status = None if moment else asyncio.run(cluster.status(thorough=True))
+    data = {"schema_version": 1} | ({"now": status.as_json()} if status else {})
+    pages = [present_lines(status)] if status else []
     try:
         lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, most=MOST_LINES)))
     except RunError as error:
@@ -47,8 +47,8 @@ def diagnose(
             raise
         emit(output, data, Group(*pages, BLANK.text, f"Past outages cannot be explained: {error}"))
         return
-    symptoms = [each for engine in design.components.values() for each in engine.diagnostics.symptoms]
-    found = diagnosed(lines, symptoms, moment or now)
-    healed = now_wrong is None or now_wrong.health == HEALTHY
-    pages.append(diagnosis_lines(found, since, until or now, healed))
-    emit(output, data | found.as_json(), Group(*(each for page in pages for each in (page, BLANK.text))))
+    symptoms = [symptom for engine in design.components.values() for symptom in engine.diagnostics.symptoms]
+    diagnosis = diagnosed(lines, symptoms, moment or now)
+    healed = status is None or status.health == HEALTHY
+    pages.append(diagnosis_lines(diagnosis, since, until or now, healed))
+    emit(output, data | diagnosis.as_json(), Group(*(block for page in pages for block in (page, BLANK.text))))

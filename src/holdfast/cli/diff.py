@@ -1,4 +1,4 @@
-"""The verb that shows drift."""
+"""The ``diff`` command: show drift."""
 
 import asyncio
 
@@ -17,11 +17,17 @@ def diff(
     without: WithoutOption = None,
 ) -> None:
     """Show where servers differ from what Holdfast left there (drift). Exit code 6 when they do."""
-    whole = asyncio.run(open_cluster(file, without=without).plan())
-    drift = Plan(whole.cluster, whole.digest, tuple(c for c in whole.changes if c.drift), (), whole.unreachable)
+    full_plan = asyncio.run(open_cluster(file, without=without).plan())
+    drift = Plan(
+        full_plan.cluster,
+        full_plan.digest,
+        tuple(change for change in full_plan.changes if change.drift),
+        (),
+        full_plan.unreachable,
+    )
     emit(output, drift.as_json(), plan_lines(drift, diffs=True))
-    if whole.unreachable:
-        complain("\n".join(whole.unreachable.values()))
+    if full_plan.unreachable:
+        complain("\n".join(full_plan.unreachable.values()))
     if drift.changes:
         raise typer.Exit(Exit.DRIFT)
-    raise typer.Exit(Exit.DEGRADED if whole.unreachable else Exit.OK)
+    raise typer.Exit(Exit.DEGRADED if full_plan.unreachable else Exit.OK)

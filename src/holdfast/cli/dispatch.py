@@ -1,7 +1,7 @@
-"""How a verb of the command line is found and run.
+"""Find and run the verbs of the command line.
 
-`holdfast backup run` is the function `backup_run` in `backup.py`, and so on for every verb. Its module is loaded when
-it is called, so that nobody waits for the imports of all the others. `tests/test_command_line.py` loads every one.
+`holdfast backup run` is the function `backup_run` in `backup.py`, and so on for every verb. A verb's module is
+imported on demand, which keeps startup fast. `tests/test_command_line.py` loads them all.
 """
 
 import signal
@@ -22,9 +22,9 @@ PACKAGE = "holdfast.cli"
 
 def _with_bare_flags(params: list[Any]) -> list[Any]:
     """Keep Typer from printing `--yes <bool>`, as if a flag took a value."""
-    for each in params:
-        if getattr(each, "is_flag", False):
-            each.metavar = ""
+    for param in params:
+        if getattr(param, "is_flag", False):
+            param.metavar = ""
     return params
 
 
@@ -34,24 +34,27 @@ class _Verb(TyperCommand):
 
 
 class VerbGroup(TyperGroup):
-    """The verbs that begin with some words: listed from `VERBS`, loaded when one is called."""
+    """The verbs with the prefix ``words``, listed from `VERBS` and loaded on demand.
+
+    ``takes_words`` means that the group is itself a verb with positional arguments.
+    """
 
     def __init__(self, words: str = "", takes_words: bool = False, **settings: Any) -> None:
         super().__init__(**settings)
         self.words, self.takes_words = words, takes_words
-        self.commands = {each.name: each for each in _listed(words) if each.name}
+        self.commands = {stub.name: stub for stub in _listed(words) if stub.name}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
-        """Load the verb that is called; what the list holds knows its name only."""
+        """Load the called verb; ``commands`` holds only stubs for the help listing."""
         if args[0] not in self.commands and self.takes_words:
-            # `release news`: no verb below this one, but the argument of this one itself.
+            # As in `release news`: the word is an argument of this verb, not a subcommand.
             ctx.default_map = {self.name: _given(ctx)}
             return self.name, _function_command(self.words), args
-        name, found, rest = super().resolve_command(ctx, args)
-        return name, found and command(f"{self.words} {name}".strip()), rest
+        name, stub, rest = super().resolve_command(ctx, args)
+        return name, stub and command(f"{self.words} {name}".strip()), rest
 
     def invoke(self, ctx: Any) -> Any:
-        """Run a verb; what goes wrong in ways we know ends in words and with an exit code, never as a traceback."""
+        """Run a verb. Expected errors end with a message and an exit code instead of a traceback."""
         try:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
             return super().invoke(ctx)
@@ -76,47 +79,47 @@ class VerbGroup(TyperGroup):
 
 def _given(ctx: Any) -> dict[str, Any]:
     """Return the options that were written before a verb's own argument."""
-    return {key: each for key, each in ctx.params.items() if ctx.get_parameter_source(key).name == "COMMANDLINE"}
+    return {key: value for key, value in ctx.params.items() if ctx.get_parameter_source(key).name == "COMMANDLINE"}
 
 
-def _listed(words: str) -> Iterator[TyperCommand]:
-    """Yield what the list of verbs needs of each that follows ``words`` directly."""
+def _listed(verb_path: str) -> Iterator[TyperCommand]:
+    """Yield a stub with name and summary for each verb directly below ``verb_path``."""
     for name, verb in VERBS.items():
-        before, _, last = name.rpartition(" ")
-        if before == words:
-            yield TyperCommand(last, help=verb.summary, rich_help_panel=None if words else verb.section)
+        parent, _, last = name.rpartition(" ")
+        if parent == verb_path:
+            yield TyperCommand(last, help=verb.summary, rich_help_panel=None if verb_path else verb.section)
 
 
-def command(words: str) -> Any:
+def command(verb_path: str) -> Any:
     """Load a verb: its options from the signature of its function, its help from the function's docstring."""
-    verb, name = VERBS[words], words.rpartition(" ")[2]
-    own = _function_command(words) if verb.examples else None
-    if not any(each.startswith(f"{words} ") for each in VERBS):
-        return own
-    # Whether what follows is an argument or a verb below this one is known when it is read.
-    options = [each for each in own.params if not isinstance(each, TyperArgument)] if own else []
+    verb, name = VERBS[verb_path], verb_path.rpartition(" ")[2]
+    own_command = _function_command(verb_path) if verb.examples else None
+    if not any(other_verb.startswith(f"{verb_path} ") for other_verb in VERBS):
+        return own_command
+    # Arguments are left out: `resolve_command` decides whether the next word is an argument or a subcommand.
+    options = [param for param in own_command.params if not isinstance(param, TyperArgument)] if own_command else []
     return VerbGroup(
-        words,
-        takes_words=own is not None and len(options) < len(own.params),
+        verb_path,
+        takes_words=own_command is not None and len(options) < len(own_command.params),
         name=name,
-        help=own.help if own else verb.summary,
-        epilog=own.epilog if own else None,
+        help=own_command.help if own_command else verb.summary,
+        epilog=own_command.epilog if own_command else None,
         params=options,
-        callback=own.callback if own else None,
-        invoke_without_command=own is not None,
-        no_args_is_help=own is None,
+        callback=own_command.callback if own_command else None,
+        invoke_without_command=own_command is not None,
+        no_args_is_help=own_command is None,
     )
 
 
 def _python_name(name: str) -> str:
-    """Return how a verb is called in Python, which has some words for itself."""
+    """Return the Python identifier for a verb; keywords get a trailing underscore."""
     return f"{name}_" if iskeyword(name) else name.replace("-", "_")
 
 
-def _function_command(words: str) -> Any:
-    module = import_module(f"{PACKAGE}.{_python_name(words.partition(' ')[0])}")
-    alone = typer.Typer(add_completion=False)
-    epilog = "\n".join(["Examples:", *(f"  {each}" for each in VERBS[words].examples)])
-    function = getattr(module, _python_name(words.replace(" ", "_")))
-    alone.command(words.rpartition(" ")[2], cls=_Verb, epilog=epilog)(function)
-    return typer.main.get_command(alone)
+def _function_command(verb_path: str) -> Any:
+    module = import_module(f"{PACKAGE}.{_python_name(verb_path.partition(' ')[0])}")
+    single_app = typer.Typer(add_completion=False)
+    epilog = "\n".join(["Examples:", *(f"  {example}" for example in VERBS[verb_path].examples)])
+    function = getattr(module, _python_name(verb_path.replace(" ", "_")))
+    single_app.command(verb_path.rpartition(" ")[2], cls=_Verb, epilog=epilog)(function)
+    return typer.main.get_command(single_app)

@@ -1,4 +1,4 @@
-"""The verbs that list drills, and run one."""
+"""Commands that list the drills and run one."""
 
 from typing import Annotated
 
@@ -16,15 +16,15 @@ def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TE
     """List the drills this cluster allows, the known incidents they reproduce, and what cannot be injected here."""
     design = open_design(file)
     known, missing = scenarios(design), unsupported(design)
-    lines = [f"{each.name:<30} {' '.join(each.codes):<8} {each.title}" for each in known]
-    lost = [f"{each.name:<30} {'':<8} {each.title}: not possible, {each.reason}" for each in missing]
+    lines = [f"{scenario.name:<30} {' '.join(scenario.codes):<8} {scenario.title}" for scenario in known]
+    unsupported_lines = [f"{drill.name:<30} {'':<8} {drill.title}: not possible, {drill.reason}" for drill in missing]
     data = {
         "schema_version": 1,
-        "drills": [plain(each) for each in known],
-        "faults": [each.name for each in faults_of(design)],
-        "unsupported": [plain(each) for each in missing],
+        "drills": [plain(scenario) for scenario in known],
+        "faults": [fault.name for fault in faults_of(design)],
+        "unsupported": [plain(drill) for drill in missing],
     }
-    emit(output, data, "\n".join([*lines, *lost]))
+    emit(output, data, "\n".join([*lines, *unsupported_lines]))
 
 
 def drill_run(

@@ -1,4 +1,4 @@
-"""Where drills are run from the command line: the lab of a cluster file, or real servers that allow it."""
+"""The environment in which drills run: the lab of a cluster file, or real servers that allow drills."""
 
 import sys
 from collections.abc import Iterator
@@ -27,22 +27,22 @@ from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
 
-# A frozen machine says nothing for as long as it is frozen: its connection must outlive that.
+# A frozen machine answers no keepalives, and its connection must outlive the freeze.
 KEEPALIVE_TIMEOUT_S = 150.0
 
 
 def lab_under(file: Path, design: Design) -> Lab | None:
-    """Return the lab that carries the machines of a cluster file; None when they are real servers."""
+    """Return the lab that runs the machines of a cluster file, or None if they are real servers."""
     if lab_obstacle() is not None:
         return None
     lab = lab_of(file, design)
-    return lab if any(each.power != "absent" for each in lab.status()) else None
+    return lab if any(machine.power != "absent" for machine in lab.status()) else None
 
 
 def environment_of(file: Path, design: Design) -> Environment:
-    """Return where drills of a cluster are run.
+    """Return the drill environment of a cluster.
 
-    Raises RunError when its spec does not allow them, VaultError, and what `stay_in_lab` does.
+    Raises RunError if the spec does not allow drills, VaultError, and the errors of `stay_in_lab`.
     """
     stay_in_lab(file, design.spec)
     lab = lab_under(file, design)
@@ -77,25 +77,25 @@ def environment_of(file: Path, design: Design) -> Environment:
 
 
 @contextmanager
-def experiment(file: Path, verb: str, digest: str, over: str) -> Iterator[Run]:
-    """Open the run of a drill or load test: alone on its cluster, and before other work of this computer.
+def experiment(file: Path, verb: str, digest: str, interrupt_message: str) -> Iterator[Run]:
+    """Record a drill or load test as a run, with exclusive use of the cluster and raised priority on this computer.
 
-    ``over``: what is said when it is interrupted. Raises LockedError.
+    ``interrupt_message`` is printed on Ctrl-C. Raises LockedError.
     """
-    with measuring(file, verb), under_way(over), recorded(file, verb, digest) as run, going_first():
+    with measuring(file, verb), under_way(interrupt_message), recorded(file, verb, digest) as run, going_first():
         yield run
 
 
 async def engine_versions(environment: Environment) -> dict[str, str]:
-    """Return the version of every Debian package of the design, as the first host that answers has it installed."""
+    """Return the installed version of every Debian package in the design, collected from all hosts."""
     packages = environment.design.packages()
-    found: dict[str, str] = {}
+    versions: dict[str, str] = {}
     for host in environment.design.spec.hosts:
         wire = await environment.connect(host.name)
         try:
-            done = await wire.run(("dpkg-query", "-W", "-f", "${Package} ${Version}\\n", *packages))
+            result = await wire.run(("dpkg-query", "-W", "-f", "${Package} ${Version}\\n", *packages))
         finally:
             await wire.close()
-        # Packages that are not on this host are complaints on stderr, and may be on another.
-        found |= dict(line.split(" ", 1) for line in done.stdout.splitlines() if line.partition(" ")[2])
-    return dict(sorted(found.items()))
+        # Packages missing on this host only cause errors on stderr; another host may have them.
+        versions |= dict(line.split(" ", 1) for line in result.stdout.splitlines() if line.partition(" ")[2])
+    return dict(sorted(versions.items()))

@@ -1,7 +1,7 @@
-"""What an operator may do while a drill goes on: a switchover, a release, a bad release, an apply.
+"""Maintenance that an operator may perform during a drill: a switchover, a release, a bad release, an apply.
 
-The pinned release never changes: a drill's versions are designs of their own, so that whatever ends a drill, the next
-apply brings the live version back.
+The pinned release never changes. A drill's versions are separate designs, so the next apply restores the live
+version however the drill ends.
 """
 
 from collections.abc import Callable, Mapping
@@ -28,55 +28,55 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import in_charge, keepers, switch
 
-# What does not start will not start later either.
+# The bad release can never start, so a longer wait is pointless.
 BAD_RELEASE_TIMEOUT_S = 15.0
 NOTE = "holdfast-drill.txt"
 LIKE_BEFORE = "Made by a drill: the live version and this note.\n"
 CUT_OFF = "Made by a drill: a build that was cut off. The application is not in it.\n"
-# systemd and every file that is written for it read this as a comment.
+# A comment in systemd unit files.
 MARK = b"# changed by a drill\n"
 
 
 def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
-    """Return what can be done to the cluster of a file meanwhile, by name."""
+    """Return the maintenance actions that this cluster supports during a drill, by name."""
     application = _Application(file, design)
-    found: dict[str, Maintenance] = {}
-    if leading := tuple(each for each in offering(design, "sql") if not is_further(design, each.component)):
-        found[SWITCHOVER] = Maintenance(
-            lambda under_way: _switch_over(_heard(cluster_of(file, design), under_way), leading)
+    actions: dict[str, Maintenance] = {}
+    if sql_members := tuple(member for member in offering(design, "sql") if not is_further(design, member.component)):
+        actions[SWITCHOVER] = Maintenance(
+            lambda under_way: _switch_over(_heard(cluster_of(file, design), under_way), sql_members)
         )
     if design.spec.sources:
-        found[RELEASE] = Maintenance(application.release, application.repair)
-        found[BAD_RELEASE] = Maintenance(application.release_badly, application.repair)
+        actions[RELEASE] = Maintenance(application.release, application.repair)
+        actions[BAD_RELEASE] = Maintenance(application.release_badly, application.repair)
     if application.files():
-        found[APPLY] = Maintenance(application.apply, application.repair)
+        actions[APPLY] = Maintenance(application.apply, application.repair)
     if design.spec.sites:
         for name in (SITE_SWITCH, SITE_FAILOVER):
             trip = _RoundTrip(cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), lost=name == SITE_FAILOVER)
-            found[name] = Maintenance(trip.there, trip.back)
-    return found
+            actions[name] = Maintenance(trip.there, trip.back)
+    return actions
 
 
 @dataclass(slots=True)
 class _RoundTrip:
-    """A switch to the other site, and a planned one back. ``home``: the site that was in charge before."""
+    """A switch to the other site, and a planned switch back. ``home`` is the site originally in charge."""
 
     cluster: Cluster
     lost: bool
     home: str = ""
 
     async def there(self, under_way: UnderWay) -> None:
-        """Do what ``holdfast site switch`` does, including its wait for silent hosts. Raises RunError."""
+        """Switch as ``holdfast site switch`` does, including its wait for unreachable hosts. Raises RunError."""
         design = self.cluster.design
         readings = await self.cluster.observe(keepers(design))
         self.home = in_charge(readings)
-        other = next(each.name for each in design.spec.sites if each.name != self.home)
-        silent = frozenset(member.host for member, each in readings.items() if each.facts == UNREACHABLE)
+        other = next(site.name for site in design.spec.sites if site.name != self.home)
+        silent = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
         cluster = _heard(replace(self.cluster, without=silent), under_way)
         await cluster.carry_out(switch(design, other, self.lost, readings))
 
     async def back(self) -> None:
-        """Put the first site in charge again. Raises RunError when it does not follow."""
+        """Put the original site back in charge. Raises RunError if the switch fails."""
         design = self.cluster.design
         readings = await self.cluster.observe(keepers(design))
         if self.home not in ("", in_charge(readings)):
@@ -85,13 +85,13 @@ class _RoundTrip:
 
 @dataclass(frozen=True, slots=True)
 class _Application:
-    """The application of a cluster as its operator handles it."""
+    """Maintenance actions on the application of a cluster."""
 
     file: Path
     design: Design
 
     async def release(self, under_way: UnderWay) -> str:
-        """Release the live version with a note in it: another version by its digest, the same application."""
+        """Release the live version plus a marker file: the same application with a new digest."""
         await self._must_be_in_force()
         await self._bring(self._version(self._noted), RESTART_TIMEOUT_S, "release", under_way)
         return "the same application, released once more"
@@ -113,21 +113,21 @@ class _Application:
         for host, path in self.files().items():
             wire = await connect(host)
             try:
-                done = await wire.run(("tee", "--append", path), MARK)
+                result = await wire.run(("tee", "--append", path), MARK)
             finally:
                 await wire.close()
-            if done.exit_code:
-                raise RunError(f"{host}: {path} could not be changed: {done.stderr.strip()}")
+            if result.exit_code:
+                raise RunError(f"{host}: {path} could not be changed: {result.stderr.strip()}")
         await self._bring(self.design, RESTART_TIMEOUT_S, "apply", under_way)
         return f"a changed file on {', '.join(self.files())} was repaired"
 
     async def repair(self) -> None:
-        """Bring the design of the file back into force and forget what was released in between. Raises RunError."""
+        """Apply the original design again and drop the drill's releases. Raises RunError."""
         await self._bring(self.design, RESTART_TIMEOUT_S, "apply")
         Releases.beside(self.file).drop_others()
 
     def files(self) -> dict[str, str]:
-        """Return for every host of the application a file of it that bears a comment and restarts it."""
+        """Map each application host to a unit file whose change restarts the application."""
         return {
             member.host: part.path
             for member in offering(self.design, "http")
@@ -142,32 +142,34 @@ class _Application:
         if not plan.empty:
             raise RunError("there are other changes to make first: holdfast apply")
 
-    async def _plan(self, design: Design, gate_s: float) -> Plan:
-        plan = await cluster_of(self.file, design, gate_s).plan()
+    async def _plan(self, design: Design, gate_timeout_s: float) -> Plan:
+        plan = await cluster_of(self.file, design, gate_timeout_s).plan()
         if plan.unreachable:
             raise RunError("; ".join(plan.unreachable.values()))
         return plan
 
-    async def _bring(self, design: Design, gate_s: float, verb: str, under_way: UnderWay = lambda: None) -> None:
-        plan = await self._plan(design, gate_s)
+    async def _bring(
+        self, design: Design, gate_timeout_s: float, verb: str, under_way: UnderWay = lambda: None
+    ) -> None:
+        plan = await self._plan(design, gate_timeout_s)
         if not plan.empty:
-            await _heard(cluster_of(self.file, design, gate_s), under_way).apply(plan, verb)
+            await _heard(cluster_of(self.file, design, gate_timeout_s), under_way).apply(plan, verb)
 
-    def _version(self, make: Callable[[str, Path], None]) -> Design:
-        """Return the design with other contents of its sources, which ``make`` puts into a folder."""
+    def _version(self, populate: Callable[[str, Path], None]) -> Design:
+        """Return the design with each source replaced by the files that ``populate`` writes into a folder."""
         spec = self.design.spec
         sources = {
-            name: replace(source, digest=self._kept(source.digest, make)) for name, source in spec.sources.items()
+            name: replace(source, digest=self._kept(source.digest, populate)) for name, source in spec.sources.items()
         }
         return make_design(replace(spec, sources=sources))
 
-    def _kept(self, digest: str, make: Callable[[str, Path], None]) -> str:
+    def _kept(self, digest: str, populate: Callable[[str, Path], None]) -> str:
         with TemporaryDirectory() as name:
             folder = Path(name)
-            make(digest, folder)
-            made = source_digest(folder)
-            Releases.beside(self.file).keep(made, lambda: source_files(folder))
-        return release_name(made, contents(digest)[1])
+            populate(digest, folder)
+            new_digest = source_digest(folder)
+            Releases.beside(self.file).keep(new_digest, lambda: source_files(folder))
+        return release_name(new_digest, contents(digest)[1])
 
     def _noted(self, digest: str, folder: Path) -> None:
         Releases.beside(self.file).unpack(digest, folder)
@@ -175,7 +177,7 @@ class _Application:
 
 
 def _heard(cluster: Cluster, under_way: UnderWay) -> Cluster:
-    """Return a cluster whose first word of a change says that it is under way."""
+    """Return a copy of the cluster that calls ``under_way`` on every event, to signal that the change has begun."""
 
     def tell(event: Event) -> None:
         under_way()
@@ -187,8 +189,8 @@ def _heard(cluster: Cluster, under_way: UnderWay) -> Cluster:
 async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
     design = cluster.design
     site = in_charge(await cluster.observe(keepers(design))) if design.spec.sites else ""
-    own = design.at(site).of(members[0].component)
-    await cluster.carry_out(switchover_of(design, members[0].component, "", await cluster.observe(own)))
+    site_members = design.at(site).of(members[0].component)
+    await cluster.carry_out(switchover_of(design, members[0].component, "", await cluster.observe(site_members)))
 
 
 def _cut_off(_digest: str, folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""A suite of drills while it runs, or one drill alone, and the reports it leaves."""
+"""Run a suite of drills or a single drill, and write the reports."""
 
 import asyncio
 import json
@@ -41,32 +41,34 @@ SeedOption = Annotated[
 
 def play(file: Path, environment: Environment, scenario: Scenario, seed: int, output: Format) -> Exit:
     """Run one drill, print its summary, and return the exit code of its verdict. Raises RunError."""
-    if why := obstacle(scenario, environment):
-        raise RunError(f"{scenario.name}: {why}")
-    with experiment(file, "drill", environment.design.digest, HEALED) as folder:
-        suite = Suite("drill", file, seed, folder)
+    if reason := obstacle(scenario, environment):
+        raise RunError(f"{scenario.name}: {reason}")
+    with experiment(file, "drill", environment.design.digest, HEALED) as run:
+        suite = Suite("drill", file, seed, run)
         (record,) = asyncio.run(run_drills(environment, suite, (scenario,), ())).drills
     emit(output, as_json(record), summary(record))
-    say(f"full results: {folder.folder}")
+    say(f"full results: {run.folder}")
     return exit_code(record.verdict)
 
 
 def chosen_seed(seed: int | None) -> int:
-    """Return the seed that was given, or any."""
+    """Return the given seed, or a random one."""
     return random.randrange(1_000_000) if seed is None else seed  # noqa: S311
 
 
 def scenario_named(design: Design, name: str) -> Scenario:
     """Return a drill of a design by its name. Raises UsageError."""
-    known = {each.name: each for each in scenarios(design)}
+    known = {scenario.name: scenario for scenario in scenarios(design)}
     if name not in known:
-        near = nearest(name, known)
-        raise UsageError(f"no drill {name!r}; " + (f"did you mean {near!r}?" if near else "see holdfast drill list"))
+        suggestion = nearest(name, known)
+        raise UsageError(
+            f"no drill {name!r}; " + (f"did you mean {suggestion!r}?" if suggestion else "see holdfast drill list")
+        )
     return known[name]
 
 
 def confirm_by_name(environment: Environment, yes: bool, what: str = "This breaks the running cluster") -> None:
-    """On real servers the name of the cluster must be typed: what follows hurts those who use it."""
+    """On real servers, require the user to type the cluster's name, because the next step disrupts its users."""
     if yes or environment.hypervisor is not None:
         return
     if not sys.stdin.isatty():
@@ -78,7 +80,7 @@ def confirm_by_name(environment: Environment, yes: bool, what: str = "This break
 
 @dataclass(frozen=True, slots=True)
 class Suite:
-    """A suite while it runs: its name (``drill`` for one drill), the cluster file, the seed, and where it is kept."""
+    """A running suite: its name (``drill`` for a single drill), cluster file, seed, and the run that records it."""
 
     name: str
     file: Path
@@ -94,7 +96,7 @@ class Suite:
 async def run_drills(
     environment: Environment, suite: Suite, playable: tuple[Scenario, ...], missing: tuple[Unsupported, ...]
 ) -> Proof:
-    """Run drills and return their proof. It is written after each: a suite that breaks off has its report, too."""
+    """Run drills and return their proof. The report is written after each drill, so an aborted suite has one."""
     begun_s = time.monotonic()
     engines = await engine_versions(environment)
     records: list[DrillRecord] = []
@@ -109,7 +111,7 @@ async def run_drills(
 
 
 async def _one(environment: Environment, suite: Suite, scenario: Scenario) -> DrillRecord:
-    """Run one drill and keep everything about it. Raises RunError when it could not be run."""
+    """Run one drill and save its record, journals and histories. Raises RunError if it could not be run."""
     begun, seed, folder = _now(), suite.seed_of(scenario), suite.run.folder / scenario.name
     environment.say(f"drill {scenario.name}: {scenario.title}")
     try:
@@ -136,11 +138,11 @@ def _keep(folder: Path, record: DrillRecord, journals: Mapping[str, str]) -> Non
         (folder / "journals" / f"{member}.log").write_text(text)
 
 
-def _write_lines(path: Path, operations: Any) -> None:
+def _write_lines(path: Path, histories: Any) -> None:
     with path.open("w") as file:
-        for name, history in operations.items():
-            for each in history:
-                file.write(json.dumps(asdict(each) | {"path": name}) + "\n")
+        for name, history in histories.items():
+            for operation in history:
+                file.write(json.dumps(asdict(operation) | {"path": name}) + "\n")
 
 
 def _proof(
@@ -153,7 +155,7 @@ def _proof(
 ) -> Proof:
     design, promised = environment.design, environment.design.spec.promises
     where = "a lab of machines on one computer" if environment.hypervisor else "real servers"
-    again = f"holdfast prove --{suite.name} --seed {suite.seed} -f {suite.file}"
+    repeat_command = f"holdfast prove --{suite.name} --seed {suite.seed} -f {suite.file}"
     return Proof(
         cluster=design.spec.name,
         digest=design.digest,
@@ -171,7 +173,7 @@ def _proof(
         },
         drills=records,
         unsupported=missing,
-        repeat=again if suite.name != "drill" else records[0].repeat if records else "",
+        repeat=repeat_command if suite.name != "drill" else records[0].repeat if records else "",
         topology_svg=topology_svg(design),
         limits=LIMITS,
     )
@@ -183,12 +185,12 @@ LIMITS = (
 )
 
 
-def _write_proof(folder: Run, proof: Proof) -> None:
-    folder.write(RESULTS["prove"], as_json(proof))
+def _write_proof(run: Run, proof: Proof) -> None:
+    run.write(RESULTS["prove"], as_json(proof))
     for name, text in (("report.md", markdown(proof)), ("report.html", html(proof)), ("junit.xml", junit(proof))):
-        folder.write_text(name, text)
+        run.write_text(name, text)
 
 
 def exit_code(verdict: Verdict) -> Exit:
-    """Return what a verb ends with."""
+    """Return the exit code for a verdict."""
     return {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOWN: Exit.UNKNOWN}[verdict]

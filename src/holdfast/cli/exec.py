@@ -1,4 +1,4 @@
-"""The verb that runs a command on servers, found by what they are at this moment."""
+"""The ``exec`` command: run a command on servers selected by name, layer or current role."""
 
 import asyncio
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ from holdfast.wire.base import WireError
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """What a command did on one host; ``exit_code`` is None when it cannot be told, and ``why`` says why."""
+    """The result of a command on one host. If ``exit_code`` is None (unknown), ``why`` gives the reason."""
 
     host: str
     exit_code: int | None
@@ -44,21 +44,23 @@ def exec(
     cluster = cluster_of(file, design)
     hosts = _fixed(design, target) or every_host(target, design, asyncio.run(cluster.status()))
     with under_way("the command may still be running on some hosts"):
-        done = asyncio.run(_on_all(cluster, hosts, command, live=output is Format.TEXT))
+        results = asyncio.run(_on_all(cluster, hosts, command, live=output is Format.TEXT))
     if output is Format.JSON:
-        data = [{"host": each.host, "exit_code": each.exit_code, "output": list(each.output)} for each in done]
+        data = [
+            {"host": result.host, "exit_code": result.exit_code, "output": list(result.output)} for result in results
+        ]
         emit(output, {"schema_version": 1, "hosts": data}, "")
-    for each in done:
-        if each.why:
-            complain(each.why)
-    raise typer.Exit(max(Exit.DEGRADED if each.exit_code is None else each.exit_code for each in done))
+    for result in results:
+        if result.why:
+            complain(result.why)
+    raise typer.Exit(max(Exit.DEGRADED if result.exit_code is None else result.exit_code for result in results))
 
 
 def _fixed(design: Design, target: str) -> tuple[str, ...]:
-    """Return the hosts of a word that means the same in any state of the cluster; none for a role."""
-    every = tuple(host.name for host in design.spec.hosts)
+    """Return the hosts for a host name, a layer or ``all``; none for a role, which depends on the status."""
+    all_hosts = tuple(host.name for host in design.spec.hosts)
     layers = {name: layer.hosts for name, layer in design.spec.layers.items()}
-    return {**layers, "all": every, **{name: (name,) for name in every}}.get(target, ())
+    return {**layers, "all": all_hosts, **{name: (name,) for name in all_hosts}}.get(target, ())
 
 
 async def _on_all(cluster: Cluster, hosts: Sequence[str], command: Sequence[str], live: bool) -> list[Done]:
@@ -66,20 +68,22 @@ async def _on_all(cluster: Cluster, hosts: Sequence[str], command: Sequence[str]
 
 
 async def _on_one(cluster: Cluster, host: str, command: Sequence[str], live: bool) -> Done:
-    """Run a command on one host; ``live``: print its output as it comes."""
-    heard: list[str] = []
+    """Run a command on one host. With ``live``, print its output as it arrives."""
+    output_lines: list[str] = []
 
-    def hear(lines: Sequence[str]) -> None:
-        heard.extend(lines)
+    def on_output(lines: Sequence[str]) -> None:
+        output_lines.extend(lines)
         for line in lines if live else ():
             typer.echo(f"{host}: {line}")
 
     try:
         wire = await cluster.connect(host)
         try:
-            code = await follow(wire, command, hear)
+            code = await follow(wire, command, on_output)
         finally:
             await wire.close()
     except WireError as error:
-        return Done(host, None, heard, str(error))
-    return Done(host, code, heard, "" if code is not None else f"{host}: the command ended without an exit code")
+        return Done(host, None, output_lines, str(error))
+    return Done(
+        host, code, output_lines, "" if code is not None else f"{host}: the command ended without an exit code"
+    )

@@ -1,4 +1,4 @@
-"""The verb by which a site moves out: a dump and files that any hoster takes."""
+"""The ``export`` command: download a site's database dump and files in portable formats."""
 
 import asyncio
 import sys
@@ -45,12 +45,12 @@ def export(
     if folder.exists() and any(folder.iterdir()):
         raise UsageError(f"{folder} is not empty: name a new folder")
     cluster = without_standby(cluster)
-    with files.scratch(folder.resolve().parent) as fresh:
+    with files.scratch(folder.resolve().parent) as scratch_folder:
         if database:
-            _dump(cluster, database, fresh / DUMP_FILE)
+            _dump(cluster, database, scratch_folder / DUMP_FILE)
         if folders:
-            _pack(cluster, layer, folders, fresh / FILES_FILE)
-        files.move(fresh, folder.resolve())
+            _pack(cluster, layer, folders, scratch_folder / FILES_FILE)
+        files.move(scratch_folder, folder.resolve())
     say(f"done: {folder}/ has the data of {layer}. Its code is not in there: take that from your source")
 
 
@@ -59,7 +59,7 @@ def _dump(cluster: Cluster, database: Database, target: Path) -> None:
     roles = cluster.design.components[component].leading.roles
     readings = asyncio.run(cluster.status()).members
     # A replica may be behind, and may cancel a long query.
-    leaders = [member.host for member, each in readings if member.component == component and each.role in roles]
+    leaders = [member.host for member, reading in readings if member.component == component and reading.role in roles]
     say(f"dumping database {database.name}")
     asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
     rows = make_portable(database.dumps, target).rows
@@ -68,29 +68,29 @@ def _dump(cluster: Cluster, database: Database, target: Path) -> None:
 
 def _pack(cluster: Cluster, layer: str, folders: Sequence[str], target: Path) -> None:
     say(f"packing {listed(folders)}")
-    places = upload_folders(cluster.design, layer, folders[0])
-    commands = {each.member.host: pack_command(each, folders) for each in places}
+    locations = upload_folders(cluster.design, layer, folders[0])
+    commands = {location.member.host: pack_command(location, folders) for location in locations}
     host = despite_deletions(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
     say(f"{target.name}: {counted(size_of(target).files, 'file')}")
-    own = [each for each in folders if not upload_folders(cluster.design, layer, each)[0].is_shared]
-    if own and places[1:]:
-        say(f"each host has its own {listed(own)}: these are the files of {host}")
+    unshared = [folder for folder in folders if not upload_folders(cluster.design, layer, folder)[0].is_shared]
+    if unshared and locations[1:]:
+        say(f"each host has its own {listed(unshared)}: these are the files of {host}")
 
 
 async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], target: Path) -> str:
-    """Save what a command prints on the first host that answers; return that host. Raises RunError, WireError."""
+    """Save the stdout of the first reachable host's command, and return that host. Raises RunError, WireError."""
     async with cluster.reachable() as fleet:
-        host = next((each for each in commands if each in fleet.wires), "")
+        host = next((name for name in commands if name in fleet.wires), "")
         if not host:
             raise RunError(f"no host can provide {target.name} now: holdfast status says why")
-        line, meter = progress.Progress(sys.stderr), Meter()
+        display, meter = progress.Progress(sys.stderr), Meter()
         try:
             with target.open("wb") as file:
-                async for piece in compressed(fleet.wires[host], commands[host]):
-                    file.write(piece)
+                async for chunk in compressed(fleet.wires[host], commands[host]):
+                    file.write(chunk)
                     meter.advances(Progress(file.tell()), time.monotonic())
                     if pace := meter.pace():
-                        line.live(f"{target.name}: {size_words(file.tell())}, {pace}")
+                        display.live(f"{target.name}: {size_words(file.tell())}, {pace}")
         finally:
-            line.end()
+            display.end()
     return host

@@ -1,4 +1,4 @@
-"""The verb that checks whether a cluster is ready for visitors."""
+"""The ``go-live`` command: check whether a cluster is ready for visitors."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -40,15 +40,20 @@ def go_live(
 
     Exit code 3 while an item is open, else 5 if one is unknown. Items marked manual are yours to check.
     """
-    names = [each.name for each in ITEMS]
-    if wrong := [each for each in skip or () if each not in names]:
-        raise UsageError(f"--skip {wrong[0]}: no such item; known: {', '.join(names)}")
+    names = [item.name for item in ITEMS]
+    if unknown := [name for name in skip or () if name not in names]:
+        raise UsageError(f"--skip {unknown[0]}: no such item; known: {', '.join(names)}")
     cluster = open_cluster(file)
     say("checking the file, the servers and the backups")
-    found = checklist(_facts(cluster), skip or ())
-    items = [{"name": item.name, "goal": item.goal, **each._asdict(), "remedy": item.remedy} for item, each in found]
-    emit(output, {"schema_version": 1, "cluster": cluster.design.spec.name, "items": items}, checklist_lines(found))
-    results = {each.result for _, each in found}
+    outcomes = checklist(_facts(cluster), skip or ())
+    items = [
+        {"name": item.name, "goal": item.goal, **outcome._asdict(), "remedy": item.remedy}
+        for item, outcome in outcomes
+    ]
+    emit(
+        output, {"schema_version": 1, "cluster": cluster.design.spec.name, "items": items}, checklist_lines(outcomes)
+    )
+    results = {outcome.result for _, outcome in outcomes}
     if Result.OPEN in results:
         raise typer.Exit(Exit.DEGRADED)
     raise typer.Exit(Exit.UNKNOWN if Result.UNKNOWN in results else Exit.OK)
@@ -56,8 +61,8 @@ def go_live(
 
 def _facts(cluster: Cluster) -> Facts:
     file, design, in_lab = cluster.file, cluster.design, is_lab(cluster.file)
-    # What passed in this folder's former lab says nothing about the real servers.
-    past = tuple(each for each in records(file) if each.run.lab == in_lab)
+    # Results from a former lab in this folder do not apply to the real servers.
+    past = tuple(record for record in records(file) if record.run.lab == in_lab)
     active = cache(lambda: without_standby(cluster))
     return Facts(
         Subject(design, findings(file, design), records=past),
@@ -72,7 +77,7 @@ def _facts(cluster: Cluster) -> Facts:
 
 
 def _handshakes(cluster: Cluster) -> tuple[tls.Handshake, ...]:
-    """Ask each edge host, not DNS, which may still lead to the old site. Visitors never see the console."""
+    """Test TLS on each edge host directly: DNS may still point to the old site. The console is not for visitors."""
     stay_in_lab(cluster.file, cluster.design.spec)
-    edges = (each for each in tls.endpoints(cluster.design) if each.port != PAGE_PORT)
+    edges = (endpoint for endpoint in tls.endpoints(cluster.design) if endpoint.port != PAGE_PORT)
     return tls.handshake_all(edges, authority_file(cluster.file))

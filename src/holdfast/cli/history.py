@@ -1,4 +1,4 @@
-"""The verb that lists what was done to a cluster."""
+"""The ``history`` command: list the past runs of a cluster."""
 
 import asyncio
 from pathlib import Path
@@ -32,9 +32,9 @@ def history(
         asyncio.run(_catch_up(cluster))
     past = past_runs(file)
     if not run:
-        emit(output, {"schema_version": 1, "runs": [plain(each) for each in past]}, history_lines(past))
-    elif found := next((each for each in past if each.id == run), None):
-        _show_run(found, output)
+        emit(output, {"schema_version": 1, "runs": [plain(summary) for summary in past]}, history_lines(past))
+    elif selected := next((summary for summary in past if summary.id == run), None):
+        _show_run(selected, output)
     else:
         raise UsageError(f"there is no run {run}: holdfast history lists them")
 

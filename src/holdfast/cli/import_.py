@@ -1,4 +1,4 @@
-"""The verb by which an old site moves in: its database, and the files that visitors uploaded."""
+"""The ``import`` command: load an existing site's database and uploaded files."""
 
 import asyncio
 import sys
@@ -78,7 +78,7 @@ ALL_OR_NOTHING = "tables and files are replaced only when all have arrived; run 
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """A dump that moves in, and where to. ``read_s``: how long it took to check it."""
+    """A dump to import and its target database. ``read_s`` is the time that checking the dump took."""
 
     dump: Path
     contents: Contents
@@ -88,7 +88,7 @@ class Data:
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """Files that move in, and where to."""
+    """Files to import and their target folders."""
 
     tree: FileTree
     places: tuple[UploadFolder, ...]
@@ -96,7 +96,7 @@ class Files:
 
 @dataclass(frozen=True, slots=True)
 class Present:
-    """What an import would replace, in words. ``lacking``: the tables and views that the dump does not have."""
+    """Describes the data that an import would replace. ``lacking`` lists tables and views missing from the dump."""
 
     tables: str
     folders: tuple[str, ...]
@@ -110,7 +110,7 @@ class Present:
 
 @dataclass(slots=True)
 class Arrived:
-    """What is there afterwards, and how long each part took. ``files``: sent and there, by place."""
+    """The result and duration of an import. ``files`` maps each location to the size sent and the size present."""
 
     loaded: Loaded = field(default_factory=lambda: Loaded({}))
     files: dict[str, tuple[Size, Size]] = field(default_factory=dict)
@@ -143,46 +143,46 @@ def import_(
         raise UsageError("nothing to import. Give a DUMP or --files FOLDER; holdfast import --plan shows the steps")
     design = open_design(file)
     layer = application(file, design.spec, app)
-    # First what costs no time to find out.
+    # Do the cheap checks first.
     database = dump and database_of(design, layer)
-    with files_for(file, design, layer, _uploads(design, layer, files, into) if files else {}) as found:
+    with files_for(file, design, layer, _uploads(design, layer, files, into) if files else {}) as uploads:
         data = read_dump(dump, database) if dump and database else None
         if not plan:
-            bring(cluster_of(file, design), layer, data, found, replace, yes)
+            bring(cluster_of(file, design), layer, data, uploads, replace, yes)
             return
         answers = load_answers(file)
-        own = answers if len(design.spec.of_kind("app")) == 1 else None
-        move = move_of(layer, records(file), own, _sizes(data, found))
+        app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
+        move = move_of(layer, records(file), app_answers, _sizes(data, uploads))
         typer.echo(folded(move_plan(design, layer, move, answers)), nl=False)
-        if data or found:
-            _try(file, design, data, found)
+        if data or uploads:
+            _try(file, design, data, uploads)
 
 
 def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files], replace: bool, yes: bool) -> None:
-    """Ask, import, and open the application. Raises UsageError, DumpError, RunError and WireError."""
+    """Confirm, import, and open the application. Raises UsageError, DumpError, RunError and WireError."""
     design = cluster.design
-    there = asyncio.run(_look(cluster, data, files))
-    if there.words and not replace:
-        raise UsageError("\n".join((*there.words, "nothing was changed; --replace overwrites all of this")))
-    for each in there.words:
-        say(f"{each}: they will be deleted")
-    _name_lacking(there)
+    existing = asyncio.run(_look(cluster, data, files))
+    if existing.words and not replace:
+        raise UsageError("\n".join((*existing.words, "nothing was changed; --replace overwrites all of this")))
+    for description in existing.words:
+        say(f"{description}: they will be deleted")
+    _name_lacking(existing)
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
-    # Nothing is locked while the question waits.
-    if not yes and len(asyncio.run(_look(cluster, data, files)).words) > len(there.words):
+    # The cluster is not locked during the prompt, so check again.
+    if not yes and len(asyncio.run(_look(cluster, data, files)).words) > len(existing.words):
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the same command to see which")
     with under_way(ALL_OR_NOTHING), recorded(cluster.file, COMMAND, design.digest) as run:
-        if data and there.tables and design.spec.of_kind("backup"):
+        if data and existing.tables and design.spec.of_kind("backup"):
             _back_up_data(without_standby(cluster), data.database.layer)
         arrived = asyncio.run(_bring_data(cluster, data, replace)) if data else Arrived()
-        if there.folders and design.spec.of_kind("backup"):
+        if existing.folders and design.spec.of_kind("backup"):
             _back_up_files(without_standby(cluster), layer)
-        for one in files:
-            asyncio.run(_bring_files(cluster, one, arrived))
+        for upload in files:
+            asyncio.run(_bring_files(cluster, upload, arrived))
         _tell(data, arrived)
         parts = zip(("dump", "files"), _sizes(data, files), (arrived.dump_s, arrived.files_s), strict=True)
-        timed = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
-        run.write(RESULTS[COMMAND], {"schema_version": 1, "application": layer, **timed})
+        timings = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
+        run.write(RESULTS[COMMAND], {"schema_version": 1, "application": layer, **timings})
     if is_closed(design, layer):
         if data or not has_database(design, layer):
             _open(cluster, layer, yes)
@@ -196,9 +196,9 @@ def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files
 
 
 def is_closed(design: Design, layer: str) -> bool:
-    """Tell whether an application keeps visitors out until its import."""
+    """Return whether an application keeps visitors out until its import."""
     offers = design.declarations[design.of(design.serving(layer))[0]].offers
-    return any(isinstance(each.terms, HttpTerms) and each.terms.closed for each in offers)
+    return any(isinstance(offer.terms, HttpTerms) and offer.terms.closed for offer in offers)
 
 
 def _open(cluster: Cluster, layer: str, yes: bool) -> None:
@@ -210,18 +210,18 @@ def _open(cluster: Cluster, layer: str, yes: bool) -> None:
 
 
 def _try(file: Path, design: Design, data: Data | None, files: Sequence[Files]) -> None:
-    """Do all that an import would, but put nothing in place. Raises what it would."""
+    """Try the import without putting anything in place. Raises the same errors as a real import."""
     if read_layout(file.resolve().parent / FOLDER) is None:
         say("Only the database can tell whether it takes every statement: run this again after holdfast apply")
         return
     cluster = cluster_of(file, design)
-    there = asyncio.run(_look(cluster, data, files))
-    for each in there.words:
-        say(f"{each}: the import needs --replace")
-    _name_lacking(there)
+    existing = asyncio.run(_look(cluster, data, files))
+    for description in existing.words:
+        say(f"{description}: the import needs --replace")
+    _name_lacking(existing)
     if data:
         with under_way("the application's data was not changed"):
-            loaded = asyncio.run(_bring_data(cluster, data, bool(there.tables), trial=True)).loaded
+            loaded = asyncio.run(_bring_data(cluster, data, bool(existing.tables), trial=True)).loaded
         _tell(data, Arrived(loaded))
         say("the database took the whole dump in a trial, which is removed again")
 
@@ -232,13 +232,15 @@ def _name_lacking(present: Present) -> None:
 
 
 def _sizes(data: Data | None, files: Sequence[Files]) -> tuple[int, int]:
-    return data.dump.stat().st_size if data else 0, sum(each.tree.size.size_bytes for each in files)
+    return data.dump.stat().st_size if data else 0, sum(upload.tree.size.size_bytes for upload in files)
 
 
 def _back_up_data(cluster: Cluster, layer: str) -> None:
     """Make a backup unless a repository has all of the database's log. Raises RunError."""
-    kept = [each for each in asyncio.run(cluster.backups(thorough=True)) if each.database == layer]
-    if all(each.shortfall for each in kept):
+    repositories = [
+        repository for repository in asyncio.run(cluster.backups(thorough=True)) if repository.database == layer
+    ]
+    if all(repository.shortfall for repository in repositories):
         steps = back_up(cluster.design, datetime.now(UTC), cluster.without).steps
         show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
@@ -246,63 +248,63 @@ def _back_up_data(cluster: Cluster, layer: str) -> None:
 
 
 def _back_up_files(cluster: Cluster, layer: str) -> None:
-    """The hourly backup lacks the newest files. Raises RunError."""
+    """Back up the application's files now, because the hourly backup lacks the newest. Raises RunError."""
     spec = cluster.design.spec
-    others = cluster.without | {each.name for each in spec.hosts if each.name not in spec.layers[layer].hosts}
-    steps = back_up(cluster.design, datetime.now(UTC), others, only_files=True).steps
+    excluded = cluster.without | {host.name for host in spec.hosts if host.name not in spec.layers[layer].hosts}
+    steps = back_up(cluster.design, datetime.now(UTC), excluded, only_files=True).steps
     show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
     say(f"the present files are in the backups for two days: holdfast restore --layer {layer} --to {moment}")
 
 
 def read_dump(dump: Path, database: Database) -> Data:
-    """Read a whole dump, and say what is in it. Raises DumpError."""
+    """Read a whole dump and print a summary of its contents. Raises DumpError."""
     begun_s = time.monotonic()
-    with _pace("reading the dump", dump.stat().st_size) as heard:
-        contents = contents_of(InputFile(dump, heard), database)
+    with _pace("reading the dump", dump.stat().st_size) as on_progress:
+        contents = contents_of(InputFile(dump, on_progress), database)
     for line in contents_words(dump.name, contents):
         say(line)
     return Data(dump, contents, database, time.monotonic() - begun_s)
 
 
 def _uploads(design: Design, layer: str, path: Path, into: str) -> dict[str, OldUploads]:
-    """Return the files for each folder that is meant. Raises UsageError when that is not clear."""
-    known = SiteOptions.of(design.spec.layers[layer]).files
-    if known[1:] and not into and (found := spread(path, known)):
-        return found
+    """Map each target folder to its uploads. Raises UsageError if the target is ambiguous."""
+    app_folders = SiteOptions.of(design.spec.layers[layer]).files
+    if app_folders[1:] and not into and (by_folder := spread(path, app_folders)):
+        return by_folder
     folder = upload_folders(design, layer, into)[0].folder
     return {folder: examine(path, folder)}
 
 
 @contextmanager
 def files_for(file: Path, design: Design, layer: str, uploads: Mapping[str, OldUploads]) -> Iterator[list[Files]]:
-    """Yield the files of each folder with their places, and say how many they are. Raises as `on_disk`."""
+    """Yield each folder's files with their targets, and print their number. Raises the errors of `on_disk`."""
     with ExitStack() as unpacked:
-        found = []
-        for folder, old in uploads.items():
+        prepared = []
+        for folder, old_uploads in uploads.items():
             transfer.require_program()
-            say(f"{old.path}: {counted(old.size.files, 'file')} for {folder}")
-            if old.links:
-                say(f"left out, as links or special files: {listed(old.links)}")
-            tree = unpacked.enter_context(on_disk(old, file.resolve().parent / FOLDER))
-            found.append(Files(tree, upload_folders(design, layer, folder)))
-        yield found
+            say(f"{old_uploads.path}: {counted(old_uploads.size.files, 'file')} for {folder}")
+            if old_uploads.links:
+                say(f"left out, as links or special files: {listed(old_uploads.links)}")
+            tree = unpacked.enter_context(on_disk(old_uploads, file.resolve().parent / FOLDER))
+            prepared.append(Files(tree, upload_folders(design, layer, folder)))
+        yield prepared
 
 
 @contextmanager
-def _pace(what: str, all_bytes: int) -> Iterator[Callable[[int], None]]:
-    """Yield who is told how much is done, and tells the person at the terminal now and then."""
-    progress, begun_s, told_s = Progress(sys.stderr), time.monotonic(), time.monotonic()
+def _pace(label: str, total_bytes: int) -> Iterator[Callable[[int], None]]:
+    """Yield a callback that takes the bytes done so far and periodically updates the progress line."""
+    progress, begun_s, shown_s = Progress(sys.stderr), time.monotonic(), time.monotonic()
 
-    def heard(done_bytes: int) -> None:
-        nonlocal told_s
+    def on_progress(done_bytes: int) -> None:
+        nonlocal shown_s
         now_s = time.monotonic()
-        if now_s - told_s >= SHOW_S:
-            told_s = now_s
-            progress.live(pace_words(what, done_bytes, all_bytes, now_s - begun_s))
+        if now_s - shown_s >= SHOW_S:
+            shown_s = now_s
+            progress.live(pace_words(label, done_bytes, total_bytes, now_s - begun_s))
 
     try:
-        yield heard
+        yield on_progress
     finally:
         progress.end()
 
@@ -313,26 +315,26 @@ def _access(cluster: Cluster, fleet: Fleet, database: Database) -> Access:
 
 
 async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> Present:
-    """Return what would be replaced. Raises DumpError or RunError when the new does not fit beside it."""
+    """Return the data that would be replaced. Raises DumpError or RunError if the import does not fit beside it."""
     tables, folders, lacking = "", list[str](), list[str]()
     async with cluster.undisturbed(COMMAND) as fleet:
-        # An older folder may take a site for closed that a colleague has opened.
-        stamps = (each["stamp"] for each in (await state.listings(fleet)).values())
+        # A stale state folder may consider a site closed that a colleague has opened.
+        stamps = (listing["stamp"] for listing in (await state.listings(fleet)).values())
         state.refuse_stale(stamps, cluster.vault.path.parent)
         if data:
             database = data.database
             await require_room(fleet, database, data.contents.size_bytes)
             async with _access(cluster, fleet, database).as_application() as session:
                 if names := await converse(session, database.dumps.present(database.name)):
-                    which = f"{counted(len(names), 'table')} of {database.layer} ({listed(names)})"
-                    tables = f"database {database.name} has {which}"
+                    table_summary = f"{counted(len(names), 'table')} of {database.layer} ({listed(names)})"
+                    tables = f"database {database.name} has {table_summary}"
                     # A dump may quote names that need no quotes.
                     dumped = {name.replace('"', "") for name in (*data.contents.rows, *data.contents.views)}
                     lacking = [clean(name) for name in names if name.replace('"', "") not in dumped]
-        # Space first: looking writes a mark, which a full disk would refuse with a less helpful error.
-        await transfer.require_space(fleet, [(place, one.tree) for one in files for place in one.places])
-        for one in files:
-            for place in await distinct_folders(fleet, one.places):
+        # Check space first: comparing folders writes a marker, which fails less clearly on a full disk.
+        await transfer.require_space(fleet, [(place, upload.tree) for upload in files for place in upload.places])
+        for upload in files:
+            for place in await distinct_folders(fleet, upload.places):
                 if (size := await count(fleet.wires[place.member.host], place)).files:
                     folders.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
     return Present(tables, tuple(folders), tuple(lacking))
@@ -341,9 +343,9 @@ async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> 
 async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool = False) -> Arrived:
     async with cluster.undisturbed(COMMAND) as fleet:
         begun_s = time.monotonic()
-        with _pace("loading the dump", data.dump.stat().st_size) as heard:
+        with _pace("loading the dump", data.dump.stat().st_size) as on_progress:
             access = _access(cluster, fleet, data.database)
-            loaded = await load(access, InputFile(data.dump, heard), data.contents.rows, replace, trial)
+            loaded = await load(access, InputFile(data.dump, on_progress), data.contents.rows, replace, trial)
     return Arrived(loaded, dump_s=data.read_s + time.monotonic() - begun_s)
 
 
@@ -351,24 +353,24 @@ async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None
     async with cluster.undisturbed(COMMAND) as fleet:
         begun_s, size = time.monotonic(), files.tree.size
         for place in await distinct_folders(fleet, files.places):
-            wire, where = fleet.wires[place.member.host], f"in {place.folder} on {place.member.host}"
+            wire, location = fleet.wires[place.member.host], f"in {place.folder} on {place.member.host}"
             changed = await transfer.changed_files(wire, place, files.tree)
-            say(f"{changed.size.files:,} of {counted(size.files, 'file')} are new or changed {where}")
+            say(f"{changed.size.files:,} of {counted(size.files, 'file')} are new or changed {location}")
             await transfer.deliver(wire, place, changed, transfer.Reporter(_pace, say))
-            arrived.files[where] = size, await transfer.publish(wire, place, files.tree, changed)
+            arrived.files[location] = size, await transfer.publish(wire, place, files.tree, changed)
         arrived.files_s += time.monotonic() - begun_s
 
 
 def _tell(data: Data | None, arrived: Arrived) -> None:
-    """Say what has arrived. Raises RunError when that is not all."""
+    """Report the imported rows and files. Raises RunError if the counts differ from those sent."""
     in_dump, counts = data.contents.rows if data else {}, arrived.loaded.rows
     sent = {table: rows for table, rows in in_dump.items() if table in counts}
     show(arrival_lines(Contents(sent) if data else None, counts, arrived.files))
-    for table in (each for each in in_dump if in_dump[each] and each not in counts):
+    for table in (name for name in in_dump if in_dump[name] and name not in counts):
         say(f"left out, as the table belongs to an extension: {counted(in_dump[table], 'row')} of {table}")
-    for each in arrived.loaded.refused:
-        say(f"the database rejected this statement, and imported the rest: {each}")
+    for statement in arrived.loaded.refused:
+        say(f"the database rejected this statement, and imported the rest: {statement}")
     if sent != counts:
         raise RunError("the tables have other numbers of rows than the dump; do its triggers add or remove some?")
-    if any(size != there for size, there in arrived.files.values()):
+    if any(size != actual for size, actual in arrived.files.values()):
         raise RunError("the counts differ from what was sent; is the application writing already?")

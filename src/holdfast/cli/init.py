@@ -1,4 +1,4 @@
-"""The verb that begins: a first cluster file, planned for what is needed, and an application to see it work."""
+"""The ``init`` command: plan a first cluster file from the user's needs, and write a sample application."""
 
 import shutil
 import sys
@@ -61,109 +61,113 @@ def init(
     If Holdfast does not fit, it says why and what would, and exits with 7. Your answers are kept in answers.yaml:
     change them and run it again. A cluster file that you have edited or applied is never overwritten.
     """
-    named = _in_network(named_servers(servers or (), vip, standby or ()), public or (), subnet)
-    wanted, prices = _answers(file, answers, answer or ()), load_prices(file)
-    if ask or (not (wanted or named or file.exists()) and sys.stdin.isatty()):
-        wanted = interview(dict(wanted.given) if wanted else {}, prices)
+    given_servers = _in_network(named_servers(servers or (), vip, standby or ()), public or (), subnet)
+    needs, prices = _answers(file, answers, answer or ()), load_prices(file)
+    if ask or (not (needs or given_servers or file.exists()) and sys.stdin.isatty()):
+        needs = interview(dict(needs.given) if needs else {}, prices)
     applied = (file.parent / ".holdfast/vault.json").exists()
-    own = file.exists() and (applied or not first.untouched(cluster_text(file)))
-    if (own and named) or (file.exists() and not wanted):
+    is_user_file = file.exists() and (applied or not first.untouched(cluster_text(file)))
+    if (is_user_file and given_servers) or (file.exists() and not needs):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
-    if not wanted:
-        _write(file, first_file(cluster_name(file), named or lab_servers(FEWEST)), BARE, named)
+    if not needs:
+        _write(file, first_file(cluster_name(file), given_servers or lab_servers(FEWEST)), BARE, given_servers)
         return
-    _keep(file, wanted)
-    if own:
-        found, text = assess(wanted, prices, open_design(file)), ""
+    _keep(file, needs)
+    if is_user_file:
+        proposal, text = assess(needs, prices, open_design(file)), ""
     else:
-        if file.exists() and not named:
-            named = _as_before(file, wanted)
+        if file.exists() and not given_servers:
+            given_servers = _as_before(file, needs)
         with _of_these_servers():
-            found, text = propose(wanted, prices, slug(wanted.given.get("name", "")) or cluster_name(file), named)
-    show(proposal_lines(found))
+            proposal, text = propose(
+                needs, prices, slug(needs.given.get("name", "")) or cluster_name(file), given_servers
+            )
+    show(proposal_lines(proposal))
     say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
     if text:
-        _write(file, text, wanted, named)
-    elif own:
+        _write(file, text, needs, given_servers)
+    elif is_user_file:
         say(f"{file} was edited or applied, so it stays as it is. This plan is for its hosts.")
     else:
         say(f"{file} stays as it is, from earlier answers." if file.exists() else "No cluster file is written.")
-    if found.refusals:
+    if proposal.refusals:
         raise typer.Exit(Exit.UNFIT)
 
 
-def _answers(file: Path, named: Path | None, options: Sequence[str]) -> Answers | None:
-    """Return the answers of a file, changed by options; None without either."""
-    kept = load_answers(file, named)
-    given = dict(kept.given) if kept else {}
-    for each in options:
-        key, equals, text = each.partition("=")
+def _answers(file: Path, answers_file: Path | None, options: Sequence[str]) -> Answers | None:
+    """Return the answers from a file, overridden by the --answer options; None if there are neither."""
+    saved = load_answers(file, answers_file)
+    given = dict(saved.given) if saved else {}
+    for option in options:
+        key, equals, text = option.partition("=")
         if not equals:
-            raise UsageError(f"--answer {shown(each)}: write it as KEY=ANSWER, such as data=5GB")
+            raise UsageError(f"--answer {shown(option)}: write it as KEY=ANSWER, such as data=5GB")
         with _about(f"--answer {key}:"):
             given[key.strip()] = checked(key.strip(), text)
     with _about("--answer database:"):
-        return understood(given) if options else kept
+        return understood(given) if options else saved
 
 
 @contextmanager
-def _about(what: str, hint: str = "") -> Iterator[None]:
+def _about(prefix: str, hint: str = "") -> Iterator[None]:
     try:
         yield
     except WordError as error:
-        raise UsageError(f"{what} {error}; {error.hint or hint}".removesuffix("; ")) from None
+        raise UsageError(f"{prefix} {error}; {error.hint or hint}".removesuffix("; ")) from None
 
 
-def _keep(file: Path, wanted: Answers) -> None:
-    """Write answers and prices beside the cluster file. A file that has these answers already keeps its comments."""
+def _keep(file: Path, answers: Answers) -> None:
+    """Write answers and prices beside the cluster file. Unchanged answers are not rewritten, so comments survive."""
     try:
-        kept = load_answers(file)
+        saved = load_answers(file)
     except SpecError:
-        kept = None
-    if kept != wanted:
-        (file.parent / ANSWERS_FILE).write_text(answers_text(wanted), encoding="utf-8")
+        saved = None
+    if saved != answers:
+        (file.parent / ANSWERS_FILE).write_text(answers_text(answers), encoding="utf-8")
     if not (file.parent / PRICES_FILE).exists():
         (file.parent / PRICES_FILE).write_text(PRICES)
 
 
-def _write(file: Path, text: str, wanted: Answers, named: Servers | None) -> None:
+def _write(file: Path, text: str, answers: Answers, servers: Servers | None) -> None:
     with _of_these_servers():
         spec = spec_of(text)
     if spec.entry.announce and not (file.parent / TOKEN_FILE).exists():
         raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
     file.write_text(first.stamped(text), encoding="utf-8")
-    folders = {file.parent / name: app for name, app in first.app_folders(wanted).items()}
-    say(f"{file} is written, for the code in {listed([f'{each}/' for each in folders])}.")
+    folders = {file.parent / name: app for name, app in first.app_folders(answers).items()}
+    say(f"{file} is written, for the code in {listed([f'{path}/' for path in folders])}.")
     for folder, app in folders.items():
         if not folder.exists():
             _sample(folder, app.software.sample, app.layout.root)
     warn_of_untried(spec)
-    lab = "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast describe"
-    if not named and wanted is not BARE:
+    lab_commands = (
+        "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast describe"
+    )
+    if not servers and answers is not BARE:
         say("Its addresses are a lab's. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
-    say(f"Next: holdfast check; {'holdfast plan' if named else lab}")
+    say(f"Next: holdfast check; {'holdfast plan' if servers else lab_commands}")
 
 
 def _sample(folder: Path, sample: str, root: str) -> None:
     if sample == WORDPRESS.name:
         shutil.copytree(WORDPRESS, folder)
-    for path in (folder / each for each in SAMPLES.get(sample, "").format(root=root).split()):
+    for path in (folder / name for name in SAMPLES.get(sample, "").format(root=root).split()):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
 
 
 @contextmanager
 def _of_these_servers() -> Iterator[None]:
-    """Tell the faults of a file that nobody has seen without their lines."""
+    """Turn a SpecError into a UsageError without line numbers: the user has never seen the generated file."""
     try:
         yield
     except SpecError as error:
-        faults = "; ".join(each.message for each in error.problems)
-        raise UsageError(f"no cluster can be made of these servers: {faults}") from error
+        messages = "; ".join(problem.message for problem in error.problems)
+        raise UsageError(f"no cluster can be made of these servers: {messages}") from error
 
 
 def named_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Servers | None:
-    """Return the servers of the command line. Those without a name get the names of a lab's machines."""
+    """Parse the servers given on the command line. Unnamed servers get the default names of lab machines."""
     if not hosts:
         if vip or standby:
             raise UsageError("--vip and --standby need the servers of the main site: holdfast init ADDRESS...")
@@ -172,15 +176,15 @@ def named_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Ser
     return Servers(_named(hosts, lab.hosts), vip and _address(vip), _named(standby, lab.standby))
 
 
-def _named(servers: Sequence[str], usual: Iterable[str]) -> Mapping[str, str]:
-    found: dict[str, str] = {}
+def _named(servers: Sequence[str], default_names: Iterable[str]) -> Mapping[str, str]:
+    addresses: dict[str, str] = {}
     for server in servers:
-        name, _, where = server.rpartition("=")
-        name = name or next(each for each in usual if each not in found)
-        if name in found:
+        name, _, address_text = server.rpartition("=")
+        name = name or next(candidate for candidate in default_names if candidate not in addresses)
+        if name in addresses:
             raise UsageError(f"{server}: give each server a name of its own, as NAME=ADDRESS")
-        found[name] = _address(where)
-    return found
+        addresses[name] = _address(address_text)
+    return addresses
 
 
 def _address(text: str) -> str:
@@ -189,7 +193,7 @@ def _address(text: str) -> str:
 
 
 def _in_network(servers: Servers | None, public: Sequence[str], subnet: str) -> Servers | None:
-    """Return servers with their public addresses and their network. Raises UsageError rather than guess."""
+    """Return the servers with their public addresses and subnet. Raises UsageError instead of guessing."""
     names = [*servers.hosts, *servers.standby] if servers else []
     if len(public) not in (0, len(names)) or (subnet and not servers):
         raise UsageError("--network and --public need the servers' addresses, and --public is given once for each")
@@ -200,24 +204,25 @@ def _in_network(servers: Servers | None, public: Sequence[str], subnet: str) -> 
             f"--network {servers.network}"
         )
     with _about("--network"):
-        outside = dict(zip(names, map(_address, public), strict=False))
-        return servers and replace(servers, public=outside, subnet=subnet and network(subnet))
+        public_addresses = dict(zip(names, map(_address, public), strict=False))
+        return servers and replace(servers, public=public_addresses, subnet=subnet and network(subnet))
 
 
-def _as_before(file: Path, wanted: Answers) -> Servers | None:
+def _as_before(file: Path, answers: Answers) -> Servers | None:
     """Return the servers that an earlier `init` was given, if any."""
     spec = spec_of(cluster_text(file))
     sites = [
-        {it.name: it.external_address if spec.wireguard else it.address for it in each.hosts} for each in spec.by_site
+        {host.name: host.external_address if spec.wireguard else host.address for host in site.hosts}
+        for site in spec.by_site
     ]
-    found = Servers(sites[0], spec.by_site[0].entry.vip or "", sites[1] if spec.sites else {})
-    if found.in_lab:
+    servers = Servers(sites[0], spec.by_site[0].entry.vip or "", sites[1] if spec.sites else {})
+    if servers.in_lab:
         return None
-    public = {each.name: each.public for each in spec.hosts if each.public and not spec.wireguard}
-    standby = found.standby if wanted.second_place is SecondPlace.STANDBY else {}
-    return replace(found, standby=standby, public=public, subnet=str(spec.by_site[0].network))
+    public = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}
+    standby = servers.standby if answers.second_place is SecondPlace.STANDBY else {}
+    return replace(servers, standby=standby, public=public, subnet=str(spec.by_site[0].network))
 
 
 def cluster_name(file: Path) -> str:
-    """Return the name of a file's folder, as a cluster can have it."""
+    """Derive a valid cluster name from the name of the file's folder."""
     return slug(file.resolve().parent.name) or "shop"

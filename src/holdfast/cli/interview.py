@@ -17,9 +17,9 @@ _HOW = f"Choose by number or name. If you don't know, press Enter for the value 
 
 
 def interview(given: dict[str, str], prices: Prices) -> Answers:
-    """Ask each question, and say how its answer was understood. A deal-breaker ends the dialogue at once.
+    """Ask each question and print how its answer was understood. A deal-breaker ends the dialogue at once.
 
-    ``given``: earlier answers, which Enter keeps. Raises StoppedError at Ctrl-C and Ctrl-D.
+    ``given`` holds earlier answers, which Enter keeps. Raises StoppedError on Ctrl-C and Ctrl-D.
     """
     index, answers = 0, understood(given)
     say(_HOW)
@@ -32,16 +32,16 @@ def interview(given: dict[str, str], prices: Prices) -> Answers:
             continue
         index, answers = index + 1, answered
         meaning = answers if key == "database" and answers.databases else in_words(answers, key)
-        unused = "".join(f"\n  Not used: {words}" for its, words in answers.unused if its == key)
+        unused = "".join(f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused if unused_key == key)
         say(f"  {'Understood' if key in answers.given else 'Assumed'}: {meaning}{unused}")
-        if any(each.key == key for each in deal_breakers(answers, prices)):
+        if any(deal_breaker.key == key for deal_breaker in deal_breakers(answers, prices)):
             break
     say("")
     return answers
 
 
 def _answer(answers: Answers, key: str) -> Answers | None:
-    """Ask until the answer is clear; None to go back."""
+    """Ask until the answer is valid, and return the updated answers; None if the user goes back."""
     while (text := _typed(f"  {key} [{in_words(answers, key)}]: ")).lower() != BACK:
         try:
             return _changed(answers, key, checked(key, text)) if text else answers
@@ -51,7 +51,7 @@ def _answer(answers: Answers, key: str) -> Answers | None:
 
 
 def _changed(answers: Answers, key: str, text: str) -> Answers:
-    """Replace an answer. Other applications have other databases, so those are asked again."""
+    """Replace one answer. Changing the software drops the database answer, which depends on it."""
     given = {**answers.given, key: text}
     if key == "software" and "database" in given and in_words(understood({key: text}), key) != in_words(answers, key):
         say(f"  Not used any more: {given.pop('database')}")
@@ -59,7 +59,7 @@ def _changed(answers: Answers, key: str, text: str) -> Answers:
 
 
 def _typed(prompt: str) -> str:
-    """Unlike `terminal.ask`, tell the end of input from an empty answer."""
+    """Read a line. Unlike `terminal.ask`, this distinguishes the end of input from an empty answer."""
     sys.stderr.write(prompt)
     try:
         return input().strip()

@@ -1,4 +1,4 @@
-"""The verb by which another computer takes up work on a cluster."""
+"""The ``join`` command: fetch a cluster's state to another computer."""
 
 import asyncio
 import json
@@ -42,40 +42,40 @@ def join(
     problem = "the recovery key is missing"
     for key in _keys(cluster.vault):
         try:
-            found = asyncio.run(
+            state = asyncio.run(
                 pull_from_folder(copy, key, cluster.vault.path.parent) if copy else cluster.pull_state(key)
             )
         except WrongKeyError as error:
             problem = str(error)
         else:
-            # The state has brought its own, which know no server that is new in the cluster file.
+            # The pulled state brings its own host keys, which lack servers that are new in the cluster file.
             _pin_host_keys(file, cluster.design.spec)
-            for warning in found.warnings:
+            for warning in state.warnings:
                 say(warning)
-            say(f"this folder knows the cluster as {found.stamp.by} left it at {found.stamp.at}. Next: holdfast plan")
+            say(f"this folder knows the cluster as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
             return
     raise WrongKeyError(f"{problem}\nset {KEY_VARIABLE} to what holdfast state key prints for the last operator")
 
 
 def _pin_host_keys(file: Path, spec: Spec) -> None:
-    """Accept only the SSH host keys in the environment, if it has any. Raises UsageError when a host has none."""
+    """Pin the SSH host keys from the environment, if it has any. Raises UsageError if a host's key is missing."""
     if not (given := os.environ.get(HOST_KEYS_VARIABLE)):
         return
     try:
         keys = dict(json.loads(given))
     except (ValueError, TypeError):
         raise UsageError(f"{HOST_KEYS_VARIABLE} is not the content of a .holdfast/known_hosts.json") from None
-    for where in (address_of(file, spec, host.name) for host in spec.hosts if not host.host_key):
-        if where.address not in keys:
+    for host_address in (address_of(file, spec, host.name) for host in spec.hosts if not host.host_key):
+        if host_address.address not in keys:
             raise UsageError(
-                f"{HOST_KEYS_VARIABLE} has no key for {where}: run holdfast plan on your own "
+                f"{HOST_KEYS_VARIABLE} has no key for {host_address}: run holdfast plan on your own "
                 "computer, and set it to your .holdfast/known_hosts.json again"
             )
-        KnownKeys(where.known_keys).learn(where.address, keys[where.address])
+        KnownKeys(host_address.known_keys).learn(host_address.address, keys[host_address.address])
 
 
 def _keys(vault: Vault) -> Iterator[str]:
-    """Yield the recovery keys to try; a person is asked only when no other one fits."""
+    """Yield the recovery keys to try. The user is prompted only after all other keys have failed."""
     if given := os.environ.get(KEY_VARIABLE):
         yield given
     if not vault.is_new:

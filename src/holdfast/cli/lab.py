@@ -1,4 +1,4 @@
-"""The lab verbs: your cluster in miniature, on this computer."""
+"""The ``lab`` commands: run a cluster on test machines on this computer."""
 
 import os
 from ipaddress import IPv4Address, IPv4Network
@@ -43,7 +43,7 @@ def lab_up(
     with under_way("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
-        # Before the lab's key is made: from then on the folder leads to no real server.
+        # Check before the lab's key is created: afterwards the folder cannot reach real servers.
         _refuse_misfit(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
@@ -51,7 +51,7 @@ def lab_up(
 
 
 def _refuse_misfit(file: Path, spec: Spec, topology: Topology) -> None:
-    """Raise UsageError for a file that would not work on a network, or would reach the provider that is played."""
+    """Raise UsageError if the file would not work on this topology, or would reach the real provider."""
     if topology is Topology.PUBLIC and not spec.wireguard:
         raise UsageError(f"{file}: the network public has no private addresses: add `wireguard: true`")
     if topology is not Topology.PUBLIC and spec.wireguard:
@@ -59,8 +59,8 @@ def _refuse_misfit(file: Path, spec: Spec, topology: Topology) -> None:
     announce = spec.entry.announce
     # Only a provider's API can be replaced by the lab's. A command or a name server would be the real one.
     if announce and (topology is Topology.PLAIN or not announce.provider):
-        named = (announce.dns, *(site.entry.vip for site in spec.by_site), *(host.public for host in spec.hosts))
-        if real := [each for each in named if each and IPv4Address(each).is_global]:
+        addresses = (announce.dns, *(site.entry.vip for site in spec.by_site), *(host.public for host in spec.hosts))
+        if real := [address for address in addresses if address and IPv4Address(address).is_global]:
             raise UsageError(
                 f"{file}: {real[0]} is a real address, and announce would lead customers away from the real servers: "
                 "use a holdfast lab copy"
@@ -107,8 +107,8 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
 def lab_status(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """Show which machines are on."""
     states = lab_of(file, open_design(file)).status()
-    lines = "\n".join(f"{each.name:<12} {each.address:<16} {each.power}" for each in states)
-    emit(output, {"schema_version": 1, "machines": [plain(each) for each in states]}, lines)
+    lines = "\n".join(f"{machine.name:<12} {machine.address:<16} {machine.power}" for machine in states)
+    emit(output, {"schema_version": 1, "machines": [plain(machine) for machine in states]}, lines)
 
 
 def lab_shell(
@@ -154,9 +154,9 @@ def _are(names: list[str]) -> str:
 
 
 def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
-    """Return the lab of a design, to be made or started; the SSH key of its machines is made on first use.
+    """Return the lab of a design, ready to be created or started. Generates its SSH key on first use.
 
-    Raises UsageError for a file that would lead out of the lab, or a folder with state that is not a lab's.
+    Raises UsageError if the file uses services outside the lab, or the folder has state that is not a lab's.
     """
     folder = state_folder(file)
     lab_state.refuse_real_state(folder)
@@ -172,9 +172,9 @@ def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology |
 
 
 def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
-    """Return the lab of the folder of a cluster file; nothing is made by asking for it.
+    """Return the lab that belongs to a cluster file's folder, without creating anything.
 
-    Without a topology it has the one that it was made with.
+    ``topology`` defaults to the one that the lab was created with.
     """
     spec, folder, path = design.spec, file.resolve().parent, _key_file(file)
     key = asyncssh.read_private_key(path).export_public_key("openssh").decode().strip() if path.exists() else ""
@@ -187,8 +187,8 @@ def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | 
         machines=tuple(MachinePlan(host.name, host.address, "" if plain_lab else host.public) for host in spec.hosts),
         packages=(*(() if bare else design.packages()), *(() if plain_lab else guest.PACKAGES)),
         authorized_key=key,
-        reserved=tuple(each.entry.vip for each in spec.by_site if each.entry.vip),
-        other_networks=tuple(str(each.network) for each in spec.sites[1:]),
+        reserved=tuple(site.entry.vip for site in spec.by_site if site.entry.vip),
+        other_networks=tuple(str(site.network) for site in spec.sites[1:]),
         folder=str(folder),
         commands=() if bare else design.commands_ahead(),
         topology=topology,

@@ -1,4 +1,4 @@
-"""The verb that measures how many visitors a cluster can serve."""
+"""The ``load`` command: measure how many visitors a cluster can serve."""
 
 import asyncio
 import math
@@ -34,7 +34,7 @@ from holdfast.runner.runs import RESULTS, recorded
 from holdfast.views.capacity import capacity_lines, tally_lines
 from holdfast.views.page import Page
 
-# Visitors share so many connections, and keep them: else a short delay brings a storm of new ones, which is a delay.
+# Visitors share this many persistent connections. Otherwise a short delay causes a storm of new ones, and more delay.
 CONNECTIONS = 64
 FOR_S = 60.0
 
@@ -70,34 +70,38 @@ def load(
     if for_s and not rate_per_s:
         raise UsageError("--for says how long a rate is held: give --rate, too")
     design = open_design(file)
-    visited = _visited(file, design, app)
+    target = _visited(file, design, app)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
-    # Who holds a rate may see the floating address move, and then needs new connections.
-    door = visited.door if rate_per_s else replace(visited.door, connections=CONNECTIONS, renewal_s=math.inf)
-    visitors = Visitors(door, tuple(page or (visited.page,)), within_s)
+    # With --rate the floating address may move during the test, which requires new connections.
+    edge = target.door if rate_per_s else replace(target.door, connections=CONNECTIONS, renewal_s=math.inf)
+    visitors = Visitors(edge, tuple(page or (target.page,)), within_s)
 
     async def measure() -> tuple[dict[str, object], Page]:
         try:
-            what = await visitors.arrive()
+            workload = await visitors.arrive()
             if rate_per_s:
-                seen = await _stay(visitors, rate_per_s, for_s or FOR_S)
-                results = {"visitors": what, "rate_per_s": rate_per_s, "tally": plain(seen)}
-                return results, tally_lines(seen, what, within_s)
-            found = await _measure(file, environment, visitors, failures)
-            return {"visitors": what, "capacity": list(map(plain, found))}, capacity_lines(found, what, within_s)
+                tally = await _stay(visitors, rate_per_s, for_s or FOR_S)
+                results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": plain(tally)}
+                return results, tally_lines(tally, workload, within_s)
+            capacities = await _measure(file, environment, visitors, failures)
+            return {"visitors": workload, "capacity": list(map(plain, capacities))}, capacity_lines(
+                capacities, workload, within_s
+            )
         finally:
-            await door.close()
+            await edge.close()
 
-    over = "the load test has stopped; holdfast status shows whether all is well"
-    # A rate is held beside other commands; a search for the limit has the cluster to itself.
-    opened = recorded(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, over)
-    with opened as run:
+    stop_text = "the load test has stopped; holdfast status shows whether all is well"
+    # A fixed rate may run alongside other commands; a search for the limit needs the cluster to itself.
+    run_context = (
+        recorded(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, stop_text)
+    )
+    with run_context as run:
         try:
             results, lines = asyncio.run(measure())
         except (LoadError, InjectionError) as error:
             raise RunError(str(error)) from error
-        data = {"schema_version": 1, "cluster": design.spec.name, "application": visited.name, "within_s": within_s}
+        data = {"schema_version": 1, "cluster": design.spec.name, "application": target.name, "within_s": within_s}
         run.write(RESULTS["load"], data | results)
     emit(output, data | results, lines)
     if environment.hypervisor:
@@ -105,29 +109,29 @@ def load(
 
 
 async def _stay(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
-    """Hold a rate; who ends that early with Ctrl-C still hears what visitors noticed."""
+    """Hold a request rate. On Ctrl-C, print the failed and late requests so far."""
     say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
     try:
         return await visitors.stay(rate_per_s, duration_s)
     except asyncio.CancelledError:
-        seen = visitors.seen()
-        say(f"until now {seen.failed:,} of {seen.requests:,} requests failed, and {seen.late:,} more were late")
+        tally = visitors.seen()
+        say(f"until now {tally.failed:,} of {tally.requests:,} requests failed, and {tally.late:,} more were late")
         raise
 
 
 async def _measure(file: Path, environment: Environment, visitors: Visitors, failures: bool) -> list[Capacity]:
     cluster = cluster_of(file, environment.design)
     async with CapacityTest(environment, visitors, cluster.status) as test:
-        found = [await test.find()]
+        capacities = [await test.find()]
         for host in environment.design.spec.hosts if failures else ():
-            found.append(await test.find_without(host.name, max(1.0, found[0].per_s / 2)))
-        return found
+            capacities.append(await test.find_without(host.name, max(1.0, capacities[0].per_s / 2)))
+        return capacities
 
 
 def _visited(file: Path, design: Design, name: str) -> Application:
-    """Return the application that visitors are sent to. Raises UsageError when that is not clear."""
-    meant = application(file, design.spec, name)
-    for each in applications(design, authority_file(file)):
-        if each.name == meant:
-            return each
-    raise UsageError(f"{meant} has no floating address, so it cannot be reached from here")
+    """Return the application to load. Raises UsageError if it is ambiguous or has no floating address."""
+    layer = application(file, design.spec, name)
+    for candidate in applications(design, authority_file(file)):
+        if candidate.name == layer:
+            return candidate
+    raise UsageError(f"{layer} has no floating address, so it cannot be reached from here")

@@ -1,4 +1,4 @@
-"""The verb that searches the log lines of all hosts."""
+"""The ``logs`` command: search the logs of all hosts."""
 
 import asyncio
 import json
@@ -45,12 +45,12 @@ def logs(
     design, now = open_design(file), datetime.now().astimezone()
     if level not in LEVELS:
         raise UsageError(f"--level {level}: no such level; known: {', '.join(LEVELS)}")
-    if unknown := set(host or ()) - {each.name for each in design.spec.hosts}:
+    if unknown := set(host or ()) - {server.name for server in design.spec.hosts}:
         raise UsageError(f"--host {min(unknown)}: no such host in {file}")
     query = LogQuery(
         words=tuple(words or ()),
         hosts=tuple(host or ()),
-        units=(*(each if "." in each else f"{each}.service" for each in unit or ()), *units_of(design, app)),
+        units=(*(name if "." in name else f"{name}.service" for name in unit or ()), *units_of(design, app)),
         level=LEVELS.index(level),
         since=_moment("--since", since, now),
         until=_moment("--until", until, now),
@@ -60,14 +60,14 @@ def logs(
     if follow:
         asyncio.run(_follow(cluster, query, output))
         return
-    found = asyncio.run(cluster.logs(query))
-    data = {"schema_version": 1, "lines": [each.as_json() for each in found]}
-    emit(output, data, Page(tuple(map(log_line, found))))
+    entries = asyncio.run(cluster.logs(query))
+    data = {"schema_version": 1, "lines": [entry.as_json() for entry in entries]}
+    emit(output, data, Page(tuple(map(log_line, entries))))
 
 
 async def _follow(cluster: Cluster, query: LogQuery, output: Format) -> None:
-    async with aclosing(cluster.follow_logs(query)) as found:
-        async for line in found:
+    async with aclosing(cluster.follow_logs(query)) as entries:
+        async for line in entries:
             if output is Format.JSON:
                 typer.echo(json.dumps(line.as_json()))
             else:
@@ -75,20 +75,20 @@ async def _follow(cluster: Cluster, query: LogQuery, output: Format) -> None:
 
 
 def units_of(design: Design, name: str) -> tuple[str, ...]:
-    """Return the units of a layer or component, sorted; none for "". Raises UsageError for one that is not there."""
+    """Return the sorted units of a layer or component; none for "". Raises UsageError for an unknown name."""
     if not name:
         return ()
-    served = design.serving(name) if name in design.spec.layers else name
-    parts = (part for member, parts in design.parts.items() if member.component == served for part in parts)
-    found = tuple(sorted({part.name for part in parts if isinstance(part, Unit) and part.running}))
-    if not found:
+    component = design.serving(name) if name in design.spec.layers else name
+    parts = (part for member, parts in design.parts.items() if member.component == component for part in parts)
+    units = tuple(sorted({part.name for part in parts if isinstance(part, Unit) and part.running}))
+    if not units:
         known = sorted({*design.spec.layers, *(member.component for member in design.members)})
         raise UsageError(f"--app {name}: no layer or component has that name; known: {', '.join(known)}")
-    return found
+    return units
 
 
 def _moment(option: str, text: str, now: datetime) -> datetime | None:
-    """Return a moment that a person wrote, also as a time before now."""
+    """Parse a time, or an age such as ``15m``; None for empty text."""
     if not text:
         return None
     if ago := re.fullmatch(r"(\d+)([smhdw])", text):

@@ -1,4 +1,4 @@
-"""Verbs about the mail of applications: whether it gets out, and what has not left."""
+"""Commands that test the mail delivery of applications and manage the mail queue."""
 
 import asyncio
 import re
@@ -44,12 +44,13 @@ def mail_test(
 
 
 def _report_test(address: str, results: Mapping[str, str]) -> None:
-    """Say from which hosts the mail got out. Raises RunError with the reasons of the others."""
-    if taken := [host for host, why in results.items() if not why]:
+    """Print the hosts whose test mail was accepted. Raises RunError with the reasons for the other hosts."""
+    if accepted := [host for host, reason in results.items() if not reason]:
         say(
-            f"the mail service accepted a mail from {joined(taken)}; look for it at {address}, in the spam folder too"
+            f"the mail service accepted a mail from {joined(accepted)}; "
+            f"look for it at {address}, in the spam folder too"
         )
-    if failed := [f"{host}: the mail did not get out: {why}" for host, why in results.items() if why]:
+    if failed := [f"{host}: the mail did not get out: {reason}" for host, reason in results.items() if reason]:
         raise RunError("\n".join(failed))
 
 
@@ -64,9 +65,9 @@ def mail_list(
     It is waiting for the mail service, was refused by it, is held because its application exceeded the limit, or was
     caught.
     """
-    found = _find(open_cluster(file, without=without), file, (), app)
-    data = {"schema_version": 1, "mails": [{"host": host, **records.dump(mail)} for host, mail in found]}
-    emit(output, data, mail_lines(found))
+    mails = _find(open_cluster(file, without=without), file, (), app)
+    data = {"schema_version": 1, "mails": [{"host": host, **records.dump(mail)} for host, mail in mails]}
+    emit(output, data, mail_lines(mails))
 
 
 def mail_show(
@@ -77,8 +78,8 @@ def mail_show(
 ) -> None:
     """Print the text of a mail that has not left its host. JSON has its whole source."""
     cluster = open_cluster(file, without=without)
-    found = _find(cluster, file, (name,), "")
-    source = _act(cluster, "show", found)
+    mails = _find(cluster, file, (name,), "")
+    source = _act(cluster, "show", mails)
     emit(output, {"schema_version": 1, "id": name, "source": source}, readable_mail(source))
 
 
@@ -94,9 +95,9 @@ def mail_retry(
     Held mail may be spam, so it is sent only with --held or by its ID. Caught mail is never sent.
     """
     cluster = open_cluster(file, without=without)
-    found = retried(_find(cluster, file, ids or (), app, held), named=bool(ids) or held)
-    _act(cluster, "retry", found)
-    say(f"{counted(len(found), 'mail')} will be tried within a minute" if found else "there is no such mail to send")
+    mails = retried(_find(cluster, file, ids or (), app, held), named=bool(ids) or held)
+    _act(cluster, "retry", mails)
+    say(f"{counted(len(mails), 'mail')} will be tried within a minute" if mails else "there is no such mail to send")
 
 
 def mail_drop(
@@ -109,32 +110,32 @@ def mail_drop(
 ) -> None:
     """Delete mail that has not left its host; by default all of it."""
     cluster = open_cluster(file, without=without)
-    if found := _find(cluster, file, ids or (), app, held):
-        states = [mail.state for _, mail in found]
-        kinds = joined([f"{states.count(each)} {each}" for each in MailState if each in states])
-        confirm(f"Delete {counted(len(found), 'mail')} for good ({kinds})?", yes)
-        _act(cluster, "drop", found)
-    say(f"deleted {counted(len(found), 'mail')}")
+    if mails := _find(cluster, file, ids or (), app, held):
+        states = [mail.state for _, mail in mails]
+        kinds = joined([f"{states.count(state)} {state}" for state in MailState if state in states])
+        confirm(f"Delete {counted(len(mails), 'mail')} for good ({kinds})?", yes)
+        _act(cluster, "drop", mails)
+    say(f"deleted {counted(len(mails), 'mail')}")
 
 
-def retried(found: Sequence[Placed], named: bool) -> list[Placed]:
-    """Return those mails that may be sent; ``named``: the operator has asked for held ones."""
-    kept = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
-    return [(host, mail) for host, mail in found if mail.state not in kept]
+def retried(mails: Sequence[Placed], named: bool) -> list[Placed]:
+    """Return the mails that may be sent again. ``named`` means that the operator explicitly asked for held mail."""
+    excluded = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
+    return [(host, mail) for host, mail in mails if mail.state not in excluded]
 
 
 def _find(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held: bool = False) -> list[Placed]:
     """Return the mails that meet every condition. Raises UsageError for an unknown ID or application."""
-    every, spec = _ask(cluster, Relays.queued), cluster.design.spec
+    queued, spec = _ask(cluster, Relays.queued), cluster.design.spec
     copies = (Names(spec.layers[name]).layer for name in spec.stagings)
-    # An application that has left the file may still have mail.
-    if app and app not in {*copies, *(mail.application for _, mail in every)}:
+    # An application that was removed from the file may still have mail.
+    if app and app not in {*copies, *(mail.application for _, mail in queued)}:
         application(file, spec, app)
-    if unknown := set(ids) - {mail.id for _, mail in every}:
+    if unknown := set(ids) - {mail.id for _, mail in queued}:
         raise UsageError(f"no host has the mail {min(unknown)}: it may have left; see holdfast mail list")
     return [
         (host, mail)
-        for host, mail in every
+        for host, mail in queued
         if (not ids or mail.id in ids)
         and app in ("", mail.application)
         and (not held or mail.state is MailState.HELD)
@@ -146,13 +147,13 @@ def _act(cluster: Cluster, verb: str, mails: Sequence[Placed]) -> str:
 
 
 def _ask(cluster: Cluster, question: Callable[[Relays], Awaitable[T]], only: Container[str] = ()) -> T:
-    """Ask the relays of all hosts, or of some. Raises RunError when none answers."""
-    known = tuple(host for host in relay_hosts(cluster.design) if not only or host in only)
+    """Query the relays of all hosts, or of those in ``only``. Raises RunError if none answers."""
+    hosts = tuple(host for host in relay_hosts(cluster.design) if not only or host in only)
 
     async def ask() -> T:
         async with cluster.reachable() as fleet:
-            relays = Relays(known, fleet)
-            if relays.unasked == list(known):
+            relays = Relays(hosts, fleet)
+            if relays.unasked == list(hosts):
                 raise RunError(f"no host with a mail relay answers: {joined(relays.unasked)}")
             if relays.unasked:
                 say(f"skipped {joined(relays.unasked)}: no answer, or left out")

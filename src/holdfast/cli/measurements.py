@@ -1,4 +1,4 @@
-"""What earlier runs in this folder have measured."""
+"""Measurements from the earlier runs in this folder."""
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -8,7 +8,7 @@ from holdfast.moving.plan import Move, Rehearsal, Transfer
 from holdfast.runner.runs import RESULTS, past_runs, read_json
 from holdfast.views.description.subject import Record
 
-# Dumps are compressed and have no indexes. One that is smaller than this share of the data was only a sample.
+# Dumps are compressed and have no indexes, but one smaller than this share of the data was only a sample.
 SAMPLE = 0.02
 
 
@@ -21,22 +21,22 @@ def records(file: Path) -> Iterator[Record]:
 def move_of(
     application: str, past: Iterable[Record], answers: Answers | None, sizes: tuple[int, int] = (0, 0)
 ) -> Move:
-    """Return the move of an application. ``sizes``: the bytes of a dump and of uploads at hand, 0 for none."""
+    """Estimate the move of an application. ``sizes`` are the bytes of the given dump and uploads, 0 for none."""
     imports = [
-        each
-        for each in past
-        if each.run.verb == "import" and not each.run.lab and each.results.get("application") == application
+        record
+        for record in past
+        if record.run.verb == "import" and not record.run.lab and record.results.get("application") == application
     ]
     data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.on_disk) if answers else (0, 0)
     return Move(_transfer(imports, "dump", sizes[0], data_gb), _transfer(imports, "files", sizes[1], uploads_gb))
 
 
-def _transfer(imports: Iterable[Record], part: str, at_hand_bytes: int, answered_gb: float) -> Transfer:
-    expected_bytes = at_hand_bytes or answered_gb * 1e9
-    timed = (Rehearsal(each.day, **each.results[part]) for each in imports if part in each.results)
-    whole = [each for each in timed if each.size_bytes >= SAMPLE * expected_bytes]
-    if not whole:
+def _transfer(imports: Iterable[Record], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
+    expected_bytes = actual_bytes or answered_gb * 1e9
+    rehearsals = (Rehearsal(record.day, **record.results[part]) for record in imports if part in record.results)
+    full_size = [rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= SAMPLE * expected_bytes]
+    if not full_size:
         return Transfer(expected_bytes)
-    # The size of a database says little about the size of its dump; uploads are as large as they are.
-    size_bytes = at_hand_bytes if part == "dump" else expected_bytes
-    return Transfer(size_bytes or whole[-1].size_bytes, whole[-1])
+    # The size of a database does not predict the size of its dump, whereas uploads keep their size.
+    size_bytes = actual_bytes if part == "dump" else expected_bytes
+    return Transfer(size_bytes or full_size[-1].size_bytes, full_size[-1])

@@ -1,4 +1,4 @@
-"""The verb that moves a WordPress site in. Each step sees whether it is done, so the same command continues."""
+"""The ``move`` command: move a WordPress site in. Finished steps are skipped, so the same command resumes."""
 
 import asyncio
 import re
@@ -68,7 +68,7 @@ def move(
     service = _mail_service(mail, mail_sender or mail_user, login)
     wishes = Wishes(named_servers(servers or (), vip, ()), url and _host(url), acme, service, rehearse)
     site = _old_site(folder, file)
-    # A first design, for reading the dump: nothing is written before that is known to be good.
+    # A draft design for reading the dump: nothing is written until the dump has been checked.
     draft = make_design(spec_of(wordpress.cluster_file(cluster_name(file), site, Wishes())))
     data = read_dump(dump, database_of(draft, LAYER))
     origin = wordpress.origin_of(site, InputFile(dump), data.database.dumps)
@@ -104,8 +104,8 @@ def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[st
 
 
 def _host(url: str) -> str:
-    if found := _URL.fullmatch(url.lower()):
-        return found[1]
+    if match := _URL.fullmatch(url.lower()):
+        return match[1]
     raise UsageError(f"the site's address must be like https://www.example.org, without port and path, not {url!r}")
 
 
@@ -120,7 +120,7 @@ def _options(design: Design) -> dict[str, Any]:
 
 
 def _old_site(folder: Path, file: Path) -> OldSite:
-    """Read the old folder. Raises KnownError if a move would write into it, or over what is somebody else's."""
+    """Read the old site's folder. Raises KnownError if the move would write into it, or overwrite foreign files."""
     source = file.parent / SOURCE
     if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(source.resolve()):
         raise UsageError(f"{folder} must stay as it is, and the move writes {file} and {source}/: run it elsewhere")
@@ -132,44 +132,44 @@ def _old_site(folder: Path, file: Path) -> OldSite:
 
 
 def _write(file: Path, site: OldSite, origin: Origin, wishes: Wishes, again: bool) -> None:
-    """Write the cluster file, unless somebody has edited it. Raises UsageError if it runs on other servers."""
-    before = file.read_text() if file.exists() else ""
-    if before and not untouched(before, _STAMP):
+    """Write the cluster file, unless it was edited. Raises UsageError if the cluster runs on other servers."""
+    old_text = file.read_text() if file.exists() else ""
+    if old_text and not untouched(old_text, _STAMP):
         if wishes != Wishes():
             say(f"{file} was edited, so it stays as it is: the servers and options of this command do not count")
         return
-    former = _former(file) if before else Wishes()
-    wishes = wishes.over(replace(former, rehearsal=False) if again else former)
-    if before and wishes.servers != former.servers and read_layout(file.resolve().parent / FOLDER):
+    previous = _former(file) if old_text else Wishes()
+    wishes = wishes.over(replace(previous, rehearsal=False) if again else previous)
+    if old_text and wishes.servers != previous.servers and read_layout(file.resolve().parent / FOLDER):
         raise UsageError(f"{file} runs on other servers. Leave yours out, or after a lab: sudo holdfast lab down")
     if wishes.servers and not wishes.host:
         wishes = replace(wishes, host=origin.hosts[0].partition(":")[0])
     if wishes.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
         _ask_password(file.resolve().parent / PASSWORD_FILE, wishes.mail["user"])
-    if former.rehearsal and not wishes.rehearsal:
+    if previous.rehearsal and not wishes.rehearsal:
         # The site closes again, or its cron would begin on the rehearsal's old data.
         vault = Vault.beside(file)
         vault.forget_imports()
         vault.save()
-    if (text := stamped(wordpress.cluster_file(cluster_name(file), site, wishes), _STAMP)) != before:
+    if (text := stamped(wordpress.cluster_file(cluster_name(file), site, wishes), _STAMP)) != old_text:
         files.replace(file.resolve(), text)
         say(f"{file} is written")
-    if not (ignored := file.resolve().with_name(".gitignore")).exists():
-        files.replace(ignored, f"{FOLDER}/\n{PASSWORD_FILE}\n")
+    if not (gitignore := file.resolve().with_name(".gitignore")).exists():
+        files.replace(gitignore, f"{FOLDER}/\n{PASSWORD_FILE}\n")
 
 
 def _former(file: Path) -> Wishes:
-    """Return what an earlier move was told; nothing if that made a faulty file."""
+    """Recover the options of an earlier move from its cluster file; the defaults if that file is invalid."""
     try:
         design = open_design(file)
     except SpecError:
         return Wishes()
     spec, host = design.spec, _site_host(design)
-    servers = Servers({each.name: each.address for each in spec.hosts}, spec.entry.vip or "")
+    servers = Servers({server.name: server.address for server in spec.hosts}, spec.entry.vip or "")
     mail = spec.mail.model_dump(exclude_defaults=True) if spec.mail else {}
-    real = None if servers.in_lab else servers
-    rehearsal = real is not None and wordpress.REHEARSAL in file.read_text()
-    return Wishes(real, "" if host == LAB_VIP else host, spec.entry.acme, mail, rehearsal)
+    real_servers = None if servers.in_lab else servers
+    rehearsal = real_servers is not None and wordpress.REHEARSAL in file.read_text()
+    return Wishes(real_servers, "" if host == LAB_VIP else host, spec.entry.acme, mail, rehearsal)
 
 
 def _ask_password(path: Path, user: str) -> None:
@@ -198,14 +198,14 @@ def _copy(site: OldSite, origin: Origin, source: Path) -> None:
 
 
 def _name_old_address(site: OldSite, origin: Origin, host: str, source: Path) -> None:
-    """Code is not rewritten: a rule that sends visitors to the right name could send them in a circle."""
-    old = origin.hosts[0]
-    if old != host and (places := tuple(wordpress.mentions(source, site.code, old))):
-        say(f"these files in {source}/ still name {old}: {listed(places)}")
+    """List the files that mention the old host. Code is not rewritten: that could create a redirect loop."""
+    old_host = origin.hosts[0]
+    if old_host != host and (places := tuple(wordpress.mentions(source, site.code, old_host))):
+        say(f"these files in {source}/ still name {old_host}: {listed(places)}")
 
 
 def _waits_for_lab(file: Path, design: Design) -> bool:
-    hosts = {each.name: each.address for each in design.spec.hosts}
+    hosts = {host.name: host.address for host in design.spec.hosts}
     return hosts == lab_servers(FEWEST).hosts and not (file.parent / FOLDER / LAB_KEY_FILE).exists()
 
 
@@ -218,9 +218,9 @@ def _import(file: Path, site: OldSite, data: Data, rewriting: Rewriting, yes: bo
     database = replace(database, dumps=replace(database.dumps, load=database.dumps.editing(rewriting)))
     folders = filter(site.brings, _options(design)["files"])
     uploads = {folder: examine(site.folder / folder, folder) for folder in folders}
-    with files_for(file, design, LAYER, uploads) as found:
-        # What a closed site has is from an attempt that stopped.
-        bring(cluster, LAYER, replace(data, database=database), found, replace=True, yes=yes)
+    with files_for(file, design, LAYER, uploads) as prepared:
+        # Any data in a closed site is left from an interrupted attempt.
+        bring(cluster, LAYER, replace(data, database=database), prepared, replace=True, yes=yes)
     say(f"the old address or folder was replaced in {counted(rewriting.changed.total(), 'value')}")
     if rewriting.left:
         values = counted(rewriting.left.total(), "value")

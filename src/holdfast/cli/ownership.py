@@ -1,6 +1,6 @@
 """Files that a command creates as root in a user's folder belong to that user afterwards.
 
-Python's audit events name every file that this process creates, so no command has to remember its outputs, and files
+Python's audit events report every file that this process creates. So no command has to track its outputs, and files
 that root has put there for other reasons are left alone.
 """
 
@@ -20,7 +20,7 @@ _STATE_FOLDER = ".holdfast"
 def files_owned_by_user() -> Iterator[None]:
     """When the block ends, give the files that it created to the user of sudo, or else to the current folder's owner.
 
-    State folders are given back whole, since a killed command or version 1.0.0 may have left files of root in them.
+    State folders are given back whole, since a killed command or version 1.0.0 may have left root's files in them.
     Does nothing unless this process is root and that user is not.
     """
     uid, gid = _user() if os.geteuid() == 0 else (0, 0)
@@ -64,11 +64,11 @@ def _created_path(event: str, arguments: tuple[Any, ...]) -> Path | None:
 
 
 def _hand_over(path: Path, uid: int, gid: int) -> None:
-    """Give a file or tree to a user who could have created it there. No link in it is followed."""
+    """Give a file or tree to a user, provided that the user could have created it there. Follows no symlinks."""
 
     def change_owner(name: str, folder_fd: int) -> None:
         entry = os.stat(name, dir_fd=folder_fd, follow_symlinks=False)
-        # A file with a second name may be a system file.
+        # A file with a second hard link may be a system file.
         if entry.st_uid == 0 and (stat.S_ISDIR(entry.st_mode) or entry.st_nlink == 1):
             os.chown(name, uid, gid, dir_fd=folder_fd, follow_symlinks=False)
 

@@ -1,4 +1,4 @@
-"""The verb that installs updates."""
+"""The ``patch`` command: install updates."""
 
 import asyncio
 import re
@@ -62,31 +62,31 @@ def patch(
     names = tuple(packages or ())
     if sum((bool(names), everything, rollback)) > 1:
         raise UsageError("choose one: names of packages, --all or --rollback")
-    if wrong := [name for name in names if not _PACKAGE.fullmatch(name)]:
-        raise UsageError(f"{wrong[0]!r} is not the name of a Debian package, such as openssl")
+    if invalid := [name for name in names if not _PACKAGE.fullmatch(name)]:
+        raise UsageError(f"{invalid[0]!r} is not the name of a Debian package, such as openssl")
     cluster = _with_reboots(open_cluster(file))
     ignored = tuple(application(file, cluster.design.spec, name, "--despite") for name in despite or ())
-    known = Lists() if rollback else asyncio.run(newest_lists(file, lists))
-    for name, why in known.why.items():
-        since = f" since {known.of[name]:%Y-%m-%d}" if name in known.of else ""
-        say(f"no data on exploited or remote vulnerabilities{since} ({why})")
+    vuln_lists = Lists() if rollback else asyncio.run(newest_lists(file, lists))
+    for name, reason in vuln_lists.why.items():
+        since = f" since {vuln_lists.of[name]:%Y-%m-%d}" if name in vuln_lists.of else ""
+        say(f"no data on exploited or remote vulnerabilities{since} ({reason})")
     order = Order(
         datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=timeout_s, despite=ignored
     )
-    steps = asyncio.run(_plan(cluster, order, names, everything, known))
+    steps = asyncio.run(_plan(cluster, order, names, everything, vuln_lists))
     for step in steps:
         show(step_lines(step))
     if not steps:
         say("there is nothing to roll back" if rollback else "there is nothing to patch")
     elif not check:
-        words = ("--rollback",) if rollback else ("--all",) if everything else names
-        command = " ".join(("patch", *words, *(f"--despite {name}" for name in ignored)))
+        arguments = ("--rollback",) if rollback else ("--all",) if everything else names
+        command = " ".join(("patch", *arguments, *(f"--despite {name}" for name in ignored)))
         perform(cluster, Operation(command, steps), yes)
         say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")
 
 
 def _with_reboots(cluster: Cluster) -> Cluster:
-    """A lab machine goes off where a server reboots: switch on those that go off while this command runs."""
+    """Simulate reboots in a lab, whose machines power off instead: switch them on again when connecting."""
     lab = lab_under(cluster.file, cluster.design)
     if lab is None:
         return cluster
@@ -103,17 +103,17 @@ def _with_reboots(cluster: Cluster) -> Cluster:
 async def _plan(
     cluster: Cluster, order: Order, names: tuple[str, ...], everything: bool, lists: Lists
 ) -> tuple[Patch, ...]:
-    """Ask every host what it would do. Raises UnreachableError, RunError, UsageError."""
+    """Ask every host for its pending updates, and plan the steps. Raises UnreachableError, RunError, UsageError."""
 
     async def ask(host: str, wire: Wire) -> Pending:
         try:
             exposure = await tell_exposure(wire, lists)
             answer = await patching.ask(wire, "pending", {"names": names, "all": everything, "back": order.back})
-            found = TypeAdapter(Pending).validate_json(answer)
+            updates = TypeAdapter(Pending).validate_json(answer)
         except ValidationError as error:
             raise AskError("its answer cannot be read; holdfast apply brings it up to date") from error
-        _warn(host, found, exposure)
-        return found
+        _warn(host, updates, exposure)
+        return updates
 
     await _let_finish(cluster, order.back)
     say("asking the hosts about their packages")
@@ -122,20 +122,24 @@ async def _plan(
             raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS]))
         pending, failures = await each_host(fleet, ask)
         if failures:
-            raise RunError("\n".join([*(f"{host}: {why}" for host, why in failures.items()), "nothing was changed"]))
-        if unknown := [name for name in names if all(name in each.absent for each in pending.values())]:
+            raise RunError(
+                "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
+            )
+        if unknown := [
+            name for name in names if all(name in host_updates.absent for host_updates in pending.values())
+        ]:
             raise UsageError(f"no host has a package called {', '.join(unknown)}; nothing was changed")
         return patching.steps(cluster.design, pending, await observe(cluster.design, fleet), order)
 
 
 async def _let_finish(cluster: Cluster, back: bool) -> None:
-    """Follow the hosts that are at work already. Raises RunError when one fails, except on the way ``back``."""
+    """Wait for hosts that are being patched already. Raises RunError if one fails, unless rolling ``back``."""
     hidden = cluster.vault.hidden()
 
     def tell(event: Event) -> None:
         cluster.tell(replace(event, text=redacted(event.text, hidden)))
 
-    # Without the lock: scheduled turns would wait for it.
+    # Without the lock: scheduled patch runs would wait for it.
     async with cluster.connected() as fleet:
         hosts = await patching.at_work(fleet)
         if hosts:
@@ -146,10 +150,10 @@ async def _let_finish(cluster: Cluster, back: bool) -> None:
 
 
 def _warn(host: str, pending: Pending, exposure: Mapping[str, Any]) -> None:
-    for kind, words in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
+    for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
         if sources := [
-            f"{source} ({listed(each[kind], limit=3)})" for source, each in exposure.items() if each[kind]
+            f"{source} ({listed(exposed[kind], limit=3)})" for source, exposed in exposure.items() if exposed[kind]
         ]:
-            say(clean(f"{host}: {words}: {', '.join(sources)}"))
+            say(clean(f"{host}: {label}: {', '.join(sources)}"))
     if pending.held:
         say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held)}"))

@@ -1,4 +1,4 @@
-"""The verb that shows what apply would change."""
+"""The ``plan`` command: show the changes that apply would make."""
 
 import asyncio
 import json
@@ -31,18 +31,18 @@ def plan(
     """
     design = open_design(file)
     cluster = cluster_of(file, design, without=without)
-    found = asyncio.run(cluster.plan())
-    if not found.unreachable:
-        require_fit(cluster, found)
-    emit(output, found.as_json(), plan_lines(found, diffs, verbose))
+    cluster_plan = asyncio.run(cluster.plan())
+    if not cluster_plan.unreachable:
+        require_fit(cluster, cluster_plan)
+    emit(output, cluster_plan.as_json(), plan_lines(cluster_plan, diffs, verbose))
     note_newer_source(file, design.spec)
-    if found.unreachable:
-        complain("\n".join(found.unreachable.values()))
+    if cluster_plan.unreachable:
+        complain("\n".join(cluster_plan.unreachable.values()))
         if save is not None:
             complain(f"{save} is not written: apply needs every host; --without leaves one out")
         raise typer.Exit(Exit.DEGRADED)
     if save is not None:
-        save.write_text(json.dumps(found.as_json(), indent=1) + "\n")
+        save.write_text(json.dumps(cluster_plan.as_json(), indent=1) + "\n")
         say(f"saved; holdfast apply {save} makes exactly these changes or refuses")
-    if exit_code and not found.empty:
+    if exit_code and not cluster_plan.empty:
         raise typer.Exit(Exit.DRIFT)

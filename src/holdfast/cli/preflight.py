@@ -1,4 +1,4 @@
-"""The verb that examines new servers, and the same as a part of plan and apply."""
+"""The ``preflight`` command, which examines new servers. Plan and apply run the same checks."""
 
 import asyncio
 from dataclasses import replace
@@ -36,9 +36,9 @@ def preflight(
 
     plan and apply do the same for hosts that are not set up yet. Exit code 7 for a refusal; warnings do not count.
     """
-    found = asyncio.run(_examine(open_cluster(file, without=without)))
-    emit(output, found.as_json(), preflight_lines(found))
-    raise typer.Exit(Exit.UNFIT if found.refuses else Exit.OK)
+    result = asyncio.run(_examine(open_cluster(file, without=without)))
+    emit(output, result.as_json(), preflight_lines(result))
+    raise typer.Exit(Exit.UNFIT if result.refuses else Exit.OK)
 
 
 def require_fit(cluster: Cluster, plan: Plan) -> None:
@@ -46,11 +46,13 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
     if not plan.new_hosts:
         return
     say(f"examining the new servers: {listed(plan.new_hosts)}")
-    found = asyncio.run(_examine(cluster))
+    result = asyncio.run(_examine(cluster))
     # The plan lists these itself, and --take-over may allow them.
-    found = replace(found, obstacles=tuple(each for each in found.obstacles if each.check is not Check.TAKEOVER))
-    talk.print(preflight_lines(found), soft_wrap=True, markup=False)
-    if found.refuses:
+    result = replace(
+        result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check is not Check.TAKEOVER)
+    )
+    talk.print(preflight_lines(result), soft_wrap=True, markup=False)
+    if result.refuses:
         raise UnfitError(
             "nothing was changed; mend what was refused, and see with holdfast preflight if that helped. "
             "If a refusal is wrong, apply and replace take --skip-preflight"
@@ -58,7 +60,7 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
 
 
 async def _examine(cluster: Cluster) -> Preflight:
-    first = read_layout(cluster.vault.path.parent) is None and not cluster.without
-    spared = beyond_lab(cluster.file, cluster.design.spec)
+    is_first_apply = read_layout(cluster.vault.path.parent) is None and not cluster.without
+    real_addresses = beyond_lab(cluster.file, cluster.design.spec)
     async with cluster.connected() as fleet:
-        return await examine(cluster.design, fleet, cluster.vault.id, first, spared)
+        return await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)

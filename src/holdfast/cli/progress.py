@@ -1,4 +1,4 @@
-"""Speaking while something goes on: sentences that stay, and a live line that the next one replaces."""
+"""Progress output: permanent messages, and a live line that each update replaces."""
 
 import shutil
 import time
@@ -6,13 +6,13 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TextIO
 
-# Where there is no terminal, a line every so often shows that something goes on.
+# Without a terminal, the live line is printed as a plain line at this interval.
 PLAIN_EVERY_S = 5.0
 
 
 @dataclass(slots=True)
 class Progress:
-    """Speaks to a person at a terminal, or in plain lines to a file."""
+    """Writes progress to a terminal, or as plain lines to a file."""
 
     stream: TextIO
     clock: Callable[[], float] = time.monotonic
@@ -20,13 +20,13 @@ class Progress:
     _spoken_s: float = field(default=float("-inf"), init=False)
 
     def say(self, text: str) -> None:
-        """Print a sentence that stays."""
+        """Print a permanent message."""
         self._write(f"{self._wiped()}{text}\n")
         self._live = False
         self._spoken_s = self.clock()
 
     def live(self, text: str) -> None:
-        """Show what goes on now: one line that is replaced, or where there is no terminal a plain line at times."""
+        """Replace the live line. Without a terminal, print a plain line at most every PLAIN_EVERY_S."""
         if self.stream.isatty():
             self._write(self._wiped() + text[: shutil.get_terminal_size().columns - 1])
             self._live = True
@@ -34,7 +34,7 @@ class Progress:
             self.say(text)
 
     def end(self) -> None:
-        """Take the live line away."""
+        """Erase the live line."""
         self._write(self._wiped())
         self._live = False
 

@@ -1,4 +1,4 @@
-"""The verb that runs a suite of drills and writes its report."""
+"""The ``prove`` command: run a suite of drills and write its report."""
 
 import asyncio
 from typing import Annotated
@@ -35,24 +35,24 @@ def prove(
 ) -> None:
     """Run the standard suite of drills and write the report: Markdown, one HTML page, JUnit, JSON."""
     design = open_design(file)
-    wanted = tuple(scenario_named(design, each) for each in only or ()) or tuple(
-        each for each in scenarios(design) if full or each.fast
+    selected = tuple(scenario_named(design, name) for name in only or ()) or tuple(
+        scenario for scenario in scenarios(design) if full or scenario.fast
     )
     environment = environment_of(file, design)
     confirm_by_name(environment, yes)
-    lacking = {each.name: why for each in wanted if (why := obstacle(each, environment))}
+    obstacles = {scenario.name: reason for scenario in selected if (reason := obstacle(scenario, environment))}
     missing = (
         *unsupported(design),
         *(
-            Unsupported(each.name, each.title, each.codes, lacking[each.name])
-            for each in wanted
-            if each.name in lacking
+            Unsupported(scenario.name, scenario.title, scenario.codes, obstacles[scenario.name])
+            for scenario in selected
+            if scenario.name in obstacles
         ),
     )
-    with experiment(file, "prove", design.digest, HEALED) as folder:
-        suite = Suite("full" if full else "fast", file, chosen_seed(seed), folder, output)
-        playable = tuple(each for each in wanted if each.name not in lacking)
+    with experiment(file, "prove", design.digest, HEALED) as run:
+        suite = Suite("full" if full else "fast", file, chosen_seed(seed), run, output)
+        playable = tuple(scenario for scenario in selected if scenario.name not in obstacles)
         proof = asyncio.run(run_drills(environment, suite, playable, missing))
     emit(output, as_json(proof), matrix(proof))
-    say(f"the report: {folder.folder}/report.html (also report.md, junit.xml, proof.json)")
-    raise typer.Exit(exit_code(worst(each.verdict for each in proof.drills)))
+    say(f"the report: {run.folder}/report.html (also report.md, junit.xml, proof.json)")
+    raise typer.Exit(exit_code(worst(record.verdict for record in proof.drills)))

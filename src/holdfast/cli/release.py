@@ -1,4 +1,4 @@
-"""The verbs of releases. Which release is the live one changes when it is put live, not when it is shown."""
+"""The ``release`` commands. The live release changes only when a rollout starts, not when its plan is shown."""
 
 import asyncio
 import time
@@ -56,16 +56,16 @@ def release(
 
 
 def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
-    """Show, ask, and put live what lies in an application's source directory now."""
+    """Release the current contents of an application's source directory, after confirmation."""
     spec = load(file)
     source = _source(file, spec, name)
-    found = replace(source, digest=release_of(file, spec, source))
-    before, word = Releases.beside(file).line(source.name), release_word(spec, source.name)
-    others = (each for each in before if each != found.digest)
-    line = (*others, found.digest)[-RELEASES_KEPT:]
-    cluster = _cluster_at(file, spec, source.name, line, timeout_s)
-    hint = f"run holdfast release{word} to continue, or holdfast release rollback{word} to go back"
-    _roll(cluster, source.name, before, line, lambda: store(file, spec, found), hint, yes)
+    new_source = replace(source, digest=release_of(file, spec, source))
+    old_history, app_argument = Releases.beside(file).line(source.name), release_word(spec, source.name)
+    other_releases = (digest for digest in old_history if digest != new_source.digest)
+    history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
+    cluster = _cluster_at(file, spec, source.name, history, timeout_s)
+    hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
+    _roll(cluster, source.name, old_history, history, lambda: store(file, spec, new_source), hint, yes)
 
 
 def release_rollback(
@@ -79,59 +79,62 @@ def release_rollback(
     spec = load(file)
     layer = _source(file, spec, name).name
     releases = Releases.beside(file)
-    before = releases.before_rollback(layer)
-    if not (line := before[:-1]):
+    old_history = releases.before_rollback(layer)
+    if not (history := old_history[:-1]):
         raise RunError("there is no earlier release to go back to")
-    what = "continuing the rollback to" if releases.line(layer) == line else "the previous release is"
-    say(f"{what} {line[-1][:12]}")
+    prefix = "continuing the rollback to" if releases.line(layer) == history else "the previous release is"
+    say(f"{prefix} {history[-1][:12]}")
     hint = f"run holdfast release rollback{release_word(spec, layer)} again to continue"
-    cluster = _cluster_at(file, spec, layer, line, timeout_s, without)
-    _roll(cluster, layer, before, line, lambda: releases.begin_rollback(layer), hint, yes)
+    cluster = _cluster_at(file, spec, layer, history, timeout_s, without)
+    _roll(cluster, layer, old_history, history, lambda: releases.begin_rollback(layer), hint, yes)
     for host in sorted(cluster.without):
         say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
 
 
 def _source(file: Path, spec: Spec, name: str) -> Source:
-    """Return the source of the application that is meant. Raises RunError, and UsageError when it is not clear."""
-    known = ", ".join(spec.sources)
+    """Return the source of the application ``name``, or of the only application if ``name`` is empty.
+
+    Raises RunError if no layer has a source, and UsageError if the name is unknown or needed.
+    """
+    app_names = ", ".join(spec.sources)
     if not spec.sources:
         raise RunError(f"{file}: no layer has a source directory; a package is released by apply")
     if name and name not in spec.sources:
-        raise UsageError(f"{file}: no layer {name} has a source directory; these have: {known}")
+        raise UsageError(f"{file}: no layer {name} has a source directory; these have: {app_names}")
     if not name and len(spec.sources) > 1:
-        raise UsageError(f"which application? name one of: {known}")
-    return spec.sources[name or known]
+        raise UsageError(f"which application? name one of: {app_names}")
+    return spec.sources[name or app_names]
 
 
 def _cluster_at(
-    file: Path, spec: Spec, layer: str, line: Line, timeout_s: float, without: Sequence[str] | None = None
+    file: Path, spec: Spec, layer: str, history: Line, timeout_s: float, without: Sequence[str] | None = None
 ) -> Cluster:
-    """Return the cluster of a file as it is when the last release of a layer's line is live."""
-    sources = {**spec.sources, layer: replace(spec.sources[layer], digest=line[-1])}
+    """Return the cluster as designed with the last release of ``history`` live in a layer."""
+    sources = {**spec.sources, layer: replace(spec.sources[layer], digest=history[-1])}
     return cluster_of(file, make_design(replace(spec, sources=sources)), timeout_s, without)
 
 
 def _roll(
-    cluster: Cluster, layer: str, before: Line, line: Line, keep: Callable[[], None], hint: str, yes: bool
+    cluster: Cluster, layer: str, old_history: Line, history: Line, prepare: Callable[[], None], hint: str, yes: bool
 ) -> None:
-    """Show, ask, and put the last release of a line live; the line ``before`` comes back if that fails.
+    """Show the plan, confirm, and roll out the last release of ``history``. Restore ``old_history`` on failure.
 
-    ``hint``: how to go on after an interruption.
+    ``prepare`` runs just before the new history is saved. ``hint`` explains how to continue after an interruption.
     """
     releases = Releases.beside(cluster.file)
-    plan, planned_s = asyncio.run(cluster.plan()), time.monotonic()
+    plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
     require_all_hosts(plan, "nothing was released")
     _refuse_more_than_release(cluster, layer, plan)
-    is_chosen = False
+    is_selected = False
 
-    def choose() -> None:
-        nonlocal is_chosen
-        keep()
-        releases.put(layer, line)
-        is_chosen = True
+    def select_release() -> None:
+        nonlocal is_selected
+        prepare()
+        releases.put(layer, history)
+        is_selected = True
 
     if plan.empty:
-        choose()
+        select_release()
         releases.settle()
         if plan.unfinished:
             asyncio.run(cluster.apply(plan, "release"))
@@ -140,21 +143,21 @@ def _roll(
         say("nothing to change: every host runs this release")
         return
     show(plan_lines(plan, diffs=False))
-    migrates = any(each.migrates for each in plan.changes)
+    migrates = any(change.migrates for change in plan.changes)
     if stall := migrates and asyncio.run(_migration_stall(cluster, layer)):
         say(stall)
     spec = cluster.design.spec
-    whose = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
-    confirm(f"Put release {line[-1][:12]} of {whose} live?", yes)
+    subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
+    confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
     build_missing(cluster)
     with under_way(f"{hint}; a running before_release will finish"):
         try:
-            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_s), choose))
+            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
         except RunError as error:
-            if not is_chosen or line == before:
+            if not is_selected or history == old_history:
                 raise
             complain(str(error))
-            _go_back(cluster, layer, before)
+            _go_back(cluster, layer, old_history)
             raise typer.Exit(Exit.ERROR) from None
     _purge_cache(cluster, layer)
     releases.end_rollback(layer)
@@ -164,18 +167,18 @@ def _roll(
 
 def _purge_cache(cluster: Cluster, layer: str) -> None:
     design, component = cluster.design, cluster.design.serving(layer)
-    if words := design.components[component].releases.purge_cache(design.spec.layers[layer]):
+    if argv := design.components[component].releases.purge_cache(design.spec.layers[layer]):
         say("the release is live; purging the page cache")
-        if asyncio.run(run_as(without_standby(cluster), component, words)):
+        if asyncio.run(run_as(without_standby(cluster), component, argv)):
             complain("some old pages may be left: delete the cache in the site's admin pages")
 
 
 async def _migration_stall(cluster: Cluster, layer: str) -> str:
-    """Say how long a migration of an application would stop all writes; "" where its database stops none."""
+    """Describe how long an application's migration would block all writes; "" if its database blocks none."""
     design = cluster.design
     for binding in design.contexts[design.of(design.serving(layer))[0]].bound(SqlTerms)[:1]:
-        if ask := design.components[binding.server.component].diagnostics.migration_stall:
-            probe = ask(binding.need.account)
+        if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
+            probe = make_probe(binding.need.account)
             async with cluster.connected() as fleet:
                 return probe.read(
                     await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
@@ -184,22 +187,22 @@ async def _migration_stall(cluster: Cluster, layer: str) -> str:
 
 
 def _refuse_more_than_release(cluster: Cluster, layer: str, plan: Plan) -> None:
-    own = cluster.design.serving(layer)
-    # What interrupts nobody may come along: a new worker needs its way through the firewall.
-    late = (change.member for change in plan.changes if change.is_intrusive)
-    others = sorted({member.name for member in late if member.component != own})
-    if others:
-        raise RunError(f"there are other changes to make first ({', '.join(others)}): holdfast apply")
+    app_component = cluster.design.serving(layer)
+    # Changes that interrupt nothing are allowed: a new worker needs its firewall rule.
+    interrupted = (change.member for change in plan.changes if change.is_intrusive)
+    other_members = sorted({member.name for member in interrupted if member.component != app_component})
+    if other_members:
+        raise RunError(f"there are other changes to make first ({', '.join(other_members)}): holdfast apply")
 
 
-def _go_back(cluster: Cluster, layer: str, line: Line) -> None:
-    if not line:
+def _go_back(cluster: Cluster, layer: str, history: Line) -> None:
+    if not history:
         raise RunError("there is no earlier release to go back to")
-    complain(f"going back to {line[-1][:12]}")
-    Releases.beside(cluster.file).put(layer, line)
-    former = _cluster_at(
-        cluster.file, load(cluster.file), layer, line, cluster.gate_timeout_s, sorted(cluster.without)
+    complain(f"going back to {history[-1][:12]}")
+    Releases.beside(cluster.file).put(layer, history)
+    previous = _cluster_at(
+        cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.without)
     )
-    asyncio.run(former.apply(asyncio.run(former.plan()), "rollback"))
+    asyncio.run(previous.apply(asyncio.run(previous.plan()), "rollback"))
     Releases.beside(cluster.file).drop_others()
-    say(f"release {line[-1][:12]} is live again on every host")
+    say(f"release {history[-1][:12]} is live again on every host")

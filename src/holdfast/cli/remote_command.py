@@ -1,4 +1,4 @@
-"""Commands of the operator's own on servers: their lines as they come, and their exit code."""
+"""Run the operator's commands on servers, streaming their output and returning their exit code."""
 
 import secrets
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -9,43 +9,43 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.wire.base import Wire, WireError, once
 
-# Arguments: a mark, then the command. Both its outputs come as one, then a line with the mark and its exit code.
+# Arguments: a marker, then the command. Prints the merged stdout and stderr, then the marker with the exit code.
 WITH_CODE = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'
 Argv = Callable[[tuple[str, ...]], tuple[str, ...]]
 
 
 @asynccontextmanager
 async def as_application(cluster: Cluster, component: str) -> AsyncIterator[tuple[Wire, Argv]]:
-    """Connect to the first host of an application that answers; yields also how a command is run as it would run it.
+    """Connect to the first reachable host of an application. Raises RunError if no host answers.
 
-    Raises RunError when none answers.
+    Yields the connection, and a function that wraps an argv so that it runs in the application's environment.
     """
-    reasons, make = [], cluster.design.components[component].releases.command
-    for member in (each for each in cluster.design.of(component) if each.host not in cluster.without):
+    reasons, wrap_command = [], cluster.design.components[component].releases.command
+    for member in (candidate for candidate in cluster.design.of(component) if candidate.host not in cluster.without):
         try:
             wire = await cluster.connect(member.host)
         except WireError as error:
             reasons.append(str(error))
             continue
         try:
-            yield wire, partial(make, cluster.design.contexts[member]) if make else tuple
+            yield wire, partial(wrap_command, cluster.design.contexts[member]) if wrap_command else tuple
         finally:
             await wire.close()
         return
     raise RunError("\n".join(reasons))
 
 
-async def follow(wire: Wire, command: Sequence[str], hear: Callable[[Sequence[str]], None]) -> int | None:
-    """Hand on the lines that a command prints; return its exit code."""
-    mark, code, held = secrets.token_hex(16), None, list[str]()
-    async for line in wire.lines(("sh", "-c", WITH_CODE, "holdfast", mark, *command), once(b"")):
-        if line.startswith(mark):
-            code = int(line.removeprefix(mark))
+async def follow(wire: Wire, command: Sequence[str], on_lines: Callable[[Sequence[str]], None]) -> int | None:
+    """Run a command and pass its output to ``on_lines``. Return its exit code, or None if none was reported."""
+    marker, exit_code, blank_lines = secrets.token_hex(16), None, list[str]()
+    async for line in wire.lines(("sh", "-c", WITH_CODE, "holdfast", marker, *command), once(b"")):
+        if line.startswith(marker):
+            exit_code = int(line.removeprefix(marker))
         elif line:
-            hear([*held, line])
-            held = []
+            on_lines([*blank_lines, line])
+            blank_lines = []
         else:
-            held.append(line)
-    # The last empty line is not the command's: it ends a line that has no end.
-    hear(held[1:])
-    return code
+            blank_lines.append(line)
+    # One trailing blank line comes from the script, which prints a newline in case the output lacks one.
+    on_lines(blank_lines[1:])
+    return exit_code

@@ -1,4 +1,4 @@
-"""The verb that takes a cluster off its servers."""
+"""The ``remove`` command: take a cluster off its servers."""
 
 import asyncio
 

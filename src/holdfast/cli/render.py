@@ -1,4 +1,4 @@
-"""The verb that writes every configuration file in plain form."""
+"""The ``render`` command: write every configuration file in plain form."""
 
 from pathlib import Path
 from typing import Annotated

@@ -1,4 +1,4 @@
-"""The verb that replaces dead servers with empty ones, or the data of one member with a new copy."""
+"""The ``replace`` command: replace dead servers with empty ones, or rebuild one member's data."""
 
 import asyncio
 from typing import Annotated
@@ -53,27 +53,27 @@ def replace(
     With --layer, one host copies a database or the shared files again from the other hosts.
     """
     design = open_design(file)
-    known = [each.name for each in design.spec.hosts]
-    if unknown := [host for host in hosts if host not in known]:
-        raise UsageError(f"no host {unknown[0]} in {file}; known: {', '.join(known)}")
+    host_names = [host.name for host in design.spec.hosts]
+    if unknown := [host for host in hosts if host not in host_names]:
+        raise UsageError(f"no host {unknown[0]} in {file}; known: {', '.join(host_names)}")
     if layer:
         if len(hosts) > 1 or host_key:
             raise UsageError("--layer rebuilds one member on its present server: name one host, and no --host-key")
         rebuild_member(cluster_of(file, design, timeout_s), layer, hosts[0], yes)
         return
-    if set(known) == set(hosts):
+    if set(host_names) == set(hosts):
         refuse_without_backups(design, cluster_of(file, design).vault)
-        origin = "none of the old servers is left: the databases come from their backups"
+        data_origin = "none of the old servers is left: the databases come from their backups"
     else:
         refuse_irreplaceable(design, hosts, cluster_of(file, design, timeout_s, without=hosts))
-        origin = "their members rejoin the cluster and copy the data from the others"
+        data_origin = "their members rejoin the cluster and copy the data from the others"
     for host in hosts:
-        where = address_of(file, design.spec, host)
-        accept_host_key(where, asyncio.run(shown_key(where)), host_key or [], yes)
+        address = address_of(file, design.spec, host)
+        accept_host_key(address, asyncio.run(shown_key(address)), host_key or [], yes)
         say(f"{host} gets {', '.join(member.component for member in design.on(host))}")
-    say(origin)
+    say(data_origin)
     cluster = cluster_of(file, design, timeout_s)
-    if set(known) == set(hosts):
+    if set(host_names) == set(hosts):
         forget_layout(cluster.vault.path.parent)
     if set(hosts) & set(design.spec.hosts_of("edge")):
         # The old server had the key of the public certificate, and may have planted its own.
@@ -84,20 +84,20 @@ def replace(
 
 
 def rebuild_member(cluster: Cluster, layer: str, host: str, yes: bool) -> None:
-    """Show how the member of a layer on a host is rebuilt, ask, and do it. Raises UsageError, RunError."""
+    """Rebuild a layer's member on a host, after showing the steps and confirming. Raises UsageError, RunError."""
     member = rebuild.find_member(cluster.design, layer, host)
     readings = asyncio.run(cluster.observe(cluster.design.of(member.component)))
     show_and_perform(cluster, rebuild.plan_rebuild(cluster.design, member, readings), yes)
     say(f"{member.name} is healthy. Next: holdfast status")
 
 
-def refuse_irreplaceable(design: Design, hosts: list[str], others: Cluster) -> None:
-    """Raise RunError when those that are left could not do without some hosts."""
-    status = asyncio.run(others.status())
+def refuse_irreplaceable(design: Design, hosts: list[str], remaining: Cluster) -> None:
+    """Raise RunError if the remaining cluster cannot do without ``hosts``."""
+    status = asyncio.run(remaining.status())
     readings = dict(status.members)
-    standby = {each.name for each in design.spec.hosts if status.term and each.site != status.term.site}
-    if standby == set(hosts) and status.serving:
-        # A whole site begins again, as a copy of the one in charge.
+    standby_hosts = {host.name for host in design.spec.hosts if status.term and host.site != status.term.site}
+    if standby_hosts == set(hosts) and status.serving:
+        # The whole standby site is rebuilt as a copy of the site in charge.
         return
     if reasons := [reason for host in hosts for reason in irreplaceable(design, host, readings)]:
         hint = "bring the other members back first, or the old machine; nothing was changed"
@@ -105,7 +105,7 @@ def refuse_irreplaceable(design: Design, hosts: list[str], others: Cluster) -> N
 
 
 def refuse_without_backups(design: Design, vault: Vault) -> None:
-    """Raise RunError when there is nothing that new servers could go on with: no backups, or no key to them."""
+    """Raise RunError if new servers could not be restored: there are no off-site backups, or their key is missing."""
     if not design.state_copies():
         raise RunError(
             "none of the old servers would be left, and the file names no off-site storage that has their data"
@@ -114,26 +114,26 @@ def refuse_without_backups(design: Design, vault: Vault) -> None:
         raise RunError("this folder does not know the key of the backups: holdfast join gets it")
 
 
-def accept_host_key(where: Address, key: HostKey, expected: list[str], yes: bool) -> None:
-    """Accept the machine's SSH host key when it is an expected one, or when the person at the terminal says so."""
-    if where.host_key and where.host_key != key.fingerprint:
+def accept_host_key(address: Address, key: HostKey, fingerprints: list[str], yes: bool) -> None:
+    """Trust a new machine's SSH host key if it is expected or the operator confirms it. Raises RunError."""
+    if address.host_key and address.host_key != key.fingerprint:
         raise RunError(
-            f"{where} shows the SSH host key {key.fingerprint}: if it is the right one, "
-            f"write it into hosts.{where.host}.host_key"
+            f"{address} shows the SSH host key {key.fingerprint}: if it is the right one, "
+            f"write it into hosts.{address.host}.host_key"
         )
-    if expected and key.fingerprint not in expected:
-        shown = " or ".join(expected)
-        raise RunError(f"{where} shows the SSH host key {key.fingerprint}, not {shown}")
-    known = KnownKeys(where.known_keys)
-    if known.get(where.address) == key.line:
-        say(f"{where.host} shows the SSH host key that is known: continuing an interrupted replacement")
+    if fingerprints and key.fingerprint not in fingerprints:
+        expected = " or ".join(fingerprints)
+        raise RunError(f"{address} shows the SSH host key {key.fingerprint}, not {expected}")
+    known_keys = KnownKeys(address.known_keys)
+    if known_keys.get(address.address) == key.line:
+        say(f"{address.host} shows the SSH host key that is known: continuing an interrupted replacement")
         return
-    if not expected and not where.host_key:
-        say(f"the machine at {where.destination} shows the SSH host key {key.fingerprint}")
+    if not fingerprints and not address.host_key:
+        say(f"the machine at {address.destination} shows the SSH host key {key.fingerprint}")
         say("on its own console, for comparison: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
         if yes:
             raise RunError(
                 f"--yes does not accept an unverified key: if it is the right one, add --host-key {key.fingerprint}"
             )
-        confirm(f"Is that the new {where.host}?", yes=False)
-    known.learn(where.address, key.line)
+        confirm(f"Is that the new {address.host}?", yes=False)
+    known_keys.learn(address.address, key.line)

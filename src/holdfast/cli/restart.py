@@ -1,4 +1,4 @@
-"""The verb that restarts a layer."""
+"""The ``restart`` command: a rolling restart of one layer."""
 
 from typing import Annotated
 

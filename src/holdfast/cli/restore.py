@@ -1,4 +1,4 @@
-"""The verb for point-in-time recovery."""
+"""The ``restore`` command: point-in-time recovery."""
 
 import asyncio
 import shlex
@@ -110,17 +110,17 @@ def restore(
             raise UsageError("--survivor continues with all that this host has: it takes no target and no layer")
         continue_from(survivor, file, timeout_s, yes)
         return
-    wanted, words = _wanted(to, before_drop, latest, undo, datetime.now().astimezone())
+    target_spec, target_args = _wanted(to, before_drop, latest, undo, datetime.now().astimezone())
     if beside and (table or database):
         raise UsageError("--beside makes a copy of everything: leave out --table and --database")
     design = open_design(file)
     cluster = without_standby(cluster_of(file, design, timeout_s, without))
-    wanted, words = _in_folder(wanted, words, source, other_folder(cluster, source))
-    if files := restore_files(design, layer, wanted, missing, datetime.now(UTC), cluster.without):
-        if beside or table or database or wanted == BEFORE_DROP:
+    target_spec, target_args = _in_folder(target_spec, target_args, source, other_folder(cluster, source))
+    if files := restore_files(design, layer, target_spec, missing, datetime.now(UTC), cluster.without):
+        if beside or table or database or target_spec == BEFORE_DROP:
             raise UsageError(f"{layer} has files: say --to, --latest or --undo, and --missing if only some are gone")
-        command = ("restore", "--layer", layer, *words, *(("--missing",) if missing else ()))
-        _restore_files(cluster, shlex.join(command), files, layer, wanted, keep_release, yes)
+        command = ("restore", "--layer", layer, *target_args, *(("--missing",) if missing else ()))
+        _restore_files(cluster, shlex.join(command), files, layer, target_spec, keep_release, yes)
         if missing:
             say("each host has said what it restored, if anything. A newer backup lacks what was deleted before it:")
             say("if files are still missing, give --to a time when they were there")
@@ -129,88 +129,103 @@ def restore(
         return
     if missing:
         raise UsageError(f"--missing is for files, and {layer} is not an application with files")
-    asked = ("restore", "--layer", layer, *words, *((KEEP,) if keep_release else ()))
-    _restore_data(cluster, layer, asked, wanted, beside, (database, table), keep_release, without_undo, yes)
+    command_args = ("restore", "--layer", layer, *target_args, *((KEEP,) if keep_release else ()))
+    _restore_data(
+        cluster, layer, command_args, target_spec, beside, (database, table), keep_release, without_undo, yes
+    )
 
 
 def _restore_data(
     cluster: Cluster,
     layer: str,
-    asked: tuple[str, ...],
-    wanted: str,
+    command_args: tuple[str, ...],
+    target_spec: str,
     beside: bool,
     part: tuple[str, str],
     keep_release: bool,
     without_undo: bool,
     yes: bool,
 ) -> None:
-    """Bring back all data of a layer, a ``part`` of it (a database or "", a table or ""), or a copy beside it."""
+    """Restore all data of a layer, a part of it, or a separate copy (``beside``).
+
+    ``part`` is (database, table); either may be "". ``command_args`` is the command line without these options.
+    """
     design, engine = cluster.design, _engine(cluster.design, layer)
-    if others := [each.name for each in design.spec.of_kind("database") if design.serving(each.name) != engine]:
-        say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(others)}")
+    if other_layers := [
+        other.name for other in design.spec.of_kind("database") if design.serving(other.name) != engine
+    ]:
+        say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
     # The leader archives its newest WAL or binlog first.
-    kept = [each for each in asyncio.run(cluster.backups(thorough=True)) if each.database == layer]
-    sources = _sources(cluster, layer, wanted, kept)
+    repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
+    sources = _sources(cluster, layer, target_spec, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
-    targets = asyncio.run(cluster.search(engine, wanted, readings))
+    targets = asyncio.run(cluster.search(engine, target_spec, readings))
     for doubt in doubts(targets[-1].at, sources):
         say(doubt)
     if beside:
-        _restore_beside(cluster, engine, shlex.join((*asked, "--beside")), targets[-1], readings, yes)
+        _restore_beside(cluster, engine, shlex.join((*command_args, "--beside")), targets[-1], readings, yes)
         return
     if any(part):
-        options = (f"--{name}={word}" for name, word in zip(("database", "table"), part, strict=True) if word)
-        command, (database, table) = shlex.join((*asked, *options)), part
-        what = (database, table) if table else (database,)
-        # Data that are there stay as they are, and know their release. Those of a database that was gone may not.
-        fits = () if table else release_steps(cluster, engine, None, keep_release)
-        _restore_part(cluster, engine, command, targets[-1], what, readings, fits, yes)
+        options = (f"--{name}={value}" for name, value in zip(("database", "table"), part, strict=True) if value)
+        command, (database, table) = shlex.join((*command_args, *options)), part
+        part_names = (database, table) if table else (database,)
+        # Existing data is untouched and still records its release. A database that was dropped may not.
+        match_steps = () if table else release_steps(cluster, engine, None, keep_release)
+        _restore_part(cluster, engine, command, targets[-1], part_names, readings, match_steps, yes)
         return
-    is_led = any(readings[each].role in design.components[engine].leading.roles for each in design.of(engine))
-    if is_led and not (without_undo or targets[0].begun):
-        refuse_irreversible(kept)
-    fits = release_steps(cluster, engine, targets[-1].at, keep_release)
-    targets = tuple(replace(each, without_undo=without_undo) for each in targets)
-    target, operation = restoration(design, engine, shlex.join(asked), targets, readings, cluster.without, fits)
+    has_leader = any(readings[member].role in design.components[engine].leading.roles for member in design.of(engine))
+    if has_leader and not (without_undo or targets[0].begun):
+        refuse_irreversible(repositories)
+    match_steps = release_steps(cluster, engine, targets[-1].at, keep_release)
+    targets = tuple(replace(target, without_undo=without_undo) for target in targets)
+    target, operation = restoration(
+        design, engine, shlex.join(command_args), targets, readings, cluster.without, match_steps
+    )
     if guarantees := design.components[engine].rules.guarantees:
-        given = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
-        for limit in given.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
+        engine_guarantees = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
+        for limit in engine_guarantees.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
             say(limit)
     say(consequence(target, layer))
     show_and_confirm(cluster, operation, yes)
     if not target.begun:
-        # The search and the question may have taken minutes.
+        # The search and the confirmation may have taken minutes.
         refuse_moved_lead(design, engine, readings, asyncio.run(cluster.observe(tuple(design.of(engine)))))
     perform(cluster, operation, yes=True)
-    back = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
-    say(f"done: {layer} is restored. To undo this: {back}. Next: holdfast status")
+    undo_command = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
+    say(f"done: {layer} is restored. To undo this: {undo_command}. Next: holdfast status")
 
 
-def _sources(cluster: Cluster, layer: str, wanted: str, own: list[Backups]) -> list[Backups]:
+def _sources(cluster: Cluster, layer: str, target_spec: str, local_repos: list[Backups]) -> list[Backups]:
     """Return the repositories that a restore reads. Raises RunError when the recovery target is not in them."""
-    moment, _, folder = wanted.partition("@")
+    moment, _, folder = target_spec.partition("@")
     if not folder:
         hint = "\nfor a time when the other site was in charge, add --from SITE"
-        refuse_unreachable(moment, own, hint if cluster.design.spec.sites else "")
-        return own
-    found = [each for each in asyncio.run(cluster.backups(folder=folder)) if each.database == layer]
-    if not found:
+        refuse_unreachable(moment, local_repos, hint if cluster.design.spec.sites else "")
+        return local_repos
+    folder_repos = [repo for repo in asyncio.run(cluster.backups(folder=folder)) if repo.database == layer]
+    if not folder_repos:
         raise RunError(f"no server could list the folder {folder}: does holdfast plan show changes?")
-    refuse_unreachable(moment, found, f"\nthat is in the folder {folder}: check what you gave to --from")
-    # Unlike our own, these do not end in the present.
-    newest = max(each.newest for each in found if each.newest)
+    refuse_unreachable(moment, folder_repos, f"\nthat is in the folder {folder}: check what you gave to --from")
+    # Unlike this site's repositories, these do not reach up to the present.
+    newest = max(repo.newest for repo in folder_repos if repo.newest)
     if moment != LATEST and datetime.fromisoformat(moment) > newest:
         raise RunError(f"the backups in {folder} end at {local_and_utc(newest)}: choose an earlier time, or --latest")
-    return found
+    return folder_repos
 
 
 def _restore_files(
-    cluster: Cluster, command: str, files: tuple[Task, ...], layer: str, wanted: str, keep_release: bool, yes: bool
+    cluster: Cluster,
+    command: str,
+    files: tuple[Task, ...],
+    layer: str,
+    target_spec: str,
+    keep_release: bool,
+    yes: bool,
 ) -> None:
-    moment = wanted.partition("@")[0]
+    moment = target_spec.partition("@")[0]
     at = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
-    fits = release_steps(cluster, cluster.design.serving(layer), at, keep_release)
-    show_and_perform(cluster, Operation(command, (*files, *fits)), yes)
+    match_steps = release_steps(cluster, cluster.design.serving(layer), at, keep_release)
+    show_and_perform(cluster, Operation(command, (*files, *match_steps)), yes)
 
 
 def _restore_beside(
@@ -232,113 +247,125 @@ def _restore_part(
     target: RecoveryTarget,
     part: tuple[str, ...],
     readings: Mapping[Member, Reading],
-    fits: tuple[MatchRelease, ...],
+    match_steps: tuple[MatchRelease, ...],
     yes: bool,
 ) -> None:
     refuse_unfinished(target)
     task = restore_part(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"as it was at {described(target)}")
-    show_and_perform(cluster, Operation(command, (task, *fits)), yes)
+    show_and_perform(cluster, Operation(command, (task, *match_steps)), yes)
 
 
 def refuse_unfinished(target: RecoveryTarget) -> None:
-    """Raise RunError while a restore of the whole database has not ended."""
+    """Raise RunError if a restore of the whole database is unfinished."""
     if not target.arguments:
         raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
 
 
 def _wanted(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime) -> tuple[str, tuple[str, ...]]:
-    """Return what is wanted as an engine takes it, and as words of the command line."""
-    given = [word for word, is_wanted in ((BEFORE_DROP, before_drop), (LATEST, latest), (UNDO, undo)) if is_wanted]
-    if len(given) + bool(to) != 1:
+    """Return the recovery target in the form that engines take, and as command-line arguments."""
+    keywords = [
+        keyword for keyword, is_given in ((BEFORE_DROP, before_drop), (LATEST, latest), (UNDO, undo)) if is_given
+    ]
+    if len(keywords) + bool(to) != 1:
         raise UsageError("choose one recovery target: --to '2026-12-18 14:03:00', --before-drop, --latest or --undo")
-    if given:
-        return given[0], (f"--{given[0]}",)
-    at = parse_time("--to", to, now).isoformat()
-    return at, ("--to", at)
+    if keywords:
+        return keywords[0], (f"--{keywords[0]}",)
+    timestamp = parse_time("--to", to, now).isoformat()
+    return timestamp, ("--to", timestamp)
 
 
-def _in_folder(wanted: str, words: tuple[str, ...], source: str, folder: str) -> tuple[str, tuple[str, ...]]:
-    """Return the same for the backups in another site's folder, if one is given."""
-    if folder and wanted in (UNDO, BEFORE_DROP):
+def _in_folder(
+    target_spec: str, target_args: tuple[str, ...], source: str, folder: str
+) -> tuple[str, tuple[str, ...]]:
+    """Extend both results of `_wanted` with another site's backup folder, if one is given."""
+    if folder and target_spec in (UNDO, BEFORE_DROP):
         raise UsageError("--from goes with --to or --latest")
-    return (f"{wanted}@{folder}", (*words, "--from", source)) if folder else (wanted, words)
+    return (f"{target_spec}@{folder}", (*target_args, "--from", source)) if folder else (target_spec, target_args)
 
 
 def _engine(design: Design, layer: str) -> str:
     engine = design.serving(layer)
     if not engine or design.components[engine].recovery is None:
-        able = [name for name in design.spec.layers if design.components[design.serving(name)].recovery]
-        raise RunError(f"layer {layer} cannot be restored; these can: {', '.join(able) or 'none'}")
+        restorable = [name for name in design.spec.layers if design.components[design.serving(name)].recovery]
+        raise RunError(f"layer {layer} cannot be restored; these can: {', '.join(restorable) or 'none'}")
     return engine
 
 
 def refuse_unreachable(wanted: str, places: list[Backups], hint: str = "") -> None:
-    """Raise RunError when no backup reaches back to a moment, or none can be had."""
+    """Raise RunError if no repository (``places``) has a backup, or the target ``wanted`` predates the oldest."""
     if not places:
         raise RunError(NO_BACKUPS)
-    oldest = [each.oldest for each in places if each.oldest]
+    oldest = [repo.oldest for repo in places if repo.oldest]
     if not oldest:
-        raise RunError("\n".join(f"{each.place} has no backup: {each.problem}" for each in places) + hint)
+        raise RunError("\n".join(f"{repo.place} has no backup: {repo.problem}" for repo in places) + hint)
     if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
         raise RunError(
             f"the oldest backup is from {local_and_utc(min(oldest))}: nothing before it can be restored{hint}"
         )
 
 
-def doubts(at: datetime | None, places: list[Backups]) -> list[str]:
-    """Say why a restore to a moment (None: the newest) may fail, or lack commits.
+def doubts(at: datetime | None, repositories: list[Backups]) -> list[str]:
+    """Return reasons why a restore to ``at`` (None: the newest state) may fail or miss commits.
 
-    A gap is no reason to refuse: repositories may fill each other's, which only the replay shows.
+    A gap is only a warning: one repository may fill another's gap, and only the replay shows whether it does.
     """
-    found = [
-        f"{each.place} cannot be used, and may have newer data: {each.problem}" for each in places if not each.backups
+    warnings = [
+        f"{repo.place} cannot be used, and may have newer data: {repo.problem}"
+        for repo in repositories
+        if not repo.backups
     ]
-    gaps = [_gap_begin(at, each) for each in places if each.oldest and (at is None or each.oldest <= at)]
+    gaps = [_gap_begin(at, repo) for repo in repositories if repo.oldest and (at is None or repo.oldest <= at)]
     if gaps and all(gaps):
-        until = local_and_utc(max(filter(None, gaps)))
-        way = f"choose {until} or earlier, or a time after the next backup"
-        found.append(f"every repository has a gap before the recovery target, so this will probably fail: {way}")
-    return found
+        last_gap_start = local_and_utc(max(filter(None, gaps)))
+        remedy = f"choose {last_gap_start} or earlier, or a time after the next backup"
+        warnings.append(
+            f"every repository has a gap before the recovery target, so this will probably fail: {remedy}"
+        )
+    return warnings
 
 
-def _gap_begin(at: datetime | None, place: Backups) -> datetime | None:
-    """Return when the gap begins that a moment lies in; None if it lies in none."""
-    if place.is_cut and place.newest and (at is None or at > place.newest):
-        return place.newest
-    return next((begin for begin, end in place.gaps if at and begin < at < end), None)
+def _gap_begin(at: datetime | None, repository: Backups) -> datetime | None:
+    """Return the start of the repository's gap that contains ``at``, or None if no gap does."""
+    if repository.is_cut and repository.newest and (at is None or at > repository.newest):
+        return repository.newest
+    return next((begin for begin, end in repository.gaps if at and begin < at < end), None)
 
 
-def refuse_irreversible(places: list[Backups]) -> None:
-    """Raise RunError when no repository has all that the running database has."""
-    if all(each.shortfall for each in places):
-        reasons = (f"{each.place}: {each.shortfall}" for each in places)
-        what = "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
-        raise RunError("\n".join((what, *reasons, "run holdfast backup run first, or add --without-undo")))
+def refuse_irreversible(repositories: list[Backups]) -> None:
+    """Raise RunError if no repository has all the data of the running database."""
+    if all(repo.shortfall for repo in repositories):
+        reasons = (f"{repo.place}: {repo.shortfall}" for repo in repositories)
+        message = (
+            "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
+        )
+        raise RunError("\n".join((message, *reasons, "run holdfast backup run first, or add --without-undo")))
 
 
 def consequence(target: RecoveryTarget, layer: str) -> str:
-    """Say which recovery target it is, and what that costs."""
-    begun = f"continuing the restore begun at {local_and_utc(target.begun)}: " if target.begun else ""
-    goes = f"{begun}{layer} goes back to {described(target)}"
+    """Describe the recovery target, and the writes that restoring to it removes."""
+    prefix = f"continuing the restore begun at {local_and_utc(target.begun)}: " if target.begun else ""
+    summary = f"{prefix}{layer} goes back to {described(target)}"
     if target.at is None:
-        return goes
-    ago = datetime.now(UTC) - target.at
-    return f"{goes}\nwhat was written since then ({_long(ago.total_seconds())}) will be removed; the backups keep it"
+        return summary
+    age = datetime.now(UTC) - target.at
+    return (
+        f"{summary}\nwhat was written since then ({_long(age.total_seconds())}) will be removed; the backups keep it"
+    )
 
 
 def described(target: RecoveryTarget) -> str:
-    """Say which recovery target it is."""
+    """Describe a recovery target for the operator."""
     if target.at is None:
         return "the newest state that the backups have"
     return local_and_utc(target.at) + (f", right before {target.what}" if target.what else "")
 
 
-def local_and_utc(when: datetime) -> str:
-    """Return a moment in this computer's time zone, and in UTC where that is another one."""
-    local, utc = when.astimezone(), when.astimezone(UTC)
-    here = f"{local:%Y-%m-%d %H:%M:%S.%f %Z}"
-    return here if local.utcoffset() == utc.utcoffset() else f"{here} ({utc:%H:%M:%S} UTC)"
+def local_and_utc(moment: datetime) -> str:
+    """Format a time in this computer's time zone, and also in UTC if that differs."""
+    local, utc = moment.astimezone(), moment.astimezone(UTC)
+    local_text = f"{local:%Y-%m-%d %H:%M:%S.%f %Z}"
+    return local_text if local.utcoffset() == utc.utcoffset() else f"{local_text} ({utc:%H:%M:%S} UTC)"
 
 
 def _long(seconds: float) -> str:

@@ -1,4 +1,4 @@
-"""What becomes of the applications when their data go back in time: said before, and done in the same operation."""
+"""Match each application's release to its restored data: announced first, then done as part of the restore."""
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
@@ -13,67 +13,72 @@ from holdfast.runner.releases import Releases
 KEEP = "--keep-release"
 
 
-def release_steps(cluster: Cluster, data: str, at: datetime | None, keep: bool) -> tuple[MatchRelease, ...]:
-    """Return how each application comes to fit its data, which a component keeps and which go back to a moment.
+def release_steps(cluster: Cluster, data_component: str, at: datetime | None, keep: bool) -> tuple[MatchRelease, ...]:
+    """Return the steps that match each application to its data in ``data_component``, restored to ``at``.
 
-    ``at``: None for the newest there is. ``keep``: the live release stays, and prepares the data again.
+    ``at`` is None for the newest state. With ``keep``, the live release stays and prepares the data again.
     """
     return tuple(
         MatchRelease(
             component, release, _way_back(cluster, layer, keep), _consequence(cluster, component, layer, at, keep)
         )
-        for component, layer in _applications(cluster.design, data)
+        for component, layer in _applications(cluster.design, data_component)
         if (release := cluster.design.spec.sources[layer].digest)
     )
 
 
-def _applications(design: Design, data: str) -> Iterator[tuple[str, str]]:
-    """Yield the applications whose data a component keeps: what their members are called, and their layers."""
-    found = {}
+def _applications(design: Design, data_component: str) -> Iterator[tuple[str, str]]:
+    """Yield the component name and layer name of each application whose data is in ``data_component``."""
+    layer_names = {}
     for member, context in design.contexts.items():
-        ask = design.components[member.component].releases.prepared
-        question = ask(context) if ask else None
-        if question and question.data == data:
-            found[member.component] = context.layer.name
-    yield from found.items()
+        make_query = design.components[member.component].releases.prepared
+        query = make_query(context) if make_query else None
+        if query and query.data == data_component:
+            layer_names[member.component] = context.layer.name
+    yield from layer_names.items()
 
 
 def _way_back(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], Design | None]:
-    """Return what chooses an earlier release of an application, if it is still kept."""
+    """Return a function that selects an earlier release and returns its design, or None if that is not possible."""
     releases, spec = Releases.beside(cluster.file), cluster.design.spec
 
-    def back_to(release: str) -> Design | None:
-        line = releases.line(layer)
-        if keep or release not in line or releases.missing(release):
+    def roll_back_to(release: str) -> Design | None:
+        history = releases.line(layer)
+        if keep or release not in history or releases.missing(release):
             return None
-        releases.put(layer, line[: line.index(release) + 1])
+        releases.put(layer, history[: history.index(release) + 1])
         source = replace(spec.sources[layer], digest=release)
         return make_design(replace(spec, sources={**spec.sources, layer: source}))
 
-    return back_to
+    return roll_back_to
 
 
 def _consequence(cluster: Cluster, component: str, layer: str, at: datetime | None, keep: bool) -> str:
-    """Say what becomes of an application."""
-    known = asyncio.run(cluster.prepared(component)) if at else {}
-    return in_words(layer, known, at, Releases.beside(cluster.file).line(layer), keep)
+    """Describe how the restore affects an application's release."""
+    prepared_at = asyncio.run(cluster.prepared(component)) if at else {}
+    return in_words(layer, prepared_at, at, Releases.beside(cluster.file).line(layer), keep)
 
 
 def in_words(
-    layer: str, known: Mapping[str, datetime], at: datetime | None, line: tuple[str, ...], keep: bool
+    layer: str, prepared_at: Mapping[str, datetime], at: datetime | None, history: tuple[str, ...], keep: bool
 ) -> str:
-    """Say which releases went live after a moment, and which one fits the data then."""
-    again = "its before_release runs again where needed"
+    """Describe which releases went live after ``at``, and which release matches the restored data."""
+    rerun = "its before_release runs again where needed"
     if at is None or not (
-        later := sorted((each for each in known if known[each] > at), key=lambda each: known[each])
+        later := sorted(
+            (release for release in prepared_at if prepared_at[release] > at),
+            key=lambda release: prepared_at[release],
+        )
     ):
-        return f"{layer} is matched to its data: {again}"
-    before = [each for each in known if known[each] <= at]
-    former = max(before, key=lambda each: known[each], default="")
-    went = " and ".join(f"{each[:12]} ({known[each].astimezone():%Y-%m-%d %H:%M:%S})" for each in later)
-    since = f"release {went} of {layer} went live after that moment"
-    if line[-1:] and line[-1] in before:
-        return f"{since}; the current one, {line[-1][:12]}, matches the data"
-    if keep or former not in line:
-        return f"{since}: {again}"
-    return f"{since}: {layer} goes back to {former[:12]}, which matches the data ({KEEP}: it stays, and {again})"
+        return f"{layer} is matched to its data: {rerun}"
+    earlier = [release for release in prepared_at if prepared_at[release] <= at]
+    matching = max(earlier, key=lambda release: prepared_at[release], default="")
+    later_text = " and ".join(
+        f"{release[:12]} ({prepared_at[release].astimezone():%Y-%m-%d %H:%M:%S})" for release in later
+    )
+    prefix = f"release {later_text} of {layer} went live after that moment"
+    if history[-1:] and history[-1] in earlier:
+        return f"{prefix}; the current one, {history[-1][:12]}, matches the data"
+    if keep or matching not in history:
+        return f"{prefix}: {rerun}"
+    return f"{prefix}: {layer} goes back to {matching[:12]}, which matches the data ({KEEP}: it stays, and {rerun})"

@@ -1,4 +1,4 @@
-"""The verb that replaces a cluster's passwords, keys and certificate authorities."""
+"""The ``rotate`` command: replace a cluster's passwords, keys and certificate authorities."""
 
 import asyncio
 import os
@@ -38,25 +38,25 @@ def rotate(
     replace. If a laptop was stolen, first remove its key from ssh.operators and apply.
     """
     cluster = open_cluster(file, timeout_s)
-    begins = cluster.vault.phase is Phase.NONE
-    new_key = begins and not keep_recovery_key
+    is_first_run = cluster.vault.phase is Phase.NONE
+    new_key = is_first_run and not keep_recovery_key
     if new_key and os.environ.get(KEY_VARIABLE):
         raise UsageError(
             f"{KEY_VARIABLE} is set, as in a CI job, and a new recovery key would be lost with the job's folder: "
             "add --keep-recovery-key, or unset the variable if this is your own computer"
         )
-    rest = asyncio.run(cluster.plan())
+    pending_plan = asyncio.run(cluster.plan())
     require_all_hosts(
-        rest, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it"
+        pending_plan, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it"
     )
-    if not rest.empty:
-        if begins:
+    if not pending_plan.empty:
+        if is_first_run:
             raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")
-        show(plan_lines(rest, False))
+        show(plan_lines(pending_plan, False))
     show("\n".join(_forecast(cluster, new_key)))
     confirm(f"Rotate the secrets of cluster {cluster.design.spec.name}?", yes)
     if new_key:
-        # First of all: the old key must never open a copy that has the new secrets.
+        # This comes first: the old key must never decrypt a copy of the state that has the new secrets.
         cluster.vault.forget_recovery_key()
         say("from phase 1 on, only this folder has the new recovery key: write it down then (holdfast state key)")
 
@@ -65,7 +65,7 @@ def rotate(
 
     try:
         with under_way(GO_ON):
-            asyncio.run(rotation.rotate(cluster, rest, cluster_for))
+            asyncio.run(rotation.rotate(cluster, pending_plan, cluster_for))
     except RunError as error:
         raise RunError(f"{error}\n{GO_ON}") from error
     say("\n".join(_afterwards(cluster, keep_recovery_key)))
@@ -74,7 +74,7 @@ def rotate(
 def _forecast(cluster: Cluster, new_key: bool) -> Iterator[str]:
     design = cluster.design
     yield f"replaced: {len(design.certificates())} certificates and their CAs" + ", the recovery key" * new_key
-    if passwords := [each.name for each in design.secrets() if each.rotates]:
+    if passwords := [secret.name for secret in design.secrets() if secret.rotates]:
         yield f"  passwords: {', '.join(passwords)}"
     if design.key_pairs():
         yield "  the WireGuard key of each host"
@@ -86,8 +86,8 @@ def _forecast(cluster: Cluster, new_key: bool) -> Iterator[str]:
 
 
 def _left_alone(cluster: Cluster) -> Iterator[str]:
-    for name, why in dict(rotation.left_alone(cluster)).items():
-        yield f"not replaced: {name}: {why}"
+    for name, reason in dict(rotation.left_alone(cluster)).items():
+        yield f"not replaced: {name}: {reason}"
     if operators := cluster.design.spec.ssh.operators:
         yield f"not replaced: the SSH keys of {', '.join(operators)}: change ssh.operators, then holdfast apply"
     else:
@@ -97,7 +97,7 @@ def _left_alone(cluster: Cluster) -> Iterator[str]:
 def _afterwards(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:
     yield "done: the old passwords and certificates are refused"
     yield from _left_alone(cluster)
-    if any(each.browsers for each in cluster.design.certificates()):
+    if any(certificate.browsers for certificate in cluster.design.certificates()):
         days, path = (LIFETIME - RENEW_BEFORE).days, authority_file(cluster.file)
         yield f"Browsers that trust the old CA work for up to {days} more days: replace it there with {path}"
     if not keep_recovery_key:

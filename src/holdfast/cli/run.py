@@ -1,4 +1,4 @@
-"""The verb that runs a command as an application would run it."""
+"""The ``run`` command: run a command in an application's environment."""
 
 import asyncio
 import re
@@ -27,20 +27,20 @@ def run(
     design = open_design(file)
     cluster = cluster_of(file, design)
     layer = application(file, design.spec, app)
-    code = asyncio.run(run_as(cluster, design.serving(layer), tuple(command)))
-    raise typer.Exit(code)
+    exit_code = asyncio.run(run_as(cluster, design.serving(layer), tuple(command)))
+    raise typer.Exit(exit_code)
 
 
-async def run_as(cluster: Cluster, component: str, words: tuple[str, ...]) -> int:
+async def run_as(cluster: Cluster, component: str, command: tuple[str, ...]) -> int:
     """Run a command on a host of an application; return its exit code. Raises RunError."""
-    async with as_application(cluster, component) as (wire, argv):
-        code = await follow(wire, argv(words), print_lines)
-    if code is None:
+    async with as_application(cluster, component) as (wire, wrap_argv):
+        exit_code = await follow(wire, wrap_argv(command), print_lines)
+    if exit_code is None:
         raise RunError("the command ended without an exit code")
-    return code
+    return exit_code
 
 
 def print_lines(lines: Sequence[str]) -> None:
-    """Print what an application says. It may be hacked, so only a file or a pipe gets its control characters."""
+    """Print an application's output, without control characters on a terminal: the application may be compromised."""
     for line in lines:
         typer.echo(harmless(re.sub(r"\x1b\[[\d;]*m", "", line)) if sys.stdout.isatty() else line)

@@ -1,4 +1,4 @@
-"""The verb that says what to do about a symptom, an alert or a warning."""
+"""The ``runbook`` command: print what to do about a symptom, an alert or a warning."""
 
 from difflib import get_close_matches
 from typing import Annotated
@@ -28,11 +28,11 @@ def runbook(
 
 
 def _matching(topic: str) -> tuple[str, ...]:
-    """Return the section of that name, or else all that have its words in their heading. Raises UsageError."""
-    wanted = anchor(topic)
-    if wanted in sections():
-        return (wanted,)
-    if found := tuple(name for name in sections() if all(word in name for word in wanted.split("-"))):
-        return found
-    similar = "".join(f"did you mean {each}? " for each in get_close_matches(wanted, sections(), 1, cutoff=0.8))
-    raise UsageError(f"the runbook has no section on {topic!r}: {similar}holdfast runbook lists the symptoms")
+    """Return the section named ``topic``, or else all sections with its words in their heading. Raises UsageError."""
+    slug = anchor(topic)
+    if slug in sections():
+        return (slug,)
+    if matches := tuple(name for name in sections() if all(word in name for word in slug.split("-"))):
+        return matches
+    suggestion = "".join(f"did you mean {name}? " for name in get_close_matches(slug, sections(), 1, cutoff=0.8))
+    raise UsageError(f"the runbook has no section on {topic!r}: {suggestion}holdfast runbook lists the symptoms")

@@ -1,4 +1,4 @@
-"""The verb that prints the JSON Schema of cluster files."""
+"""The ``schema`` command: print the JSON Schema of cluster files."""
 
 from holdfast.cli.terminal import Format, emit
 from holdfast.design.schema import schema as cluster_schema

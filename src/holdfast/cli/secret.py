@@ -1,4 +1,4 @@
-"""The verbs of secrets that operators give to applications. They are in the vault only, never in a file or a list."""
+"""The ``secret`` commands. An application's secrets are stored only in the vault, and are never listed."""
 
 import re
 import sys
@@ -22,10 +22,10 @@ def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUST
 
     It prompts for the value, or reads it from standard input. A trailing newline is removed.
     """
-    text = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
-    if not text.strip() or "\0" in text:
+    value = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
+    if not value.strip() or "\0" in value:
         raise UsageError(f"no value was given for {name}: nothing was changed")
-    layer = _keep(file, app, name, text.rstrip("\r\n"))
+    layer = _keep(file, app, name, value.rstrip("\r\n"))
     say(f"{layer} gets {name}: {NEXT}")
 
 
@@ -41,14 +41,14 @@ def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CL
 
 def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """Print the names of the variables that were given, by application; never a value."""
-    found = open_design(file).spec.given
-    lines = [f"{layer}  {name}" for layer, names in found.items() for name in names]
-    data = {"schema_version": 1, "secrets": {layer: list(names) for layer, names in found.items()}}
+    names_by_layer = open_design(file).spec.given
+    lines = [f"{layer}  {name}" for layer, names in names_by_layer.items() for name in names]
+    data = {"schema_version": 1, "secrets": {layer: list(names) for layer, names in names_by_layer.items()}}
     emit(output, data, "\n".join(lines) or "none was given")
 
 
-def _keep(file: Path, app: str, name: str, text: str) -> str:
-    """Put a value into the vault, "" for none; return the application's layer. Raises UsageError."""
+def _keep(file: Path, app: str, name: str, value: str) -> str:
+    """Store a secret in the vault, or remove it if ``value`` is "". Return the layer's name. Raises UsageError."""
     design = open_design(file)
     layer = application(file, design.spec, app)
     if not re.fullmatch("[A-Z_][A-Z0-9_]*", name):
@@ -56,6 +56,6 @@ def _keep(file: Path, app: str, name: str, text: str) -> str:
             f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"
         )
     vault = cluster_of(file, design).vault
-    vault.give(given(layer, name).name, text)
+    vault.give(given(layer, name).name, value)
     vault.save()
     return layer

@@ -1,4 +1,4 @@
-"""The verb that puts the other site in charge."""
+"""The ``site switch`` command: put the other site in charge."""
 
 import asyncio
 import time
@@ -27,30 +27,39 @@ def site_switch(
 ) -> None:
     """Put a site in charge. Without --lost, the databases lose nothing. The way back is the same command."""
     design = open_design(file)
-    names = [each.name for each in design.spec.sites]
-    if to not in names:
-        raise UsageError(f"{file} has no site {to}; it has {' and '.join(names) or 'no sites'}")
-    (other,) = set(names) - {to}
+    site_names = [site.name for site in design.spec.sites]
+    if to not in site_names:
+        raise UsageError(f"{file} has no site {to}; it has {' and '.join(site_names) or 'no sites'}")
+    (other,) = set(site_names) - {to}
     if lost not in ("", other):
         raise UsageError(f"--lost names the site that {to} takes over from: --lost {other}")
-    cluster, begun = cluster_of(file, design, timeout_s), time.monotonic()
+    cluster, started_s = cluster_of(file, design, timeout_s), time.monotonic()
     layout = read_layout(cluster.vault.path.parent)
     if layout and layout.removed_site:
         raise RunError(f"site {layout.removed_site} was removed: take it out of {file}, and finish holdfast apply")
     if layout and (layout.unsettled or layout.outdated) and not lost:
-        # A site would not wait for the last commits of a member that it has not been told of,
-        # and would wait for ever for one that has left.
+        # A site would not wait for the last commits of a member that is missing from its configuration,
+        # and would wait forever for a member that has left.
         raise RunError(
             "a change of hosts is not finished on all hosts: run holdfast apply first; nothing was changed"
         )
     readings = asyncio.run(cluster.observe(keepers(design)))
-    silent = frozenset(member.host for member, each in readings.items() if each.facts == UNREACHABLE)
-    milestones = {f"gave up on {', '.join(sorted(silent))}" if silent else "all hosts answered": time.monotonic()}
+    unreachable = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
+    milestones = {
+        f"gave up on {', '.join(sorted(unreachable))}" if unreachable else "all hosts answered": time.monotonic()
+    }
     operation = switch(design, to, bool(lost), readings, lambda name: milestones.setdefault(name, time.monotonic()))
-    show_and_perform(replace(cluster, without=silent), operation, yes)
-    say("since the command began: " + "; ".join(f"{at - begun:.1f} s {name}" for name, at in milestones.items()))
+    show_and_perform(replace(cluster, without=unreachable), operation, yes)
+    say(
+        "since the command began: "
+        + "; ".join(f"{at_s - started_s:.1f} s {name}" for name, at_s in milestones.items())
+    )
     if backup_starts(site := design.at(to)):
-        late = asyncio.run(start_backups(site, cluster.connect, silent))
-        say(f"backups on {', '.join(late)} wait for their timers" if late else f"backups have started at {to}")
+        delayed_hosts = asyncio.run(start_backups(site, cluster.connect, unreachable))
+        say(
+            f"backups on {', '.join(delayed_hosts)} wait for their timers"
+            if delayed_hosts
+            else f"backups have started at {to}"
+        )
         say("the earliest recovery target after the switch is the end of the first backup: see holdfast backup list")
     say(f"{to} is in charge; {other} follows by itself as soon as it can. Next: holdfast status")

@@ -1,4 +1,4 @@
-"""The verb that puts a lab copy through years of operations and faults."""
+"""The ``soak`` command: put a lab copy through years of operations and faults."""
 
 import time
 from typing import Annotated
@@ -42,7 +42,9 @@ def soak(
         if only:
             raise UsageError(f"--only {kind}: {obstacles[kind]}")
         say(f"without {kind}: {obstacles[kind]}")
-    steps = plan(seed, [kind for kind, why in obstacles.items() if not why], count, read_record().steps_before(seed))
+    steps = plan(
+        seed, [kind for kind, reason in obstacles.items() if not reason], count, read_record().steps_before(seed)
+    )
     show("\n".join((f"seed {seed}", *map(str, steps))))
     require_lab()
     confirm("This edits the copy's file, replaces its machines and rewinds its databases. Go on?", yes)

@@ -1,4 +1,4 @@
-"""The verbs of staging: a copy of an application with its real data, and the way from there to a release."""
+"""The ``staging`` commands: manage a copy of an application with its real data, and promote its code to a release."""
 
 import asyncio
 import json
@@ -67,21 +67,21 @@ def staging_create(
 
     It is behind a password, its mail is caught, its jobs rest, and its code is writable. An earlier copy is replaced.
     """
-    asked, spec = datetime.now(UTC), load(file)
+    requested_at, spec = datetime.now(UTC), load(file)
     site = spec.layers[application(file, spec, app)]
-    if why := obstacle(spec, site):
-        raise UsageError(why)
-    domain, former = _domain(spec, site, name), spec.stagings.get(site.name)
+    if reason := obstacle(spec, site):
+        raise UsageError(reason)
+    domain, existing = _domain(spec, site, name), spec.stagings.get(site.name)
     host, dump = _host_and_dump(cluster_of(file, make_design(spec)), site)
     cluster = _with(file, spec, site, Staging(domain, host))
     plan = _plan(cluster)
-    task = tasks.fill(cluster.design.contexts[Member(Names(site).member, host)], dump, asked)
+    task = tasks.fill(cluster.design.contexts[Member(Names(site).member, host)], dump, requested_at)
     show(step_lines(task))
-    if former:
-        say(f"all that was changed on {former.domain} and not promoted is lost: holdfast staging status lists it")
-    trusted = authority_file(file).read_text()
+    if existing:
+        say(f"all that was changed on {existing.domain} and not promoted is lost: holdfast staging status lists it")
+    old_authority = authority_file(file).read_text()
     perform(cluster, Operation(_verb(spec, site, "create"), (task,) if plan.empty else (plan, task)), yes)
-    if authority_file(file).read_text() != trusted and not spec.entry.acme:
+    if authority_file(file).read_text() != old_authority and not spec.entry.acme:
         say(f"{authority_file(file)} covers the new name now: whoever has imported it must import it again")
     say(f"done: https://{domain}/ is the copy, once DNS leads there. Next: holdfast {_verb(spec, site, 'login')}")
 
@@ -98,14 +98,20 @@ def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output:
     cluster, site, staging = _open(file, app)
     member = Member(Names(site).member, staging.host)
     listing = asyncio.run(_listing(cluster, site, staging))
-    made_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
-    made, changes = datetime.fromtimestamp(made_s, UTC), promotion.changes(listing)
-    data = {"schema_version": 1, "domain": staging.domain, "host": staging.host, "made": made.isoformat()}
-    listed = [{"name": each.name, "kind": each.kind, "left_out": each.left_out} for each in changes]
-    head = f"https://{staging.domain}/ on {staging.host}, with the data of {made.astimezone():%Y-%m-%d %H:%M %Z}"
+    created_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
+    created, changes = datetime.fromtimestamp(created_s, UTC), promotion.changes(listing)
+    data = {"schema_version": 1, "domain": staging.domain, "host": staging.host, "made": created.isoformat()}
+    change_data = [{"name": change.name, "kind": change.kind, "left_out": change.left_out} for change in changes]
+    heading = (
+        f"https://{staging.domain}/ on {staging.host}, with the data of {created.astimezone():%Y-%m-%d %H:%M %Z}"
+    )
     stopped = [f"it is stopped: {listing.why}"] if listing.why else []
-    lines = (head, *stopped, *(change_lines(changes) or ["its code has not changed since it was made or promoted"]))
-    emit(output, data | {"stopped": listing.why, "changes": listed}, "\n".join(lines))
+    lines = (
+        heading,
+        *stopped,
+        *(change_lines(changes) or ["its code has not changed since it was made or promoted"]),
+    )
+    emit(output, data | {"stopped": listing.why, "changes": change_data}, "\n".join(lines))
 
 
 def staging_update(
@@ -115,10 +121,10 @@ def staging_update(
 ) -> None:
     """Update WordPress, its plugins and its themes on the copy."""
     cluster, site, _ = _open(file, app)
-    if not (words := tasks.update(site, tuple(plugins or ()))):
+    if not (argv := tasks.update(site, tuple(plugins or ()))):
         raise UsageError(f"{site.name} is no PHP site: run its own updater with holdfast staging run")
-    if code := asyncio.run(run_as(cluster, Names(site).member, words)):
-        raise typer.Exit(code)
+    if exit_code := asyncio.run(run_as(cluster, Names(site).member, argv)):
+        raise typer.Exit(exit_code)
     say(f"Try the copy. Next: holdfast {_verb(cluster.design.spec, site, 'promote')}")
 
 
@@ -150,23 +156,25 @@ def staging_promote(
     changes = promotion.changes(asyncio.run(_listing(cluster, site, staging)), paths or ())
     if paths and not changes:
         raise UsageError(f"nothing to promote in {', '.join(paths)}: see holdfast {_verb(spec, site, 'status')}")
-    wanted = [each for each in changes if not each.left_out]
+    promotable = [change for change in changes if not change.left_out]
     show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
     recipe = recipe_of(file, spec, source)
-    if found := [*promotion.conflicts(folder, wanted, private_files(file, spec), bool(recipe and recipe.finish))]:
-        way = "name the paths that you want, or make a new copy"
+    if conflicts := [
+        *promotion.conflicts(folder, promotable, private_files(file, spec), bool(recipe and recipe.finish))
+    ]:
+        remedy = "name the paths that you want, or make a new copy"
         raise RunError(
-            "\n  ".join((f"these changes do not fit {source.path}, so nothing was promoted; {way}:", *found))
+            "\n  ".join((f"these changes do not fit {source.path}, so nothing was promoted; {remedy}:", *conflicts))
         )
-    promotion.require_room(folder, wanted)
+    promotion.require_room(folder, promotable)
     if release_of(file, spec, source) != source.digest:
         say(f"{source.path} differs from the live release already: those changes are released, too")
-    if wanted:
+    if promotable:
         confirm(f"Write these changes into {source.path}?", yes)
         with under_way(f"run holdfast {_verb(spec, site, 'promote')} again to continue"):
-            asyncio.run(_take(cluster, site, staging, wanted, folder))
+            asyncio.run(_take(cluster, site, staging, promotable, folder))
     release_source(file, site.name, yes, timeout_s)
-    if wanted:
+    if promotable:
         say(f"To go back: holdfast release rollback{release_word(spec, site.name)}")
 
 
@@ -181,7 +189,7 @@ def staging_remove(app: AppOption = "", file: FileOption = CLUSTER_FILE, yes: Ye
     plan = _plan(cluster)
     confirm(f"Remove the staging copy of {site.name}, and all that was not promoted?", yes)
     with under_way(f"run holdfast {command} again to continue"):
-        # First, as an apply drops its rules from the firewall long before it stops its units.
+        # Stop the copy first: an apply removes its firewall rules long before it stops its units.
         asyncio.run(_on_all_hosts(cluster, command, tasks.halt(site)))
         # There is no relay if the copy's host is gone, or was never set up.
         with suppress(RunError):
@@ -196,72 +204,80 @@ def _verb(spec: Spec, site: Layer, verb: str) -> str:
 
 
 def _domain(spec: Spec, site: Layer, name: str) -> str:
-    """Return the name of a copy: the given one, the one that it has, or one below the application's domain."""
-    former, own = spec.stagings.get(site.name), SiteOptions.of(site).domains
-    usual = f"staging.{own[0].removeprefix('*.').removeprefix('www.')}" if own else ""
-    domain = name.lower() or (former.domain if former else usual)
+    """Return the copy's domain: ``name``, else its current one, else a subdomain of the application's domain."""
+    existing, domains = spec.stagings.get(site.name), SiteOptions.of(site).domains
+    default = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
+    domain = name.lower() or (existing.domain if existing else default)
     if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
-        why = f"{name!r} is no DNS name" if name else f"{site.name} has no domains"
-        raise UsageError(f"{why}: name the copy, as in --name staging.example.org")
-    others = replace(spec, stagings={key: each for key, each in spec.stagings.items() if key != site.name})
-    # The edge turns links to production into links to the copy, by how they begin.
-    if domain in (*others.domains, spec.entry.visited_as) or domain.startswith(originals(spec, site)):
+        reason = f"{name!r} is no DNS name" if name else f"{site.name} has no domains"
+        raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
+    other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != site.name})
+    # The edge rewrites production links into links to the copy, matching them by prefix.
+    if domain in (*other_spec.domains, spec.entry.visited_as) or domain.startswith(originals(spec, site)):
         raise UsageError(f"{domain} is, or begins with, a name of production: give another --name")
     return domain
 
 
 def _host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str, ...]]:
-    """Return where a copy is made, and the command that prints its database there. Raises RunError."""
-    design, former = cluster.design, cluster.design.spec.stagings.get(site.name)
+    """Return the host for the copy, and the command that dumps the database there. Raises RunError."""
+    design, existing = cluster.design, cluster.design.spec.stagings.get(site.name)
     readings = asyncio.run(cluster.observe(design.members))
-    able: dict[str, tuple[str, ...]] = dict.fromkeys(site.hosts, ())
-    for each in design.contexts[design.of(design.serving(site.name))[0]].bound(SqlTerms)[:1]:
-        engine, layer = each.server.component, design.contexts[each.server].layer.name
+    dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(site.hosts, ())
+    for binding in design.contexts[design.of(design.serving(site.name))[0]].bound(SqlTerms)[:1]:
+        engine, layer = binding.server.component, design.contexts[binding.server].layer.name
         # The leader archives its newest WAL or binlog first.
-        refuse_unreachable(LATEST, [one for one in asyncio.run(cluster.backups(True)) if one.database == layer])
+        refuse_unreachable(LATEST, [repo for repo in asyncio.run(cluster.backups(True)) if repo.database == layer])
         target = asyncio.run(cluster.search(engine, LATEST, readings))[-1]
         refuse_unfinished(target)
-        able = {host: argv for host, argv in dumps(design, engine, target, each.need.account).items() if host in able}
-        if not able:
+        dump_by_host = {
+            host: argv
+            for host, argv in dumps(design, engine, target, binding.need.account).items()
+            if host in dump_by_host
+        }
+        if not dump_by_host:
             raise RunError(f"staging needs a host that has both {site.name} and {layer}, and there is none")
-    if former and former.host in site.hosts and former.host not in able:
-        raise RunError(f"{former.host} has the copy, but no database any more: run holdfast staging remove first")
-    host = former.host if former and former.host in able else least_busy(design, able, readings)
-    return host, able[host]
+    if existing and existing.host in site.hosts and existing.host not in dump_by_host:
+        raise RunError(f"{existing.host} has the copy, but no database any more: run holdfast staging remove first")
+    host = existing.host if existing and existing.host in dump_by_host else least_busy(design, dump_by_host, readings)
+    return host, dump_by_host[host]
 
 
 def _with(file: Path, spec: Spec, site: Layer, staging: Staging | None) -> Cluster:
-    """Return the cluster with that copy of an application, or none. Its vault is saved when a change begins."""
-    stagings = {name: each for name, each in {**spec.stagings, site.name: staging}.items() if each}
+    """Return the cluster with the given staging copy (None: without). The vault is saved when a change begins."""
+    stagings = {name: copy for name, copy in {**spec.stagings, site.name: staging}.items() if copy}
     cluster = cluster_of(file, make_design(replace(spec, stagings=stagings)))
     cluster.vault.give(STAGED + site.name, staging.noted if staging else "")
     return cluster
 
 
 def _plan(cluster: Cluster) -> Plan:
-    """Show what has to change. Raises RunError if customers could notice it: that is not for staging to do."""
+    """Make and show the plan. Raises RunError if it could affect customers, which staging must never do."""
     if cluster.vault.is_new:
         raise RunError("this folder knows no running cluster: holdfast apply, or holdfast join")
     plan, engines = asyncio.run(cluster.plan()), cluster.design.components
     require_all_hosts(plan, "nothing was changed")
-    late = {each.member for each in plan.changes if each.is_intrusive and each.action != "-"}
-    others = sorted(each.name for each in late if each.component in engines and engines[each.component].vital)
-    # A mail relay may come or go with the copy. Any other move is the file's.
-    if others or (plan.moves and _has_moves(cluster)):
-        raise RunError(f"there are other changes to make first ({', '.join(others) or 'hosts'}): holdfast apply")
+    interrupted = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}
+    vital_members = sorted(
+        member.name for member in interrupted if member.component in engines and engines[member.component].vital
+    )
+    # A mail relay may be added or removed with the copy. Any other move comes from an edit of the cluster file.
+    if vital_members or (plan.moves and _has_moves(cluster)):
+        raise RunError(
+            f"there are other changes to make first ({', '.join(vital_members) or 'hosts'}): holdfast apply"
+        )
     if not plan.empty:
         show(plan_lines(plan, diffs=False))
     return plan
 
 
 def _has_moves(cluster: Cluster) -> bool:
-    """Tell whether members are to join or leave even if no copy changes."""
-    now = read_layout(cluster.vault.path.parent)
-    return bool(now and phases_of(now, make_design(load(cluster.file)), frozenset()))
+    """Return whether members would join or leave even without a change to any staging copy."""
+    layout = read_layout(cluster.vault.path.parent)
+    return bool(layout and phases_of(layout, make_design(load(cluster.file)), frozenset()))
 
 
 def _open(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
-    """Return the cluster, the application that is meant, and its copy. Raises UsageError when it has none."""
+    """Return the cluster, the selected application, and its staging copy. Raises UsageError if it has no copy."""
     cluster = open_cluster(file)
     spec = cluster.design.spec
     site = spec.layers[application(file, spec, app)]
@@ -271,10 +287,10 @@ def _open(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
 
 
 async def _ask(wire: Wire, site: Layer, verb: str, stdin: bytes = b"") -> str:
-    done = await run_data_command(wire, Names(site).tool(verb), stdin.decode())
-    if done.exit_code:
-        raise RunError(f"the copy of {site.name}: {done.stderr.strip() or 'no answer'}")
-    return done.stdout
+    result = await run_data_command(wire, Names(site).tool(verb), stdin.decode())
+    if result.exit_code:
+        raise RunError(f"the copy of {site.name}: {result.stderr.strip() or 'no answer'}")
+    return result.stdout
 
 
 async def _listing(cluster: Cluster, site: Layer, staging: Staging) -> Listing:
@@ -288,17 +304,17 @@ async def _listing(cluster: Cluster, site: Layer, staging: Staging) -> Listing:
     return listing
 
 
-async def _take(cluster: Cluster, site: Layer, staging: Staging, wanted: Sequence[Change], source: Path) -> None:
-    """Fetch all changes, then write them into the source directory, then have the copy forget them."""
-    wire, fetched = await cluster.connect(staging.host), [each for each in wanted if each.now]
-    lines = wire.lines(Names(site).tool("send"), once(json.dumps([each.name for each in fetched]).encode()))
+async def _take(cluster: Cluster, site: Layer, staging: Staging, promotable: Sequence[Change], source: Path) -> None:
+    """Fetch all changes, write them into the source directory, and then mark them as promoted on the copy."""
+    wire, to_fetch = await cluster.connect(staging.host), [change for change in promotable if change.now]
+    lines = wire.lines(Names(site).tool("send"), once(json.dumps([change.name for change in to_fetch]).encode()))
     try:
         with TemporaryDirectory(dir=cluster.vault.path.parent) as folder:
             async with aclosing(lines):
-                await promotion.receive(lines, fetched, Path(folder))
-            # The connection must be kept alive meanwhile.
-            await asyncio.to_thread(promotion.put, source, wanted, Path(folder))
-        await _ask(wire, site, "note", promotion.noted(wanted))
+                await promotion.receive(lines, to_fetch, Path(folder))
+            # In a thread, so that the connection stays alive.
+            await asyncio.to_thread(promotion.put, source, promotable, Path(folder))
+        await _ask(wire, site, "note", promotion.noted(promotable))
     finally:
         await wire.close()
 
@@ -306,11 +322,13 @@ async def _take(cluster: Cluster, site: Layer, staging: Staging, wanted: Sequenc
 async def _drop_mail(cluster: Cluster, site: Layer) -> None:
     async with cluster.reachable() as fleet:
         relays = Relays(relay_hosts(cluster.design), fleet)
-        await relays.act("drop", [each for each in await relays.queued() if each[1].application == Names(site).layer])
+        await relays.act(
+            "drop", [queued for queued in await relays.queued() if queued[1].application == Names(site).layer]
+        )
 
 
 async def _on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:
-    """After an interruption nobody knows which one had the copy."""
+    """Run ``argv`` on every host, because after an interruption the copy's host is no longer known."""
     async with cluster.undisturbed(command) as fleet:
         results = await asyncio.gather(*(run_data_command(wire, argv) for wire in fleet.wires.values()))
         for host, result in zip(fleet.wires, results, strict=True):

@@ -1,4 +1,4 @@
-"""The verb that prints the key to the cluster's state."""
+"""The ``state key`` command: print the recovery key."""
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster
 from holdfast.cli.terminal import out, say
@@ -10,9 +10,9 @@ def state_key(file: FileOption = CLUSTER_FILE) -> None:
     vault = open_cluster(file).vault
     if vault.is_new:
         raise RunError(f"{vault.path} is not there: the first apply makes the key")
-    fresh = vault.recovery_key
-    out.print(fresh, markup=False, highlight=False)
+    recovery_key = vault.recovery_key
+    out.print(recovery_key, markup=False, highlight=False)
     if vault.changed:
-        # Made just now, for a cluster that an older version applied.
+        # The key was just generated, because an older version set this cluster up.
         vault.save()
         say("the servers have no state yet that this key opens: run holdfast apply")

@@ -1,4 +1,4 @@
-"""The verb that shows the state of every member."""
+"""The ``status`` command: show the state of every member."""
 
 import asyncio
 import time
@@ -34,17 +34,17 @@ def status(
     cluster = open_cluster(file, without=without)
     if watch:
         _watch(cluster, output)
-    found = asyncio.run(cluster.status())
-    emit(output, found.as_json(), StatusView(found))
-    raise typer.Exit(HEALTH_CODES[found.health])
+    snapshot = asyncio.run(cluster.status())
+    emit(output, snapshot.as_json(), StatusView(snapshot))
+    raise typer.Exit(HEALTH_CODES[snapshot.health])
 
 
 def _watch(cluster: Cluster, output: Format) -> NoReturn:
-    """Show the status again and again until Ctrl-C; in place on a terminal, one after the other elsewhere."""
+    """Refresh the status until Ctrl-C: in place on a terminal, otherwise by printing it repeatedly."""
     if output is Format.JSON or not out.is_terminal:
         while True:
-            now = asyncio.run(cluster.status())
-            emit(output, now.as_json(), StatusView(now))
+            snapshot = asyncio.run(cluster.status())
+            emit(output, snapshot.as_json(), StatusView(snapshot))
             time.sleep(WATCH_PAUSE_S)
     with Live(console=out, auto_refresh=False, screen=True) as live:
         while True:

@@ -59,9 +59,9 @@ def _checked_layout(cluster: Cluster, survivor: str) -> Layout:
     if spec.sites or layout.sites:
         raise UsageError("with two sites, put the other one in charge: holdfast site switch SITE --lost SITE")
     addresses = {host.name: host.address for host in layout.hosts}
-    known = [host.name for host in spec.hosts if addresses.get(host.name) == host.address]
-    if survivor not in known:
-        raise UsageError(f"--survivor {survivor}: no such host in the cluster; known: {', '.join(known)}")
+    host_names = [host.name for host in spec.hosts if addresses.get(host.name) == host.address]
+    if survivor not in host_names:
+        raise UsageError(f"--survivor {survivor}: no such host in the cluster; known: {', '.join(host_names)}")
     if layout.survivor not in ("", survivor):
         raise UsageError(f"{survivor} was given up: run holdfast {command_for(layout.survivor)} to continue")
     if len(layout.hosts) == 1 and len(spec.hosts) > 1:
@@ -70,35 +70,35 @@ def _checked_layout(cluster: Cluster, survivor: str) -> Layout:
 
 
 def _decide(cluster: Cluster, layout: Layout, survivor: str, yes: bool) -> None:
-    """Say what may be lost and ask, unless an earlier run has; then record the decision and rewrite the file."""
+    """Confirm the possible losses (unless an earlier run did), record the decision, and rewrite the cluster file."""
     file, spec = cluster.file, cluster.design.spec
-    before = cluster_text(file)
-    after = rewrite_for_survivor(before, spec, survivor, max(layout.site_number, layout.last_folder) + 1)
-    alone = parse(after, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
-    phase = departure_of(layout, make_design(replace(alone, sources=spec.sources, given=spec.given)))
+    old_text = cluster_text(file)
+    new_text = rewrite_for_survivor(old_text, spec, survivor, max(layout.site_number, layout.last_folder) + 1)
+    survivor_spec = parse(new_text, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
+    phase = departure_of(layout, make_design(replace(survivor_spec, sources=spec.sources, given=spec.given)))
     lost = ", ".join(host.name for host in phase.released)
     if not layout.survivor:
         say(f"checking that {lost} do not answer, and comparing {survivor} with the backups")
         others = [host.name for host in spec.hosts if host.name != survivor]
         losses = asyncio.run(assess(cluster_of(file, cluster.design, without=others), phase))
-        diff = unified_diff(before.splitlines(), after.splitlines(), str(file), str(file), n=0, lineterm="")
+        diff = unified_diff(old_text.splitlines(), new_text.splitlines(), str(file), str(file), n=0, lineterm="")
         for line in (*diff, "", *losses, *_consequences(cluster, phase)):
             say(line)
         confirm(f"Give up {lost} for good, and continue from {survivor}?", yes)
     give_up(cluster, phase)
-    if after != before:
-        # Under such a name it never becomes part of a release.
-        former = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
-        for path, text in ((former, before), (file.resolve(), after)):
+    if new_text != old_text:
+        # Releases exclude copies of the cluster file that have a numeric suffix.
+        backup_path = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
+        for path, text in ((backup_path, old_text), (file.resolve(), new_text)):
             files.replace(path, text, file.stat().st_mode & 0o777)
-        say(f"{file} has only {survivor} now; the former file is {former.name}")
+        say(f"{file} has only {survivor} now; the former file is {backup_path.name}")
 
 
 def _consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
-    """Yield what the operator must know besides the reports of the engines."""
+    """Yield the consequences that the engines' own reports do not cover."""
     lost, design = {host.name for host in phase.released}, phase.after
-    gone = (name for name, places in phase.start.archives.items() if lost.issuperset(places))
-    for layer in sorted({layer_of(design, name) for name in gone if name in design.components}):
+    lost_archives = (name for name, places in phase.start.archives.items() if lost.issuperset(places))
+    for layer in sorted({layer_of(design, name) for name in lost_archives if name in design.components}):
         yield f"{layer}: its history was only on the lost hosts, and begins again"
     yield "Caches may lack their last changes. Queued mail and unshared files of the lost hosts are lost."
     if folder := folder_of(design.spec):
@@ -106,8 +106,8 @@ def _consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
             f"Off-site backups go to the new folder {folder}. The earlier ones stay until you delete them: "
             f"add --from {phase.start.site_number} to holdfast restore and holdfast backup list."
         )
-    if unaware := sorted(name for name in lost if not cluster.vault.can_lock_out(name)):
+    if unfenced := sorted(name for name in lost if not cluster.vault.can_lock_out(name)):
         yield (
-            f"NEVER start {', '.join(unaware)} in this network again. An earlier version of Holdfast set them up, so "
-            "they would not stop by themselves, and could take the floating address."
+            f"NEVER start {', '.join(unfenced)} in this network again. An earlier version of Holdfast set them up, "
+            "so they would not stop by themselves, and could take the floating address."
         )

@@ -1,4 +1,4 @@
-"""The verb that moves a lead in a planned way."""
+"""The ``switchover`` command: a planned change of leader."""
 
 import asyncio
 from typing import Annotated
@@ -34,32 +34,32 @@ def switchover(
     members = design.at(site).of(component)
     hosts = [member.host for member in members]
     if to and to not in hosts:
-        where = site and f"at {site}, which is in charge, "
-        raise RunError(f"{where}{component} does not run on {to}; it runs on {', '.join(hosts)}")
+        site_prefix = site and f"at {site}, which is in charge, "
+        raise RunError(f"{site_prefix}{component} does not run on {to}; it runs on {', '.join(hosts)}")
     operation = asyncio.run(due_switchover(cluster, members, to))
     for step in operation.steps:
         show(step_lines(step))
     if operation.steps:
         perform(cluster, operation, yes)
-    now = in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
-    say(f"{', '.join(member.name for member in now) or 'nobody'} leads now. Next: holdfast status")
+    leaders = in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
+    say(f"{', '.join(member.name for member in leaders) or 'nobody'} leads now. Next: holdfast status")
 
 
 async def due_switchover(cluster: Cluster, members: tuple[Member, ...], to: str) -> Operation:
-    """Return what is left to do. If nobody leads because of an interrupted run, that is followed to its end.
+    """Return the operation that remains to be done. If an interrupted switchover is still running, wait for it.
 
     Raises RunError, LockedError, UnreachableError.
     """
     design, component = cluster.design, members[0].component
     readings = await cluster.observe(members)
     if not in_roles(readings, design.components[component].leading.roles):
-        rest = Operation(switchover_command(design.contexts[members[0]].layer.name, to), ())
-        async with cluster.connected() as fleet, locked(fleet, rest.command) as left:
-            is_running = bool(left)
+        resumed = Operation(switchover_command(design.contexts[members[0]].layer.name, to), ())
+        async with cluster.connected() as fleet, locked(fleet, resumed.command) as running_tasks:
+            is_running = bool(running_tasks)
         if is_running:
-            await cluster.carry_out(rest)
-            return rest
-        # It may have ended just now.
+            await cluster.carry_out(resumed)
+            return resumed
+        # The interrupted switchover may have finished just now.
         readings = await cluster.observe(members)
     return switchover_of(design, component, to, readings)
 
@@ -67,6 +67,8 @@ async def due_switchover(cluster: Cluster, members: tuple[Member, ...], to: str)
 def _leading_engine(design: Design, layer: str) -> str:
     engine = design.serving(layer)
     if not engine or design.components[engine].leading.switchover is None:
-        able = [name for name in design.spec.layers if design.components[design.serving(name)].leading.switchover]
-        raise RunError(f"layer {layer} has no leader that can be switched over; these have: {', '.join(able)}")
+        switchable = [
+            name for name in design.spec.layers if design.components[design.serving(name)].leading.switchover
+        ]
+        raise RunError(f"layer {layer} has no leader that can be switched over; these have: {', '.join(switchable)}")
     return engine

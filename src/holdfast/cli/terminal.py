@@ -1,4 +1,4 @@
-"""The person or program at the other end: data on stdout, talk on stderr, questions, and how a verb ends."""
+"""Terminal input and output: data on stdout, messages on stderr, prompts, and error reporting."""
 
 import json
 import re
@@ -22,10 +22,10 @@ class Format(StrEnum):
     JSON = "json"
 
 
-def _remember(context: typer.Context, form: Format) -> Format:
-    """An error is told in the same form as data, wherever it is caught."""
-    context.meta[Format.__name__] = form
-    return form
+def _remember(context: typer.Context, output_format: Format) -> Format:
+    """Store the output format, so that errors are printed in it too, wherever they are caught."""
+    context.meta[Format.__name__] = output_format
+    return output_format
 
 
 OutputOption = Annotated[
@@ -40,37 +40,37 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def harmless(text: str) -> str:
-    """Errors and events quote servers, whose words must not steer a terminal. Lines and tabs stay."""
+    """Remove control characters except newline and tab: text quoted from servers must not control the terminal."""
     return _CONTROL.sub("", text)
 
 
 def complain(text: str) -> None:
-    """Print an error, as it is, on stderr."""
+    """Print an error on stderr, without interpreting markup."""
     talk.print(harmless(text), style="red", markup=False, soft_wrap=True)
 
 
 def say(text: str) -> None:
-    """Print a sentence for the person at the terminal, on stderr."""
+    """Print a message for the operator on stderr."""
     talk.print(harmless(text), markup=False, soft_wrap=True)
 
 
-def emit(form: Format, data: Any, picture: RenderableType) -> None:
-    """Print data on stdout: JSON for programs or a picture for people."""
-    if form is Format.JSON:
-        # A terminal or pipe that cannot take every sign gets them as escapes: JSON loses nothing by that.
-        plain = sys.stdout.encoding.lower().replace("-", "") != "utf8"
-        sys.stdout.write(json.dumps(data, indent=2, ensure_ascii=plain) + "\n")
+def emit(output_format: Format, data: Any, renderable: RenderableType) -> None:
+    """Print ``data`` as JSON, or ``renderable`` as text, on stdout."""
+    if output_format is Format.JSON:
+        # Escape non-ASCII characters unless stdout is UTF-8; JSON loses nothing by that.
+        ascii_only = sys.stdout.encoding.lower().replace("-", "") != "utf8"
+        sys.stdout.write(json.dumps(data, indent=2, ensure_ascii=ascii_only) + "\n")
     else:
-        show(picture)
+        show(renderable)
 
 
-def show(picture: RenderableType) -> None:
-    """Print a picture for people on stdout."""
-    out.print(picture, soft_wrap=True, markup=False, highlight=False)
+def show(renderable: RenderableType) -> None:
+    """Print human-readable output on stdout."""
+    out.print(renderable, soft_wrap=True, markup=False, highlight=False)
 
 
 def tell(event: Event) -> None:
-    """Show an event; repeated waiting replaces its line on a terminal and is silent elsewhere."""
+    """Print an event. A waiting event replaces the previous line on a terminal, and is omitted elsewhere."""
     if not talk.is_terminal:
         if not event.waiting:
             say(event.text)
@@ -80,9 +80,9 @@ def tell(event: Event) -> None:
 
 
 def confirm(question: str, yes: bool) -> None:
-    """Ask the person at the terminal. Ends the program when the answer is no or nobody can answer.
+    """Ask for confirmation unless ``yes`` is set. Exits if the answer is no or there is no terminal.
 
-    Nothing may be changed before, here or on a server: Ctrl-C at the question says that nothing was.
+    Call this before any change, local or remote: Ctrl-C at the prompt reports that nothing was changed.
     """
     if yes:
         return
@@ -98,31 +98,31 @@ def confirm(question: str, yes: bool) -> None:
 
 
 def ask(question: str) -> str:
-    """Return what the person at the terminal answers; "" at the end of input."""
+    """Prompt the operator and return the answer; "" at the end of input."""
     sys.stderr.write(f"{question}: ")
     sys.stderr.flush()
     return sys.stdin.readline().strip()
 
 
 @contextmanager
-def under_way(how_to_go_on: str) -> Iterator[None]:
-    """While the block changes something, Ctrl-C ends it with a sentence on how to go on."""
+def under_way(resume_hint: str) -> Iterator[None]:
+    """Turn Ctrl-C inside the block into a StoppedError that explains how to continue."""
     try:
         yield
     except KeyboardInterrupt:
-        raise StoppedError(f"interrupted; {how_to_go_on}") from None
+        raise StoppedError(f"interrupted; {resume_hint}") from None
 
 
 def end(error: KnownError | OSError, context: typer.Context) -> typer.Exit:
-    """Tell in words why a verb ended, and as JSON where that was asked for; return the exit that says the same."""
-    known = error if isinstance(error, KnownError) else _known(error)
-    if known.exit is Exit.INTERRUPTED and talk.is_terminal:
+    """Print the error that ended a command, also as JSON if requested, and return the matching exit."""
+    known_error = error if isinstance(error, KnownError) else _known(error)
+    if known_error.exit is Exit.INTERRUPTED and talk.is_terminal:
         # The terminal has written ^C at the end of the line.
         say("")
-    complain(str(known))
-    if context.meta.get(Format.__name__) is Format.JSON and known.exit is not Exit.INTERRUPTED:
-        emit(Format.JSON, {"schema_version": 1, "errors": known.faults()}, "")
-    return typer.Exit(known.exit)
+    complain(str(known_error))
+    if context.meta.get(Format.__name__) is Format.JSON and known_error.exit is not Exit.INTERRUPTED:
+        emit(Format.JSON, {"schema_version": 1, "errors": known_error.faults()}, "")
+    return typer.Exit(known_error.exit)
 
 
 def _known(error: OSError) -> KnownError:

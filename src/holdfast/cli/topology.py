@@ -1,4 +1,4 @@
-"""The verb that draws a cluster."""
+"""The ``topology`` command: draw a cluster."""
 
 import asyncio
 from pathlib import Path
@@ -27,12 +27,12 @@ def topology(
         raise UsageError("--live colours a picture: say where to with --svg FILE (holdfast status shows it as text)")
     design = open_design(file)
     if svg is not None:
-        now = asyncio.run(cluster_of(file, design).status()) if live else None
-        picture = topology_svg(design, now)
+        status = asyncio.run(cluster_of(file, design).status()) if live else None
+        svg_text = topology_svg(design, status)
         if svg == STDOUT:
-            typer.echo(picture)
+            typer.echo(svg_text)
             return
-        svg.write_text(picture)
+        svg.write_text(svg_text)
         say(f"drawn: {svg}")
         return
     data = {

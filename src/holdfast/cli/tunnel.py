@@ -1,4 +1,4 @@
-"""The verb that leads programs on this computer to an application's data, over SSH."""
+"""The ``tunnel`` command: connect local programs to an application's database or cache over SSH."""
 
 import asyncio
 import os
@@ -25,7 +25,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.wire.base import Wire
 
-# What an application calls the way to its data.
+# The environment variables that give an application the URLs of its database and cache.
 VARIABLES = {"database": "DATABASE_URL", "cache": "CACHE_URL"}
 
 
@@ -48,27 +48,29 @@ def tunnel(
 
 
 async def _lead(cluster: Cluster, component: str, variable: str, command: list[str]) -> int:
-    """Lead there by way of a host of the application; return the command's exit code. Raises RunError."""
-    async with as_application(cluster, component) as (wire, argv):
-        answer = await wire.run(argv(("printenv", variable)))
-        if answer.exit_code:
-            raise RunError(f"the application has no {variable}: {answer.stderr.strip() or 'there is no such layer'}")
-        there = urlsplit(url := answer.stdout.strip())
-        port = await wire.forward(there.port or 0, there.hostname or "127.0.0.1")
+    """Open the tunnel through one of the application's hosts; return the command's exit code. Raises RunError."""
+    async with as_application(cluster, component) as (wire, wrap_argv):
+        result = await wire.run(wrap_argv(("printenv", variable)))
+        if result.exit_code:
+            raise RunError(f"the application has no {variable}: {result.stderr.strip() or 'there is no such layer'}")
+        remote = urlsplit(url := result.stdout.strip())
+        port = await wire.forward(remote.port or 0, remote.hostname or "127.0.0.1")
         return await _use(wire, local_url(url, port, authority_file(cluster.file)), variable, command)
 
 
 def local_url(url: str, port: int, authority: Path) -> str:
-    """Return a server's URL as it is on this computer: another port, and the file of the cluster's own CA.
+    """Rewrite a server's URL for this computer: the tunnel's port, and the local path of the cluster's CA.
 
-    The application may have forged it, so whatever could lead a client out of the tunnel is left out.
+    The application may have forged the URL, so anything that could direct a client outside the tunnel is dropped.
     """
     parts = urlsplit(url)
-    login = quote(parts.netloc.rpartition("@")[0], safe=":%")
-    asked = parse_qsl(parts.query)
-    query = {name: text for name, text in asked if (name, text) == ("sslmode", "verify-full")}
-    query |= {name: str(authority) for name, text in asked if text.endswith("/ca.crt")}
-    return urlunsplit((parts.scheme, f"{login}@127.0.0.1:{port}", quote(parts.path), urlencode(query, safe="/"), ""))
+    credentials = quote(parts.netloc.rpartition("@")[0], safe=":%")
+    parameters = parse_qsl(parts.query)
+    query = {name: value for name, value in parameters if (name, value) == ("sslmode", "verify-full")}
+    query |= {name: str(authority) for name, value in parameters if value.endswith("/ca.crt")}
+    return urlunsplit(
+        (parts.scheme, f"{credentials}@127.0.0.1:{port}", quote(parts.path), urlencode(query, safe="/"), "")
+    )
 
 
 async def _use(wire: Wire, url: str, variable: str, command: list[str]) -> int:

@@ -1,4 +1,4 @@
-"""The line in which `check` and `init` say what the soak tests have not covered."""
+"""The notice in `check` and `init` about feature combinations that the soak tests have not covered."""
 
 from holdfast.cli.terminal import say
 from holdfast.model.spec import Spec
@@ -7,7 +7,7 @@ from holdfast.views.text import counted
 
 
 def warn_of_untried(spec: Spec) -> None:
-    """Name pairs of a file's features that have not run together. That is a gap in our tests, and no finding."""
-    if pairs := [" with ".join(each) for each in read_record().untried(spec)]:
-        named = pairs if len(pairs) <= 2 else [pairs[0], counted(len(pairs) - 1, "more pair")]
-        say(f"not yet soak-tested: {', and '.join(named)} ({PAGE})")
+    """Print the file's feature pairs that were never soak-tested together: a gap in our tests, not a finding."""
+    if pairs := [" with ".join(pair) for pair in read_record().untried(spec)]:
+        listed = pairs if len(pairs) <= 2 else [pairs[0], counted(len(pairs) - 1, "more pair")]
+        say(f"not yet soak-tested: {', and '.join(listed)} ({PAGE})")

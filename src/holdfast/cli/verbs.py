@@ -1,9 +1,9 @@
-"""Every verb of the command line on one page; `dispatch.py` finds the function of each."""
+"""The table of all commands; `dispatch.py` finds the function that implements a command."""
 
 from dataclasses import dataclass
 
 FIRST, LOOK, CHANGE, PROVE = "First steps", "Look", "Change", "Try it out"
-# What is true at any moment; a verb that knows better says so (`under_way`).
+# Default messages after Ctrl-C, valid at any moment. A command can give a more specific one with `under_way`.
 AFTER_CTRL_C = {
     FIRST: "nothing was changed on any server",
     LOOK: "nothing was changed",
@@ -14,7 +14,7 @@ AFTER_CTRL_C = {
 
 @dataclass(frozen=True, slots=True)
 class Verb:
-    """One verb: its section in the list of verbs, a few words, examples (none: it only has verbs below it)."""
+    """A command's help entry: its section in the command list, a summary, and examples (none for a mere group)."""
 
     section: str
     summary: str

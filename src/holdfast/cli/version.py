@@ -1,4 +1,4 @@
-"""Verbs about Holdfast itself, which need no cluster file."""
+"""Commands about Holdfast itself, which need no cluster file."""
 
 from holdfast import __version__
 from holdfast.cli.terminal import Format, OutputOption, emit
