@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Sequence
 
 from holdfast.model.probes import Output
-from holdfast.wire.base import WireError, once
+from holdfast.wire.base import WireError, single_chunk
 
 # Whoever says nothing for so long waits for an answer.
 PAUSE_S = 0.01
@@ -51,7 +51,7 @@ class FakeWire:
 
     def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Yield the lines of the function's answer; see `Wire.exchange`."""
-        return self.lines(argv, once(request))
+        return self.lines(argv, single_chunk(request))
 
     def is_lost(self) -> bool:
         """See `Wire.is_lost`."""

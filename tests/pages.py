@@ -13,24 +13,24 @@ from typing import Any
 from typer.core import TyperArgument
 
 import house
-from holdfast.cli.dispatch import command
-from holdfast.cli.measurements import move_of
+from holdfast.cli.dispatch import load_command
+from holdfast.cli.measurements import estimate_move
 from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.planning import questions
-from holdfast.design.planning.choices import menu_lines
+from holdfast.design.planning.choices import format_menu
 from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.reading import in_words, read_answers, understood
+from holdfast.design.planning.reading import format_answer, interpret_answers, read_answers
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.model.component import Declaration
 from holdfast.model.contract import Component
 from holdfast.model.errors import Exit
 from holdfast.model.fault import Fault
-from holdfast.views.description.markdown import description
+from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
 from test_contract import home
 
@@ -75,7 +75,7 @@ Parameter = Any
 @cache
 def verbs() -> dict[str, Command]:
     """Return every command by its words: ``lab power off``."""
-    return {words: command(words) for words, verb in VERBS.items() if verb.examples}
+    return {words: load_command(words) for words, verb in VERBS.items() if verb.examples}
 
 
 def cli_page() -> str:
@@ -166,9 +166,11 @@ def answers_page() -> str:
     lines = ["| key | question | examples | if you don't say |", "|---|---|---|---|"]
     for key, it in questions.QUESTIONS.items():
         examples = "; ".join(filter(None, (f"[choices](#{key})" * bool(it.menu), it.examples)))
-        lines.append(f"| `{key}` | {it.text} | {examples} | {it.usual or in_words(understood({}), key) + ' *'} |")
+        lines.append(
+            f"| `{key}` | {it.text} | {examples} | {it.usual or format_answer(interpret_answers({}), key) + ' *'} |"
+        )
     for key, it in questions.QUESTIONS.items():
-        lines += ["", f"## {key}", "", "```text", *menu_lines(it.menu), "```"] * bool(it.menu)
+        lines += ["", f"## {key}", "", "```text", *format_menu(it.menu), "```"] * bool(it.menu)
     return "\n".join(["# Answers for holdfast init", "", FRESH, "", _wrapped(intro), "", *lines, ""])
 
 
@@ -177,9 +179,12 @@ def plan_page(answers: Path) -> str:
     given, prices = read_answers(answers.read_text(), answers.name), read_prices()
     design = make_design(spec_of(propose(given, prices, answers.stem)[1]))
     moves = {
-        it.name: move_of(it.name, (), given if given.app_count == 1 else None) for it in design.spec.of_kind("app")
+        it.name: estimate_move(it.name, (), given if given.app_count == 1 else None)
+        for it in design.spec.of_kind("app")
     }
-    text = description(Subject(design, weaknesses(design.spec), assess(given, prices, design), moves=moves), "DAY")
+    text = render_description(
+        Subject(design, weaknesses(design.spec), assess(given, prices, design), moves=moves), "DAY"
+    )
     # Date, digest and version would make the page stale with every commit.
     return re.sub("(?m)^DAY .*", FRESH, text)
 

@@ -6,7 +6,7 @@ write-ahead log for backups, and writes a dump each hour instead.
 
 from collections.abc import Mapping
 
-from holdfast.components.injections import said
+from holdfast.components.injections import expect_output
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.contract import Component, Drills, Leading
 from holdfast.model.fault import Evidence, Fault, Injection
@@ -92,7 +92,7 @@ def read_role(output: Output) -> Reading:
 
 def faults(_contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return what only this engine can suffer."""
-    smeared = Evidence(("quill", "status"), said("smeared", "its page is smeared"))
+    smeared = Evidence(("quill", "status"), expect_output("smeared", "its page is smeared"))
     return (
         Fault(
             "quill-smear",

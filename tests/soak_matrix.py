@@ -12,11 +12,11 @@ from pathlib import Path
 from ruamel.yaml import YAML
 
 from holdfast.design.planning.first_file import spec_of
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.soak.cluster_file import without_added_hosts
-from holdfast.soak.features import Features, Pair, features_of, pairs_of
-from holdfast.soak.plan import Kind, obstacle
-from holdfast.soak.record import PAGE, RECORD, Record, SoakRun, read_record
+from holdfast.soak.features import Features, Pair, feature_pairs, features_of
+from holdfast.soak.plan import Kind, unsupported_reason
+from holdfast.soak.record import MATRIX_PAGE, RECORD_FILE, Record, SoakRun, read_record
 from house import ROOT
 from lab.soak_files import FILES, IMPOSSIBLE
 
@@ -82,10 +82,10 @@ def as_toml(run: SoakRun) -> str:
 
 def record_run(file: Path, output: str, commit: str) -> None:
     """Add a run to the record and the page. Both are written in place: new files would belong to root."""
-    assert RECORD.is_relative_to(ROOT), f"{RECORD} belongs to another Holdfast than these tests"
-    with RECORD.open("a") as record:
+    assert RECORD_FILE.is_relative_to(ROOT), f"{RECORD_FILE} belongs to another Holdfast than these tests"
+    with RECORD_FILE.open("a") as record:
         record.write(as_toml(reported_run(file, output, commit)))
-    (ROOT / PAGE).write_text(page(read_record()))
+    (ROOT / MATRIX_PAGE).write_text(page(read_record()))
 
 
 def names(features: Features) -> tuple[str, ...]:
@@ -94,13 +94,13 @@ def names(features: Features) -> tuple[str, ...]:
 
 def all_features() -> Features:
     """Return those of all files, by factor."""
-    found = grouped(item for each in FILES for item in features_of(each.spec).items())
+    found = group_by_key(item for each in FILES for item in features_of(each.spec).items())
     return {factor: sorted(set(chain.from_iterable(each))) for factor, each in found.items()}
 
 
 def possible_steps() -> set[Pair]:
     """Return the steps that can follow each other on one of the files."""
-    kinds = [[kind for kind in Kind if not obstacle(kind, spec)] for spec in (each.spec for each in FILES)]
+    kinds = [[kind for kind in Kind if not unsupported_reason(kind, spec)] for spec in (each.spec for each in FILES)]
     pairs: set[Pair] = {pair for each in kinds for pair in product(each, each)}
     return pairs - {(each, each) for each in (Kind.ADD_HOST, Kind.REMOVE_HOST)}
 
@@ -111,7 +111,7 @@ def page(record: Record) -> str:
     together = {pair: number for number, own in passed for pair in product(own, own)}
     in_a_row = {pair: number for number, run in runs for pair in pairwise(run.steps)}
     return TEMPLATE.format(
-        features=matrix(names(features), pairs_of(features) - IMPOSSIBLE.keys(), together),
+        features=matrix(names(features), feature_pairs(features) - IMPOSSIBLE.keys(), together),
         impossible="\n".join(f"- {one} with {other}: {why}." for (one, other), why in IMPOSSIBLE.items()),
         steps=matrix(list(Kind), possible_steps(), in_a_row),
         runs=table(

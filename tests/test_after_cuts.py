@@ -14,11 +14,11 @@ import pytest
 import sqlkit
 from holdfast.components.galera import recovery
 from holdfast.components.galera.build import SST_PROGRAMS
-from holdfast.components.galera.names import beside, replaced
+from holdfast.components.galera.names import import_database_name, replaced_database_name
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import binlog_files, partial_restore, run
 from holdfast.components.galera.service import restored_copy as galera_copy
-from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
+from holdfast.components.galera.service.restore import PUT_IN_PLACE_SCRIPT, ROLL_BACK_SCRIPT
 from holdfast.components.patcher.service import state
 from holdfast.components.postgres.service import restored_copy, start, wal
 from holdfast.host import files
@@ -58,7 +58,7 @@ def test_only_data_of_an_unfinished_transfer_are_removed(
 ) -> None:
     lay(tmp_path, *before)
     # Meanwhile the data count as unfinished.
-    run.make_whole(tmp_path, ("sh", "-c", 'cd "$0" && test -d .sst && touch installed', str(tmp_path)))
+    run.initialize_if_incomplete(tmp_path, ("sh", "-c", 'cd "$0" && test -d .sst && touch installed', str(tmp_path)))
     assert names_in(tmp_path) == after
 
 
@@ -78,7 +78,7 @@ def test_a_replication_that_is_not_ours_stays(tmp_path: Path) -> None:
 
 def test_restored_data_are_not_taken_for_an_unfinished_transfer(tmp_path: Path) -> None:
     lay(tmp_path, "half", ".sst/other-half", ".copies/restored/new")
-    for script, left in ((PUT_IN_PLACE, {"new"}), (TAKE_BACK, {"half", ".sst"})):
+    for script, left in ((PUT_IN_PLACE_SCRIPT, {"new"}), (ROLL_BACK_SCRIPT, {"half", ".sst"})):
         subprocess.run(["sh", "-c", script.replace("sync -f", ":")], cwd=tmp_path / ".copies", check=True)
         assert names_in(tmp_path) - {".copies"} == left
 
@@ -116,10 +116,10 @@ def test_a_replica_whose_rewind_was_cut_off_is_copied_anew(tmp_path: Path) -> No
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
     assert binlog_files.is_loss("DROP TABLE precious in shop")
     assert not binlog_files.is_loss(f"DROP TABLE shop.{binlog_files.LOADING}")
-    assert not binlog_files.is_loss(f"DROP TABLE shop.{partial_restore.HALF}")
+    assert not binlog_files.is_loss(f"DROP TABLE shop.{partial_restore.INCOMPLETE_MARKER}")
     assert not binlog_files.is_loss("")
-    assert not binlog_files.is_loss(f"DROP DATABASE {replaced('shop')}")
-    assert not binlog_files.is_loss(f"DROP TABLE orders in {beside('shop')}")
+    assert not binlog_files.is_loss(f"DROP DATABASE {replaced_database_name('shop')}")
+    assert not binlog_files.is_loss(f"DROP TABLE orders in {import_database_name('shop')}")
 
 
 def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -127,17 +127,17 @@ def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: 
     seen = []
 
     def attempt(*, fails: bool) -> None:
-        with state.unflushed("installing") as cut:
-            seen.append((cut, bool(state.load(dict[str, str], "installing"))))
+        with state.flush_afterwards("installing") as cut:
+            seen.append((cut, bool(state.load_state(dict[str, str], "installing"))))
             if fails:
                 raise Failed
 
     for record in ({}, {"boot": "an earlier one"}):
-        state.save("installing", record)
+        state.save_state("installing", record)
         with pytest.raises(Failed):
             attempt(fails=True)
         attempt(fails=False)
-        assert not state.load(dict[str, str], "installing")
+        assert not state.load_state(dict[str, str], "installing")
     assert seen == [(False, True), (False, True), (True, True), (True, True)]
 
 
@@ -156,7 +156,7 @@ def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: s
         a: read_member(Output(7, "") if handed_over is None else Output(0, json.dumps(writer))),
         b: read_member(Output(0, json.dumps({"phase": recovery.HELD, "why": "", "restore": note}))),
     }
-    assert [each.host for each in recovery._hold(contexts[0], contexts[1], note).pending(readings)] == late
+    assert [each.host for each in recovery._hold_task(contexts[0], contexts[1], note).pending(readings)] == late
 
 
 @pytest.mark.parametrize(
@@ -176,5 +176,5 @@ def test_half_rewound_data_do_not_start(tmp_path: Path, there: tuple[str, ...], 
 def test_half_an_installation_is_made_anew(tmp_path: Path, version: str, more: tuple[str, ...], anew: bool) -> None:
     lay(tmp_path, "ibdata1", "mysql/user.frm", *more)
     (tmp_path / "mariadb_upgrade_info").write_text(version)
-    run.make_whole(tmp_path, ("touch", str(tmp_path / "installed")))
+    run.initialize_if_incomplete(tmp_path, ("touch", str(tmp_path / "installed")))
     assert (names_in(tmp_path) == {"installed"}) == anew

@@ -17,7 +17,7 @@ from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
 from holdfast.model.parts import File, readable
 from holdfast.model.probes import Output, Reading, State, reading_of
-from holdfast.model.programs import _as_data, with_imports
+from holdfast.model.programs import _serialize_probe, with_imports
 from holdfast.model.warnings import Code
 from test_contract import SAMPLES, home, probes
 from test_contract import probe_of as probe_of_sample
@@ -82,7 +82,7 @@ def test_a_server_understands_an_answer_as_the_operator_does(component: str, sam
     probe = probes(component)[probe_of_sample(sample)]
     member = Member(component, "a")
     travelled = probe_of(
-        json.loads(json.dumps(_as_data(Neighbour(member, True, (probe,), (), (), (), None, None), probe)))
+        json.loads(json.dumps(_serialize_probe(Neighbour(member, True, (probe,), (), (), (), None, None), probe)))
     )
     data = json.loads(sample.read_text())
     data.pop("expect")

@@ -204,9 +204,9 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> It
         }
         for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
             monkeypatch.setattr(module, name, tmp_path / name)
-        monkeypatch.setattr(restoring, "SILENT_TIMEOUT_S", 0)
+        monkeypatch.setattr(restoring, "UNREACHABLE_TIMEOUT_S", 0)
         monkeypatch.setattr(restoring, "start_upkeep", lambda: None)
-        repository.restic(restic_settings.settings().places[0], "init")
+        repository.restic(restic_settings.read_settings().places[0], "init")
         yield text
 
 
@@ -267,16 +267,16 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
     uploads, invoices = tmp_path / "uploads", tmp_path / "invoices"
     write(uploads, picture="old")
     write(invoices, first="1", second="2")
-    assert back_up("app", restic_settings.settings().places, wait=repository.SHORT_LOCK_WAIT) == {}
+    assert back_up("app", restic_settings.read_settings().places, wait=repository.SHORT_LOCK_WAIT) == {}
     write(uploads, picture="of the other hosts")
     write(invoices)
     silent.set()
     with pytest.raises(Failed, match="nobody knows whether app has files"):
         restoring.first("app")
-    assert not progress.is_known("app")
+    assert not progress.has_complete_files("app")
     silent.clear()
     # As after a restore that was cut off.
-    progress.mark("app", str(invoices))
+    progress.set_restore_status("app", str(invoices))
     write(invoices, first="")
     assert is_due(tmp_path)
     restoring.first("app")

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from holdfast.components.announcer.service import announce, providers
-from holdfast.components.announcer.service.settings import Settings
+from holdfast.components.announcer.service.settings import AnnouncerSettings
 from holdfast.host.errors import Failed
 
 VIP, TOKEN, OWN, OTHER = "203.0.113.7", "a-token-of-the-provider", 42, 43
@@ -68,11 +68,13 @@ def cloud(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cloud]:
 
 
 @pytest.fixture
-def hetzner(cloud: Cloud, tmp_path: Path) -> Settings:
+def hetzner(cloud: Cloud, tmp_path: Path) -> AnnouncerSettings:
     (tmp_path / "key").write_text(f"{TOKEN}\n")
     cloud.answers = {LIST: [floating(OTHER)], ASSIGN: [action("running")], "/v1/actions/9": [action("success")]}
     key, alone, endpoint = str(tmp_path / "key"), str(tmp_path / "alone"), providers.METADATA
-    return Settings(str(tmp_path), key, "", "", "", alone, "a", [VIP], "hetzner", endpoint, 0, "", "", "", "", [])
+    return AnnouncerSettings(
+        str(tmp_path), key, "", "", "", alone, "a", [VIP], "hetzner", endpoint, 0, "", "", "", "", []
+    )
 
 
 def floating(server: int | None, address: str = VIP, next_page: int | None = None) -> object:
@@ -88,33 +90,33 @@ def action(status: str) -> object:
     return {"action": {"id": 9, "status": status, "error": {"message": "Action failed"}}}
 
 
-def test_hetzner_moves_the_address_once_and_is_waited_for(cloud: Cloud, hetzner: Settings) -> None:
+def test_hetzner_moves_the_address_once_and_is_waited_for(cloud: Cloud, hetzner: AnnouncerSettings) -> None:
     cloud.answers[LIST] = [floating(OWN, "203.0.113.8", next_page=2)]
     cloud.answers[LIST.replace("page=1", "page=2")] = [floating(None), floating(OWN)]
     cloud.answers["/v1/actions/9"] = [action("running"), action("running"), action("success"), 500]
-    assert announce.attempt(hetzner)
+    assert announce.try_announce(hetzner)
     assert cloud.answers["/v1/actions/9"] == [500]
-    assert announce.attempt(hetzner)
+    assert announce.try_announce(hetzner)
     assert cloud.orders == [{"server": OWN}]
 
 
 def test_a_new_holder_takes_back_what_the_former_one_had_on_its_way(
-    cloud: Cloud, hetzner: Settings, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, hetzner: AnnouncerSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(announce, "holds", lambda _: True)
+    monkeypatch.setattr(announce, "holds_address", lambda _: True)
     monkeypatch.setattr(announce, "SETTLE_S", 0.0)
     cloud.answers[LIST] = [floating(OWN), floating(OWN), floating(OTHER)]
-    assert announce.attempt(replace(hetzner, holder=hetzner.key, takes_s=5))
+    assert announce.try_announce(replace(hetzner, holder=hetzner.key, takes_s=5))
     assert cloud.orders == [{"server": OWN}]
 
 
-def test_digitalocean_moves_what_is_elsewhere_or_on_its_way(cloud: Cloud, hetzner: Settings) -> None:
+def test_digitalocean_moves_what_is_elsewhere_or_on_its_way(cloud: Cloud, hetzner: AnnouncerSettings) -> None:
     cloud.answers = {
         RESERVED: [reserved(None), reserved(OWN), reserved(OWN, locked=True), reserved(OTHER)],
         f"{RESERVED}/actions": [action("in-progress"), 422, action("in-progress")],
         f"{RESERVED}/actions/9": [action("in-progress"), action("completed"), action("errored")],
     }
-    done = [announce.attempt(replace(hetzner, provider="digitalocean")) for _ in range(4)]
+    done = [announce.try_announce(replace(hetzner, provider="digitalocean")) for _ in range(4)]
     assert done == [True, True, False, False]
     assert cloud.orders == [{"type": "assign", "droplet_id": OWN}] * 3
 
@@ -130,40 +132,40 @@ def test_digitalocean_moves_what_is_elsewhere_or_on_its_way(cloud: Cloud, hetzne
     ],
 )
 def test_a_failure_is_reported_when_it_lasts(
-    cloud: Cloud, hetzner: Settings, monkeypatch: pytest.MonkeyPatch, path: str, answer: object, said: str
+    cloud: Cloud, hetzner: AnnouncerSettings, monkeypatch: pytest.MonkeyPatch, path: str, answer: object, said: str
 ) -> None:
     monkeypatch.setattr(announce, "LONGEST_PAUSE_S", 0.0)
     report = Path(hetzner.state, "announce")
-    cloud.answers[path][:0] = [answer] * announce.REPORTED_FROM
-    for _ in range(announce.REPORTED_FROM):
+    cloud.answers[path][:0] = [answer] * announce.REPORT_AFTER_FAILURES
+    for _ in range(announce.REPORT_AFTER_FAILURES):
         assert not (report.exists() and report.read_text())
-        assert not announce.attempt(hetzner)
+        assert not announce.try_announce(hetzner)
     assert said in report.read_text()
-    assert announce.attempt(hetzner)
+    assert announce.try_announce(hetzner)
     assert not report.read_text()
 
 
-def test_a_host_that_is_alone_does_not_fight_for_the_address(cloud: Cloud, hetzner: Settings) -> None:
+def test_a_host_that_is_alone_does_not_fight_for_the_address(cloud: Cloud, hetzner: AnnouncerSettings) -> None:
     Path(hetzner.alone).write_text("1\n")
-    assert announce.attempt(hetzner)
-    assert not announce.attempt(hetzner)
+    assert announce.try_announce(hetzner)
+    assert not announce.try_announce(hetzner)
     assert len(cloud.orders) == 1
-    os.utime(Path(hetzner.state, "done"), (0, time.time() - announce.LEFT_S))
-    assert announce.attempt(hetzner)
+    os.utime(Path(hetzner.state, "done"), (0, time.time() - announce.RECLAIM_DELAY_S))
+    assert announce.try_announce(hetzner)
     Path(hetzner.alone).write_text("0\n")
-    assert announce.attempt(hetzner)
+    assert announce.try_announce(hetzner)
     assert len(cloud.orders) == 3
 
 
-def test_an_address_that_was_not_won_by_election_is_not_claimed(hetzner: Settings, tmp_path: Path) -> None:
+def test_an_address_that_was_not_won_by_election_is_not_claimed(hetzner: AnnouncerSettings, tmp_path: Path) -> None:
     settings = replace(hetzner, holder=str(tmp_path / "holder"), addresses=["127.0.0.1"])
-    assert announce.claim(settings) is None
+    assert announce.current_claim(settings) is None
     (tmp_path / "holder").write_text("0\n")
-    assert announce.claim(settings) is None
+    assert announce.current_claim(settings) is None
 
 
 def test_a_dry_run_moves_nothing_and_keeps_the_token_to_itself(
-    cloud: Cloud, hetzner: Settings, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, hetzner: AnnouncerSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(announce, "POLL_S", 0.1)
     cloud.answers[LIST].insert(0, 503)
@@ -175,12 +177,12 @@ def test_a_dry_run_moves_nothing_and_keeps_the_token_to_itself(
     assert announce.dry_run(hetzner) == "the key file must hold the API token, and nothing else"
 
 
-def test_pauses_keep_within_the_limits(cloud: Cloud, hetzner: Settings) -> None:
+def test_pauses_keep_within_the_limits(cloud: Cloud, hetzner: AnnouncerSettings) -> None:
     hook = replace(hetzner, provider="")
-    attempts_s = accumulate(announce.pause_s(hook, failures, Failed()) for failures in range(1, 2000))
+    attempts_s = accumulate(announce.backoff_s(hook, failures, Failed()) for failures in range(1, 2000))
     assert sum(at_s < 3600 for at_s in attempts_s) < 50
-    assert announce.pause_s(hetzner, 1, Failed()) == 0
+    assert announce.backoff_s(hetzner, 1, Failed()) == 0
     cloud.answers[LIST] = [429]
-    with pytest.raises(providers.Refused) as refused:
-        announce.lead(hetzner, "", is_news=True, may_move=True)
-    assert announce.pause_s(hetzner, 1, refused.value) == 45
+    with pytest.raises(providers.ApiError) as refused:
+        announce.bring_address_here(hetzner, "", is_news=True, may_move=True)
+    assert announce.backoff_s(hetzner, 1, refused.value) == 45

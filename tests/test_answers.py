@@ -8,12 +8,19 @@ from pathlib import Path
 import pytest
 
 from holdfast.design.errors import SpecError
-from holdfast.design.planning.choices import picks
+from holdfast.design.planning.choices import parse_picks
 from holdfast.design.planning.prices import PRICES, read_prices
 from holdfast.design.planning.questions import QUESTIONS
-from holdfast.design.planning.reading import answers_text, checked, in_words, load_answers, read_answers, understood
-from holdfast.design.planning.units import plain
-from holdfast.model.fields import WordError
+from holdfast.design.planning.reading import (
+    format_answer,
+    format_answers_file,
+    interpret_answers,
+    load_answers,
+    read_answers,
+    validate_answer,
+)
+from holdfast.design.planning.units import normalize_answer
+from holdfast.model.fields import FieldError
 
 UNDERSTOOD = {
     **{
@@ -199,7 +206,7 @@ ASKED_BACK = {
 @pytest.mark.parametrize(("text", "meaning"), UNDERSTOOD.items())
 def test_an_answer_is_understood(text: str, meaning: str) -> None:
     answers = read_answers(text, "a.yaml")
-    assert [in_words(answers, key) for key in answers.given] == [meaning]
+    assert [format_answer(answers, key) for key in answers.given] == [meaning]
 
 
 @pytest.mark.parametrize(("text", "words"), ASKED_BACK.items(), ids=lambda each: ascii(each[:30]))
@@ -228,23 +235,23 @@ def test_every_number_and_name_that_a_menu_shows_picks_its_choice(key: str) -> N
     menu = QUESTIONS[key].menu
     for at, (choice, description) in enumerate(menu.items(), start=1):
         for name in filter(None, (str(at), str(choice), *description.partition(": ")[2].split(", "))):
-            assert [(each.choice, each.rest) for each in picks(plain(name), menu)] == [(choice, "")]
+            assert [(each.choice, each.rest) for each in parse_picks(normalize_answer(name), menu)] == [(choice, "")]
 
 
 @pytest.mark.parametrize("databases", ["", "postgres", "mysql, postgres", "postgres, mysql"])
 def test_each_application_gets_its_own_database(databases: str) -> None:
-    answers = understood({"software": "wordpress, node", "database": databases})
+    answers = interpret_answers({"software": "wordpress, node", "database": databases})
     assert str(answers) == "WordPress with MySQL, Node with PostgreSQL"
 
 
 @pytest.mark.parametrize("given", [{}, {"name": 'shop: "Müller" #1', "budget": "1.500", "data": "~ 3 GB"}])
 def test_kept_answers_mean_the_same(given: dict[str, str]) -> None:
-    assert read_answers(answers_text(understood(given)), "a.yaml") == understood(given)
+    assert read_answers(format_answers_file(interpret_answers(given)), "a.yaml") == interpret_answers(given)
 
 
 def test_what_is_assumed_can_be_given_as_an_answer() -> None:
-    usual = understood({})
-    again = understood({key: checked(key, in_words(usual, key)) for key in QUESTIONS})
+    usual = interpret_answers({})
+    again = interpret_answers({key: validate_answer(key, format_answer(usual, key)) for key in QUESTIONS})
     assert replace(again, given=usual.given) == usual
 
 
@@ -255,9 +262,9 @@ def test_no_mix_of_words_ends_in_a_traceback() -> None:
     for _ in range(200):
         text = dice.choice(("", " ")).join(dice.choices(words, k=dice.randint(1, 3)))
         for key in QUESTIONS:
-            with suppress(WordError):
-                answers = understood({key: checked(key, text)})
-                assert read_answers(answers_text(answers), "a.yaml") == answers
+            with suppress(FieldError):
+                answers = interpret_answers({key: validate_answer(key, text)})
+                assert read_answers(format_answers_file(answers), "a.yaml") == answers
 
 
 @pytest.mark.parametrize(
@@ -283,26 +290,34 @@ def test_a_price_table_of_version_0_2_gets_the_usual_prices_for_what_it_lacks() 
 
 
 def test_a_queue_or_a_cache_counts_wherever_it_is_named() -> None:
-    answers = understood({"software": "Rails with Sidekiq", "database": "Postgres and Redis"})
-    assert (in_words(answers, "extras"), answers.unused) == ("mail, queue, cache", ())
+    answers = interpret_answers({"software": "Rails with Sidekiq", "database": "Postgres and Redis"})
+    assert (format_answer(answers, "extras"), answers.unused) == ("mail, queue, cache", ())
 
 
 @pytest.mark.parametrize("traffic", ["80 req/s at peak", "20 requests a second peak", "peak 80 req/s"])
 def test_traffic_at_the_peak_gets_no_assumed_peak_on_top(traffic: str) -> None:
     given = {"traffic": traffic}
-    assert (understood(given).peak, understood(given).unused) == (1, ())
-    assert [understood(given | each).peak for each in ({"peak": "2x"}, {"traffic": "80 req/s off peak"})] == [2, 3]
+    assert (interpret_answers(given).peak, interpret_answers(given).unused) == (1, ())
+    assert [interpret_answers(given | each).peak for each in ({"peak": "2x"}, {"traffic": "80 req/s off peak"})] == [
+        2,
+        3,
+    ]
 
 
 def test_a_database_goes_to_the_application_that_it_names() -> None:
-    answers = understood({"software": "Nextcloud, Drupal", "database": "MySQL for Drupal, Postgres for Nextcloud"})
+    answers = interpret_answers(
+        {"software": "Nextcloud, Drupal", "database": "MySQL for Drupal, Postgres for Nextcloud"}
+    )
     assert str(answers) == "Nextcloud with PostgreSQL, Drupal with MySQL"
 
 
 def test_no_room_is_planned_for_staging_that_cannot_work() -> None:
-    answers = understood({"extras": "staging, mail", "second_place": "standby"})
-    assert (in_words(answers, "extras"), answers.unused[0][0]) == ("mail", "extras")
+    answers = interpret_answers({"extras": "staging, mail", "second_place": "standby"})
+    assert (format_answer(answers, "extras"), answers.unused[0][0]) == ("mail", "extras")
 
 
 def test_growth_may_be_called_more() -> None:
-    assert in_words(understood({"uploads_growth": "80 GB more each year"}), "uploads_growth") == "80 GB a year"
+    assert (
+        format_answer(interpret_answers({"uploads_growth": "80 GB more each year"}), "uploads_growth")
+        == "80 GB a year"
+    )

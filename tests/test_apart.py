@@ -61,7 +61,12 @@ def test_who_comes_later_changes_nothing_of_what_others_have() -> None:
     alone = design(re.sub("  app: .*\n", "", TEXT))
     made = design(TEXT + "  blog: {kind: app, domains: [blog.example.org], source: blog, command: python3 -m blog}\n")
     assert variables(alone, "news")["CACHE_URL"] == variables(made, "news")["CACHE_URL"]
-    assert texts(alone, "cache.news") == texts(made, "cache.news")
+    # Only the shares of the host's memory differ, and their file restarts nothing.
+    changed = set(made.parts[Member("cache.news", "a")]) - set(alone.parts[Member("cache.news", "a")])
+    assert [(part.path, part.unit) for part in changed if isinstance(part, File)] == [
+        ("/etc/holdfast/cache-cache.news.json", "")
+    ]
+    assert len(changed) == 1
 
 
 def test_a_queue_has_a_cache_beside_that_of_pages() -> None:

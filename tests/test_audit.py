@@ -10,15 +10,24 @@ import pytest
 
 from holdfast.audit import access, packages, ports
 from holdfast.audit.facts import Facts, read_facts
-from holdfast.audit.lists import EXPLOITED, TRACKER_FILE, Lists
-from holdfast.audit.result import SERVERS, Audit, AuditFinding, Check, Severity, Unknown, compared, ranked
+from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE, VulnerabilityLists
+from holdfast.audit.result import (
+    SERVERS,
+    Audit,
+    AuditFinding,
+    Check,
+    Severity,
+    Unknown,
+    compare_with_previous,
+    rank_findings,
+)
 from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabilities
-from holdfast.audit.versions import order_of
+from holdfast.audit.versions import version_sort_key
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.design.parse import parse
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
-from holdfast.views.description.page import page
+from holdfast.views.description.page import render_description_html
 from house import ROOT
 from test_views import shown
 
@@ -65,7 +74,9 @@ def packed(text: str) -> bytes:
     return zlib.compress(text.encode())
 
 
-LISTS = Lists(read_vulnerabilities(packed(TRACKER)), frozenset(), {TRACKER_FILE: NOW, EXPLOITED: NOW})
+LISTS = VulnerabilityLists(
+    read_vulnerabilities(packed(TRACKER)), frozenset(), {TRACKER_FILE: NOW, EXPLOITED_FILE: NOW}
+)
 
 
 @pytest.fixture(scope="module")
@@ -93,9 +104,9 @@ def facts(**changes: Any) -> Facts:
     ],
 )
 def test_versions_have_debians_order(lower: str, higher: str) -> None:
-    assert order_of(lower) < order_of(higher)
-    assert order_of("1.0") == order_of("1.0-0") == order_of("1.00")
-    assert order_of("1.0-0~rc1") < order_of("1.0-0")
+    assert version_sort_key(lower) < version_sort_key(higher)
+    assert version_sort_key("1.0") == version_sort_key("1.0-0") == version_sort_key("1.00")
+    assert version_sort_key("1.0-0~rc1") < version_sort_key("1.0-0")
 
 
 def test_a_vulnerability_is_there_until_a_version_of_its_own_release_mends_it() -> None:
@@ -114,13 +125,13 @@ def test_what_is_no_list_of_vulnerabilities_is_refused(data: bytes) -> None:
 
 
 def test_an_old_package_is_found_by_its_vulnerabilities() -> None:
-    found = list(packages.judge("a", facts(), LISTS))
+    found = list(packages.judge_packages("a", facts(), LISTS))
     assert [(each.subject, each.severity) for each in found] == [("openssl", Severity.HIGH)]
     assert "CVE-2026-1, CVE-2026-2" in found[0].evidence
     used = replace(
         LISTS, exploited=read_exploited(json.dumps({"vulnerabilities": [{"cveID": "CVE-2026-3"}]}).encode())
     )
-    found = list(packages.judge("a", facts(), used))
+    found = list(packages.judge_packages("a", facts(), used))
     assert {each.subject: each.severity for each in found}["hello"] is Severity.CRITICAL
 
 
@@ -129,7 +140,7 @@ def test_an_old_package_is_found_by_its_update() -> None:
         "Inst libssl3t64 [3.5.4-1~deb13u1] (3.5.4-1~deb13u2 Debian-Security:13/stable-security [amd64])",
         "Inst hello [2.10-5+b1] (2.10-6 Debian:13.8/stable [amd64]) []",
     )
-    found = list(packages.judge("a", facts(updates=lines, debians=["other"]), Lists()))
+    found = list(packages.judge_packages("a", facts(updates=lines, debians=["other"]), VulnerabilityLists()))
     assert [(each.subject, each.severity) for each in found] == [
         ("libssl3t64", Severity.MEDIUM),
         ("other updates", Severity.LOW),
@@ -137,13 +148,13 @@ def test_an_old_package_is_found_by_its_update() -> None:
 
 
 def test_a_package_from_elsewhere_is_found() -> None:
-    found = list(packages.judge("a", facts(debians=["libssl3t64"]), Lists()))
-    assert [(each.check, each.subject) for each in found] == [(packages.ELSEWHERE, "hello")]
+    found = list(packages.judge_packages("a", facts(debians=["libssl3t64"]), VulnerabilityLists()))
+    assert [(each.check, each.subject) for each in found] == [(packages.THIRD_PARTY, "hello")]
 
 
 def test_what_was_not_fetched_is_unknown_since_its_day() -> None:
     old = replace(LISTS, of={TRACKER_FILE: NOW - timedelta(days=9)}, why={TRACKER_FILE: "no way"})
-    said = packages.checks({"a": facts(lists_s=0.0, debians=[])}, old, NOW)
+    said = packages.summarize_checks({"a": facts(lists_s=0.0, debians=[])}, old, NOW)
     unknown = [each.why for each in said if isinstance(each, Unknown)]
     assert unknown[0] == "the list of vulnerabilities: unknown since 2026-12-15 (no way)"
     assert unknown[1] == "the list of exploited ones: unknown"
@@ -160,10 +171,10 @@ def test_the_design_knows_its_secret_files(design: Design) -> None:
     path, part = next(iter(wanted.items()))
     for mode, opened, severity in ((0o644, True, Severity.HIGH), (part.mode | 0o020, False, Severity.MEDIUM)):
         answer = facts(secrets={path: {"owner": part.owner, "mode": mode, "open": opened}}, open_keys=["/etc/x.key"])
-        found = {each.subject: each.severity for each in access.judge("a", answer, wanted)}
+        found = {each.subject: each.severity for each in access.judge_access("a", answer, wanted)}
         assert found == {path: severity, "/etc/x.key": Severity.HIGH}
     as_made = facts(secrets={path: {"owner": part.owner, "mode": part.mode, "open": False}})
-    assert list(access.judge("a", as_made, wanted)) == []
+    assert list(access.judge_access("a", as_made, wanted)) == []
 
 
 def test_weak_ways_to_log_in_are_found() -> None:
@@ -173,25 +184,29 @@ def test_weak_ways_to_log_in_are_found() -> None:
         {"user": "guest", "uid": 1000, "password": True, "no_password": True, "keys": [weak]},
     ]
     answer = facts(accounts=accounts, ssh={"passwordauthentication": "yes"})
-    found = [each.subject for each in access.judge("a", answer, {})]
+    found = [each.subject for each in access.judge_access("a", answer, {})]
     assert found == ["toor", "password of guest", "SHA256:weak", "passwords"]
-    logins = access.logins({"a": facts(), "b": facts()})
+    logins = access.list_logins({"a": facts(), "b": facts()})
     assert [(each.user, each.hosts) for each in logins] == [("root", ("a", "b"))]
 
 
-def tried(design: Design, more: dict[str, set[tuple[str, int]]]) -> ports.Tried:
+def tried(design: Design, more: dict[str, set[tuple[str, int]]]) -> ports.PortScan:
     """All ports of the design are open, and more from some places."""
     sources = ("", "a", "b", "c")
-    return ports.Tried({}, {each: ports.expected(design, each) | more.get(each, set()) for each in sources})
+    return ports.PortScan(
+        {}, {each: ports.expected_targets(design, each) | more.get(each, set()) for each in sources}
+    )
 
 
 def test_a_port_without_a_need_is_found_from_everywhere(design: Design) -> None:
     heard = {host: facts().listening for host in "abc"}
-    assert ports.judge(design, heard, tried(design, {})) == ()
+    assert ports.judge_ports(design, heard, tried(design, {})) == ()
     a, b = design.spec.host("a").address, design.spec.host("b").address
     heard["c"] = facts(listening=[{"protocol": "tcp", "port": 9999, "program": "nc"}]).listening
     vip = str(design.spec.entry.vip)
-    found = ports.judge(design, heard, tried(design, {"": {(a, 8888), (vip, 8888)}, "c": {(b, 7777), (a, 8888)}}))
+    found = ports.judge_ports(
+        design, heard, tried(design, {"": {(a, 8888), (vip, 8888)}, "c": {(b, 7777), (a, 8888)}})
+    )
     assert {(*each.hosts, each.subject): each.severity for each in found} == {
         ("a", "8888/tcp"): Severity.HIGH,
         ("b", "7777/tcp"): Severity.MEDIUM,
@@ -206,8 +221,8 @@ def test_a_port_for_load_balancers_must_take_nobody_else() -> None:
     design = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
 
     def found(source: str, here: str = "192.0.2.1") -> list[Severity]:
-        taken = ports.Tried({}, {source: frozenset({("10.5.0.1", 7443)})}, frozenset({here}))
-        return [each.severity for each in ports.judge(design, {}, taken)]
+        taken = ports.PortScan({}, {source: frozenset({("10.5.0.1", 7443)})}, frozenset({here}))
+        return [each.severity for each in ports.judge_ports(design, {}, taken)]
 
     assert (found(""), found("b")) == ([Severity.HIGH], [Severity.MEDIUM])
     assert found("c") == found("", here="10.5.0.9") == []
@@ -215,7 +230,7 @@ def test_a_port_for_load_balancers_must_take_nobody_else() -> None:
 
 def test_the_floating_address_shows_only_what_is_for_everybody(design: Design) -> None:
     vip = design.spec.entry.vip
-    assert {port for address, port in ports.expected(design, "a") if address == vip} == {22, 80, 443}
+    assert {port for address, port in ports.expected_targets(design, "a") if address == vip} == {22, 80, 443}
 
 
 def test_ports_that_take_anybody_for_a_member_are_spared(design: Design) -> None:
@@ -223,7 +238,7 @@ def test_ports_that_take_anybody_for_a_member_are_spared(design: Design) -> None
     address = design.spec.host(flow.target).address
     for transient in (False, True):
         flows = tuple(replace(each, transient=transient) if each == flow else each for each in design.flows)
-        targets = ports.attempts(replace(design, flows=flows), {"a": {22}, "b": set(), "c": set()})
+        targets = ports.scan_targets(replace(design, flows=flows), {"a": {22}, "b": set(), "c": set()})
         assert all(((address, flow.port) in targets[each]) is not transient for each in ("", flow.source))
 
 
@@ -231,28 +246,28 @@ FINDING = AuditFinding("x", "one", Severity.HIGH, "what", "evidence", "remedy", 
 
 
 def an_audit(*findings: AuditFinding, **more: Any) -> Audit:
-    made = Audit("shop", "1.0", "d" * 64, NOW.isoformat(), (Check("x", "all"),), ranked(findings), (), ())
+    made = Audit("shop", "1.0", "d" * 64, NOW.isoformat(), (Check("x", "all"),), rank_findings(findings), (), ())
     return replace(made, **more)
 
 
 def test_the_same_finding_on_several_hosts_is_told_once() -> None:
     low = replace(FINDING, severity=Severity.LOW)
-    assert ranked([low, FINDING, replace(FINDING, hosts=("b",))]) == (replace(FINDING, hosts=("a", "b")), low)
+    assert rank_findings([low, FINDING, replace(FINDING, hosts=("b",))]) == (replace(FINDING, hosts=("a", "b")), low)
 
 
 def test_changes_since_the_last_audit_are_told() -> None:
     other = replace(FINDING, subject="two", hosts=("a", "b"))
     former = json.loads(json.dumps(an_audit(FINDING, other).as_json()))
-    now = compared(an_audit(replace(FINDING, hosts=("a", "c"))), former)
+    now = compare_with_previous(an_audit(replace(FINDING, hosts=("a", "c"))), former)
     assert (now.new, now.gone) == ((replace(FINDING, hosts=("c",)),), (other,))
-    silent = compared(an_audit(unknown=(Unknown(SERVERS, "off", ("a",)),)), former)
+    silent = compare_with_previous(an_audit(unknown=(Unknown(SERVERS, "off", ("a",)),)), former)
     assert silent.gone == (replace(other, hosts=("b",)),), "of a server that is silent nobody can say that"
-    assert compared(an_audit(FINDING), {}).former == ""
+    assert compare_with_previous(an_audit(FINDING), {}).former == ""
 
 
 def test_findings_of_an_audit_that_said_holes_are_neither_new_nor_gone() -> None:
     former = an_audit(replace(FINDING, check="known holes")).as_json()
-    now = compared(an_audit(replace(FINDING, check=packages.VULNERABILITIES)), former)
+    now = compare_with_previous(an_audit(replace(FINDING, check=packages.VULNERABILITIES)), former)
     assert (now.new, now.gone) == ((), ())
 
 
@@ -264,7 +279,7 @@ def test_an_answer_that_is_none_is_refused() -> None:
 def test_words_of_a_server_stay_words() -> None:
     evil = "<script>alert(1)</script> | [x](javascript:1) ![i](http://x/) \x1b[31m"
     audit = an_audit(replace(FINDING, what=evil, evidence=evil), unknown=(Unknown("x", evil, ("a",)),))
-    for made in (audit_page(audit), page("x", audit_markdown(audit))):
+    for made in (audit_page(audit), render_description_html("x", audit_markdown(audit))):
         assert "<script" not in made
         assert "<a " not in made
         assert "<img" not in made

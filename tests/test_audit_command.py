@@ -10,7 +10,7 @@ import pytest
 
 from clikit import Desk, a_shop
 from holdfast.audit import ports, tls
-from holdfast.audit.lists import EXPLOITED, TRACKER_FILE
+from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE
 from holdfast.model.errors import Exit
 from holdfast.runner.onhost.connect import OPEN, REFUSED, Target
 from holdfast.wire.base import NotSentError
@@ -31,7 +31,7 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
         raise NotSentError("no route")
 
     monkeypatch.setattr(ports, "tried", only_ssh)
-    monkeypatch.setattr(tls, "handshake_all", lambda *_: ())
+    monkeypatch.setattr(tls, "probe_endpoints", lambda *_: ())
     monkeypatch.setattr("holdfast.wire.http.HttpDoor.ask", no_internet)
     return made
 
@@ -40,7 +40,7 @@ def carried(folder: Path) -> str:
     """A folder with lists of vulnerabilities."""
     folder.mkdir()
     (folder / TRACKER_FILE).write_bytes(packed(TRACKER))
-    (folder / EXPLOITED).write_text('{"vulnerabilities": []}')
+    (folder / EXPLOITED_FILE).write_text('{"vulnerabilities": []}')
     return str(folder)
 
 

@@ -16,7 +16,7 @@ import pytest
 
 from holdfast.audit import ports, tls
 from holdfast.audit.result import Severity, Unknown
-from holdfast.audit.tls import SOON, Endpoint, handshake_all, judge
+from holdfast.audit.tls import EXPIRY_MARGIN, Endpoint, judge_handshakes, probe_endpoints
 from holdfast.runner.onhost import audit
 from holdfast.runner.onhost.connect import OPEN, REFUSED, tried
 
@@ -30,7 +30,9 @@ udp UNCONN 0      0                  *:5353            *:*
 
 
 def test_ports_that_others_reach_are_told_once() -> None:
-    found = [(each["protocol"], each["port"], each["program"]) for each in audit.listening(SOCKETS.splitlines())]
+    found = [
+        (each["protocol"], each["port"], each["program"]) for each in audit.parse_listeners(SOCKETS.splitlines())
+    ]
     assert found == [("tcp", 22, "sshd"), ("udp", 5353, "")]
 
 
@@ -53,7 +55,7 @@ def test_a_private_key_that_everybody_can_read_is_found(tmp_path: Path, monkeypa
     os.mkfifo(tmp_path / "open" / "pipe.key")
     for folder, mode in ((tmp_path, 0o755), (tmp_path / "open", 0o755), (tmp_path / "shut", 0o700)):
         folder.chmod(mode)
-    assert audit.open_keys() == ([str(tmp_path / "open/id_own")], True)
+    assert audit.find_readable_keys() == ([str(tmp_path / "open/id_own")], True)
 
 
 @pytest.mark.parametrize(("kind", "bits"), [("ssh-ed25519", 0), ("ssh-rsa", 1024), ("ecdsa-sha2-nistp256", 0)])
@@ -62,7 +64,7 @@ def test_keys_that_may_log_in_are_known_by_their_fingerprint(kind: str, bits: in
     line = key.export_public_key().decode().strip()
     (tmp_path / "keys").write_text(f'# {line}\n\nfrom="10.0.0.1",command="a b" {line}\nssh-rsa !\n')
     wanted = {"kind": kind, "bits": bits, "fingerprint": key.get_fingerprint(), "comment": "anna at home"}
-    assert audit.authorized(tmp_path / "keys") == [wanted]
+    assert audit.read_authorized_keys(tmp_path / "keys") == [wanted]
 
 
 @contextmanager
@@ -102,20 +104,26 @@ def test_the_edge_is_seen_as_visitors_see_it(old: bool, tmp_path: Path) -> None:
     made = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "60", *named)
     subprocess.run((*made, "-keyout", str(key), "-out", str(certificate)), check=True, capture_output=True)
     with a_server(certificate, key, ssl.TLSVersion.TLSv1 if old else ssl.TLSVersion.TLSv1_2) as port:
-        handshakes = handshake_all([Endpoint("a", "127.0.0.1", port, "localhost")], certificate)
+        handshakes = probe_endpoints([Endpoint("a", "127.0.0.1", port, "localhost")], certificate)
     now = datetime.now(UTC)
-    found = {each.subject.partition(" ")[0]: each.severity for each in judge(handshakes, now)}
+    found = {each.subject.partition(" ")[0]: each.severity for each in judge_handshakes(handshakes, now)}
     assert found == {"chain": Severity.LOW} | ({"versions": Severity.MEDIUM} if old else {})
-    for later, severity in ((timedelta(days=61) - SOON, Severity.MEDIUM), (timedelta(days=61), Severity.HIGH)):
-        assert next(iter(judge(handshakes, now + later))).severity is severity
+    for later, severity in (
+        (timedelta(days=61) - EXPIRY_MARGIN, Severity.MEDIUM),
+        (timedelta(days=61), Severity.HIGH),
+    ):
+        assert next(iter(judge_handshakes(handshakes, now + later))).severity is severity
 
 
 def test_what_could_not_be_tried_is_unknown(tmp_path: Path) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        handshakes = handshake_all(
+        handshakes = probe_endpoints(
             [Endpoint("a", "127.0.0.1", closed.getsockname()[1], "localhost")], tmp_path / "none"
         )
-    said = [*tls.checks(handshakes), *ports.checks(ports.Tried({"": ()}, {}), {"b": "timed out"})]
+    said = [
+        *tls.summarize_checks(handshakes),
+        *ports.summarize_checks(ports.PortScan({"": ()}, {}), {"b": "timed out"}),
+    ]
     unknown = [(each.check, each.hosts) for each in said if isinstance(each, Unknown)]
     assert unknown == [(tls.NAME, ("a",)), (ports.NAME, ("b",))]

@@ -13,8 +13,8 @@ import pytest
 
 from holdfast.components.galera.readings import read_archive
 from holdfast.components.galera.service import archive, archive_progress
-from holdfast.components.galera.service.archive import standing_failures
-from holdfast.components.galera.service.archive_progress import Archived, BackupRun, Progress
+from holdfast.components.galera.service.archive import unresolved_failures
+from holdfast.components.galera.service.archive_progress import BackupRun, Progress, RepositoryState
 from holdfast.components.galera.service.catalog import Entry
 from holdfast.components.galera.service.state import MemberState
 from holdfast.components.pgbackrest.readings import read_backup
@@ -22,7 +22,7 @@ from holdfast.components.pgbackrest.service import backups
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import backups as file_backups
 from holdfast.components.restic.service.progress import Progress as FilesProgress
-from holdfast.components.restic.service.settings import Repository, Settings
+from holdfast.components.restic.service.settings import Repository, ResticSettings
 from holdfast.host import commands, records, restore_tests, restored_copies
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next
@@ -86,7 +86,9 @@ def test_postgres_retries_after_the_pause_and_not_before(monkeypatch: pytest.Mon
 
 @pytest.mark.parametrize(("was_retry", "pause_s"), [(False, 60), (True, 1000)])
 def test_mariadb_retries_after_the_pause_and_not_before(was_retry: bool, pause_s: float) -> None:
-    known = Progress(places={"b": Archived()}, backup=BackupRun(NOON - 100, 100, {"b": "it is full"}, was_retry))
+    known = Progress(
+        places={"b": RepositoryState()}, backup=BackupRun(NOON - 100, 100, {"b": "it is full"}, was_retry)
+    )
     assert [archive.due_repositories(NOON + pause_s + each, "02:30", known) for each in (-1, 1)] == [[], ["b"]]
 
 
@@ -106,29 +108,29 @@ def test_mariadb_backs_off_from_the_second_failure(mariadb: Any, monkeypatch: py
     monkeypatch.setattr(archive, "upload", fail)
     for was_retry in (False, True):
         archive.back_up(mariadb)
-        assert archive_progress.progress().backup.was_retry is was_retry
+        assert archive_progress.read_progress().backup.was_retry is was_retry
 
 
 def test_the_scheduled_backup_of_mariadb_after_a_manual_one_does_nothing(mariadb: Any) -> None:
-    archive_progress.record(places={"b": Archived(), "c": Archived()})
+    archive_progress.update_progress(places={"b": RepositoryState(), "c": RepositoryState()})
     archive.main(mariadb, "run")
-    after = archive_progress.progress()
+    after = archive_progress.read_progress()
     archive.main(mariadb, "due")
-    assert (mariadb.uploads, archive_progress.progress()) == (["b", "c"], after)
+    assert (mariadb.uploads, archive_progress.read_progress()) == (["b", "c"], after)
 
 
 def test_no_backup_is_claimed_when_the_only_one_that_was_due_fails(
     mariadb: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    archive_progress.record(places={"b": Archived(), "c": Archived(backup=time.time())})
+    archive_progress.update_progress(places={"b": RepositoryState(), "c": RepositoryState(backup=time.time())})
     monkeypatch.setattr(archive, "upload", fail)
     assert archive.back_up(mariadb, only_due=True) == {"b": "the disk is full"}
-    assert not archive_progress.progress().newest_backup
+    assert not archive_progress.read_progress().newest_backup
 
 
 def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archive, "read_catalog", lambda _: ((), {"c": "c does not answer"}))
-    archive_progress.record(places={"c": Archived(why="c does not answer", since=NOON)})
+    archive_progress.update_progress(places={"c": RepositoryState(why="c does not answer", since=NOON)})
     known = Progress(places=archive.archive_binlogs(mariadb, "one"))
     found = read_archive(Output(0, records.text({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
     said = "the binlog has not reached the repository on c since 2026-12-18 12:00 UTC: c does not answer"
@@ -237,13 +239,13 @@ def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
 
 
 def test_what_never_happened_is_not_late() -> None:
-    mariadb = read_archive(Output(0, records.text({"now": NOON, "note": Progress(places={"b": Archived()})})))
+    mariadb = read_archive(Output(0, records.text({"now": NOON, "note": Progress(places={"b": RepositoryState()})})))
     files = read_files(Output(0, records.text({"now": NOON, "note": FilesProgress(), "checks": {}})), saves=True)
     assert ([*mariadb.warnings], mariadb.facts, files.state) == ([Code.NO_BACKUP_YET], {}, State.OK)
 
 
 def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
-    known = Progress(NOON - HOUR_S, {"b": Archived(backup=NOON - 2 * DAY_S)})
+    known = Progress(NOON - HOUR_S, {"b": RepositoryState(backup=NOON - 2 * DAY_S)})
     found = read_archive(Output(0, records.text({"now": NOON, "note": known})))
     assert set(found.warnings) == {Code.BACKUP_TIMER_STALLED, Code.BACKUP_OVERDUE}
 
@@ -257,18 +259,20 @@ def test_the_records_of_the_last_version_are_read() -> None:
 
 
 def test_a_gap_in_the_binlog_is_reported() -> None:
-    known = Progress(NOON, {"b": Archived(backup=NOON, gap=True)})
+    known = Progress(NOON, {"b": RepositoryState(backup=NOON, gap=True)})
     found = read_archive(Output(0, records.text({"now": NOON, "note": known})))
     assert "on b has a gap" in found.warnings[Code.ARCHIVING_FAILING]
 
 
 def test_a_failed_backup_stands_until_a_later_one_or_another_archivist() -> None:
     last = BackupRun(NOON, 5, {"b": "off", "c": "full"})
-    places = {"b": Archived(backup=NOON + 60), "c": Archived(backup=NOON - 60)}
-    assert standing_failures(last, places, is_relieved=False) == {"c": "full"}
-    assert not standing_failures(last, {}, is_relieved=True)
-    assert standing_failures(last, {}, is_relieved=False) == last.wrong
-    assert not standing_failures(last, {"d": Archived(backup=NOON - 60)}, is_relieved=False), "both have left"
+    places = {"b": RepositoryState(backup=NOON + 60), "c": RepositoryState(backup=NOON - 60)}
+    assert unresolved_failures(last, places, is_relieved=False) == {"c": "full"}
+    assert not unresolved_failures(last, {}, is_relieved=True)
+    assert unresolved_failures(last, {}, is_relieved=False) == last.wrong
+    assert not unresolved_failures(last, {"d": RepositoryState(backup=NOON - 60)}, is_relieved=False), (
+        "both have left"
+    )
 
 
 def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
@@ -279,7 +283,7 @@ def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
     def refuse(*_: object) -> None:
         raise Failed(errors.pop(0))
 
-    monkeypatch.setattr(backups, "within_room", refuse)
+    monkeypatch.setattr(backups, "run_within_disk_limit", refuse)
     with pytest.raises(Failed, match="the second attempt"):
         backups.run_backup(tmp_path, "shop", 1, ("backup",))
 
@@ -306,7 +310,9 @@ def test_only_a_check_that_fails_twice_in_a_repository_that_answers_is_damage(
             fail()
 
     monkeypatch.setattr(file_backups, "CHECKS", tmp_path / "checks")
-    monkeypatch.setattr(file_backups, "settings", lambda: Settings("a", 7, (Repository("b", "", kept=True),), {}))
+    monkeypatch.setattr(
+        file_backups, "read_settings", lambda: ResticSettings("a", 7, (Repository("b", "", kept=True),), {})
+    )
     monkeypatch.setattr(file_backups, "exists", lambda _: fail() if samples and goes_away else True)
     monkeypatch.setattr(file_backups, "check_data", check)
     file_backups.verify_if_due()

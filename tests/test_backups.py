@@ -11,9 +11,9 @@ import pytest
 from holdfast.components.pgbackrest.inventory import read_inventory
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import listing, restore_test, restoring
-from holdfast.components.pgbackrest.service.backups import INVALID, due_kind, invalid_wal
-from holdfast.components.pgbackrest.service.engine import reason
-from holdfast.components.pgbackrest.service.listing import unrestorable
+from holdfast.components.pgbackrest.service.backups import INVALID_BACKUP, count_invalid_wal, due_kind
+from holdfast.components.pgbackrest.service.engine import extract_error
+from holdfast.components.pgbackrest.service.listing import unrestorable_periods
 from holdfast.components.pgbackrest.service.restore_test import restored_until
 from holdfast.components.pgbackrest.service.wal import gaps
 from holdfast.design.design import Design, make_design, weaknesses
@@ -21,7 +21,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, least_recently_tested
-from holdfast.model.backup import Backup, Backups, merged
+from holdfast.model.backup import Backup, Backups, merge_inventories
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output, State
@@ -157,8 +157,8 @@ def test_who_reaches_a_repository_knows_more_and_the_earlier_moment_is_certain()
     early, late = (Backups("database", "c", (one,), NOW.replace(second=each)) for each in (1, 2))
     silent = Backups("database", "c", problem="no answer")
     torn = Backups("database", "c", (one,), NOW, problem="new log does not arrive")
-    assert merged(((silent,), (late,), (early,))) == (early,)
-    assert merged(((early,), (torn,))) == (torn,)
+    assert merge_inventories(((silent,), (late,), (early,))) == (early,)
+    assert merge_inventories(((early,), (torn,))) == (torn,)
 
 
 def test_of_several_repositories_the_one_is_tried_that_was_tried_longest_ago() -> None:
@@ -175,7 +175,7 @@ def test_a_database_at_rest_is_as_new_as_its_backup() -> None:
 
 def test_each_host_knows_its_own_proofs_and_the_newest_counts() -> None:
     old, new = (Backups("database", "c", newest=NOW, proven=NOW.replace(day=each)) for each in (3, 17))
-    assert merged(((old,), (new,)))[0].proven == new.proven
+    assert merge_inventories(((old,), (new,)))[0].proven == new.proven
 
 
 def test_every_host_tries_backups_on_a_night_of_its_own() -> None:
@@ -186,14 +186,14 @@ def test_every_host_tries_backups_on_a_night_of_its_own() -> None:
 
 def test_what_the_engine_tried_again_is_told_once() -> None:
     text = "ERROR: [103]: raised from local-2 protocol: no such file [FileError] on 2 retries from 1ms: no such file"
-    assert reason(text) == "no such file"
+    assert extract_error(text) == "no such file"
 
 
 def test_an_error_of_the_engine_is_one_sentence() -> None:
     text = (
         "P00  ERROR: [055]: unable to load info file\n      HINT: has a stanza-create been performed?\nP00 INFO: x\n"
     )
-    assert reason(text) == "unable to load info file HINT: has a stanza-create been performed?"
+    assert extract_error(text) == "unable to load info file HINT: has a stanza-create been performed?"
 
 
 def segment(timeline: int, log: int, number: int) -> str:
@@ -233,7 +233,7 @@ def test_no_range_ends_before_it_begins() -> None:
     made = {"label": "F", "type": "full", "timestamp": timestamp, "info": info}
     made["archive"] = {"start": first, "stop": first}
     # The next piece of log arrives before the one between: for a moment that is a gap, right after the backup.
-    missing = unrestorable([made], {first: 43.0, late: 46.0})
+    missing = unrestorable_periods([made], {first: 43.0, late: 46.0})
     assert missing == [(45.0, 0.0)]
     told = {"stanza": "shop", "repository": 1, "backups": [made], "error": "", "newest": 46.0}
     for open_gap in (missing, [(43.0, 0.0)]):
@@ -244,13 +244,13 @@ def test_no_range_ends_before_it_begins() -> None:
 def test_a_damaged_backup_is_named() -> None:
     """As the engine says it, with exit code 0."""
     said = "stanza: x\nstatus: error\n  backup: 20261218-192558F, status: invalid, total files checked: 966\n"
-    assert INVALID.findall(said) == ["20261218-192558F"]
-    assert INVALID.findall("  backup: 20261218-192615F, status: valid, total files checked: 966") == []
+    assert INVALID_BACKUP.findall(said) == ["20261218-192558F"]
+    assert INVALID_BACKUP.findall("  backup: 20261218-192615F, status: valid, total files checked: 966") == []
 
 
 def test_damaged_wal_is_a_warning_that_holds_up_no_gate() -> None:
     said = "status: error\n  archiveId: 17-1, total WAL checked: 8, total valid WAL: 7\n    other: 1\n"
-    assert (invalid_wal(said), invalid_wal("")) == (1, 0)
+    assert (count_invalid_wal(said), count_invalid_wal("")) == (1, 0)
     note = json.dumps({"at": 9, "kept": {"postgres 1": {"why": "", "newest": 9, "damaged_wal": 1}}})
     found = read_backup(Output(0, f"upkeep state=inactive\nupkeep note={note}\nclock now=10\n"), {})
     assert (found.state, list(found.warnings)) == (State.OK, [Code.RESTORE_TEST_FAILED])
@@ -259,7 +259,7 @@ def test_damaged_wal_is_a_warning_that_holds_up_no_gate() -> None:
 def test_a_repository_that_cannot_be_listed_is_not_spared_its_restore_test() -> None:
     errors = {1: "no valid backups", 2: "timed out after 15 s"}
     found = [listing.Listing("shop", number, 0, error=error) for number, error in errors.items()]
-    assert restore_test.testable([*found, listing.Listing("shop", 3, 0, backups=[{}])]) == [2, 3]
+    assert restore_test.testable_repositories([*found, listing.Listing("shop", 3, 0, backups=[{}])]) == [2, 3]
 
 
 def test_a_restore_test_stays_with_its_repository_when_numbers_change(
@@ -270,7 +270,7 @@ def test_a_restore_test_stays_with_its_repository_when_numbers_change(
         monkeypatch.setattr(module, "DATABASES", config)
     monkeypatch.setattr(restore_test, "restore_and_read", lambda *_: "all read")
     config.write_text("[global]\nrepo1-host=10.0.0.3\n")
-    tests = restore_test.run_next("shop", [listing.Listing("shop", 1, 0, backups=[{}])], {})
+    tests = restore_test.test_next_repository("shop", [listing.Listing("shop", 1, 0, backups=[{}])], {})
     monkeypatch.setattr(listing, "read_restore_tests", lambda: {"shop": tests})
     monkeypatch.setattr(listing, "info", lambda *_: [])
     config.write_text("[global]\nrepo1-s3-bucket=new\nrepo2-host=10.0.0.3\n")

@@ -69,7 +69,7 @@ def test_a_vault_replaces_its_own_state_and_no_other(repository: Path) -> None:
 def test_a_repository_of_an_older_version_belongs_to_the_key_of_its_backups(repository: Path) -> None:
     upkeep(repository, "ours", current="first", old="a release")
     (repository / "backup/postgres").mkdir(parents=True)
-    (repository / state.OWNER).rename(repository / "backup/postgres/backup.info.copy")
+    (repository / state.OWNER_FILE).rename(repository / "backup/postgres/backup.info.copy")
     (repository / "backup/postgres/backup.info").write_text("damaged")
     assert upkeep(repository, "theirs", current="set up without join") == state.Upload(foreign=True)
     assert read(repository / "state") == {"current": "first", "old": "a release"}

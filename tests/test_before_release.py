@@ -6,10 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.restore_releases import in_words
+from holdfast.cli.restore_releases import describe_release_match
 from holdfast.components.app.service import before_release
-from holdfast.components.app.service.before_release import GAVE_WAY, HELD_UP, QUIET, File, Settings
-from holdfast.components.postgres.service.migrations import described, login_of
+from holdfast.components.app.service.before_release import (
+    GAVE_WAY,
+    HELD_UP,
+    QUIET,
+    BeforeReleaseSettings,
+    FileHistory,
+)
+from holdfast.components.postgres.service.migrations import build_login_env, describe_session
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.host import files, records
@@ -26,7 +32,7 @@ layers:
 """
 RELEASE = "a" * 64
 DATABASE = "  database: {}\n"
-SETTINGS = Settings("app", "app", "runner", "environment", database="", file="", longest_lock_s=1)
+SETTINGS = BeforeReleaseSettings("app", "app", "runner", "environment", database="", file="", longest_lock_s=1)
 
 
 def design(more: str = "") -> Design:
@@ -57,7 +63,7 @@ def test_the_database_knows_it_or_the_files_of_an_application_without_one() -> N
 
 
 def test_notes_in_a_file_are_the_application_s_own(tmp_path: Path) -> None:
-    notes = File(tmp_path / ".released")
+    notes = FileHistory(tmp_path / ".released")
     assert notes.read() == {}
     notes.add("first")
     notes.add("first")
@@ -65,7 +71,7 @@ def test_notes_in_a_file_are_the_application_s_own(tmp_path: Path) -> None:
     assert list(notes.read()) == ["first", "second"]
     # A link that the application has put there leads nowhere.
     (tmp_path / "taken").write_text("")
-    linked = File(tmp_path / "link")
+    linked = FileHistory(tmp_path / "link")
     linked.path.symlink_to(tmp_path / "taken")
     with pytest.raises(OSError, match="symbolic links"):
         linked.add("first")
@@ -74,8 +80,8 @@ def test_notes_in_a_file_are_the_application_s_own(tmp_path: Path) -> None:
 
 def tried(monkeypatch: pytest.MonkeyPatch, folder: Path, *ends: tuple[int, int]) -> tuple[int, list[str]]:
     """How often a command is run that ends like this each time, and what is noted then."""
-    left, notes = list(ends), File(folder / ".released")
-    monkeypatch.setattr(before_release, "once", lambda *_: left.pop(0))
+    left, notes = list(ends), FileHistory(folder / ".released")
+    monkeypatch.setattr(before_release, "run_once", lambda *_: left.pop(0))
     monkeypatch.setattr("time.sleep", lambda _: None)
     try:
         before_release.run(SETTINGS, notes, "new", "/folder", "migrate")
@@ -105,7 +111,7 @@ def test_what_failed_is_not_noted(
 ) -> None:
     with pytest.raises(Failed, match=why):
         tried(monkeypatch, tmp_path, *ends)
-    assert File(tmp_path / ".released").read() == {}
+    assert FileHistory(tmp_path / ".released").read() == {}
 
 
 @pytest.mark.parametrize(("answer", "code"), [("sleep 60", 124), ("exit 2", 1), ("echo '{\"new\": 5}'", 0)])
@@ -123,13 +129,15 @@ def test_a_database_that_hangs_has_not_said_that_it_is_still_to_do(
 
 def test_who_is_in_the_way_is_named() -> None:
     session = {"pid": 7, "user": "app", "application": "psql", "since": "10:00:00", "state": "active"}
-    assert described(session | {"query": "select\n 1"}) == "process 7 (psql since 10:00:00 UTC): select 1"
+    assert describe_session(session | {"query": "select\n 1"}) == "process 7 (psql since 10:00:00 UTC): select 1"
     idle = session | {"application": "", "state": "idle in transaction", "query": None}
-    assert described(idle) == "process 7 (app since 10:00:00 UTC, idle in transaction)"
+    assert describe_session(idle) == "process 7 (app since 10:00:00 UTC, idle in transaction)"
 
 
 def test_the_password_is_in_the_environment_only() -> None:
-    found = login_of('PORT="1"\nDATABASE_URL="postgresql://app:p%40ss@127.0.0.1:5000/app?sslmode=verify-full"\n')
+    found = build_login_env(
+        'PORT="1"\nDATABASE_URL="postgresql://app:p%40ss@127.0.0.1:5000/app?sslmode=verify-full"\n'
+    )
     assert found["PGPASSWORD"] == "p@ss"
     assert (found["PGHOST"], found["PGPORT"], found["PGSSLMODE"]) == ("127.0.0.1", "5000", "verify-full")
 
@@ -151,6 +159,6 @@ AT = {name: datetime(2026, 12, 24, hour, tzinfo=UTC) for name, hour in (("old", 
 def test_a_restore_says_which_releases_went_live_after_that_moment(
     hour: int, line: tuple[str, ...], keep: bool, told: str
 ) -> None:
-    words = in_words("app", AT, datetime(2026, 12, 24, hour, 30, tzinfo=UTC), line, keep)
+    words = describe_release_match("app", AT, datetime(2026, 12, 24, hour, 30, tzinfo=UTC), line, keep)
     assert told in words
     assert ("went live after that moment" in words) == (hour < 12)

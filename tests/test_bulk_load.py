@@ -11,7 +11,7 @@ import pytest
 
 from holdfast.components.gluster.service import handles
 from holdfast.components.gluster.service.entries import ROOT_GFID, locate, read_entry
-from holdfast.components.gluster.service.loading import measure, pack
+from holdfast.components.gluster.service.loading import measure_tree, pack
 from holdfast.components.gluster.service.receiving import END, LANDING, TREE, WORKSPACE, Item, Load, store
 from holdfast.host import records
 from holdfast.host.errors import Failed
@@ -101,7 +101,7 @@ def test_a_load_that_does_not_fit_is_refused(tmp_path: Path) -> None:
 
 
 def test_holes_are_not_sent_as_zeros(source: Path) -> None:
-    assert measure(source) > 3_000_000
+    assert measure_tree(source) > 3_000_000
     os.truncate(source / "empty", 2**40)
     with pytest.raises(Failed, match="sparse"):
-        measure(source)
+        measure_tree(source)

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.valkey.service import sentinel, server, switchover
-from holdfast.components.valkey.service.cache import Cache, Facts
+from holdfast.components.valkey.service.cache import Cache, CacheSettings
 from holdfast.host.errors import Failed
 
-FACTS = Facts(
+FACTS = CacheSettings(
     group="cache",
     own="10.5.0.1",
     port=6379,
@@ -203,7 +203,7 @@ def test_the_sentinel_is_told_how_often_to_ask(tool: Tool) -> None:
         return "OK"
 
     tool.ask = ask  # type: ignore[method-assign]
-    sentinel.timing(tool)
+    sentinel.set_timing(tool)
     assert asked[0][:5] == ("10.5.0.1", 26379, "operator", "SENTINEL", "DEBUG")
     words = asked[0][5:]
     values = dict(zip(words[::2], words[1::2], strict=True))

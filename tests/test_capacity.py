@@ -8,11 +8,11 @@ from typing import cast
 
 import pytest
 
-from holdfast.capacity.bottleneck import bottleneck
-from holdfast.capacity.fixed_rate import Tally, Visit, tally
-from holdfast.capacity.ramp import Step, knee, next_rate
-from holdfast.capacity.usage import Usage, merged, usage_between
-from holdfast.capacity.visitors import Visitors, judged
+from holdfast.capacity.bottleneck import find_bottleneck
+from holdfast.capacity.fixed_rate import Tally, Visit, tally_visits
+from holdfast.capacity.ramp import Step, highest_served_rate, next_rate
+from holdfast.capacity.usage import Usage, average_activities, usage_between
+from holdfast.capacity.visitors import Visitors, judge_step
 from holdfast.components.postgres.activity import read_activity
 from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import LoadError
@@ -20,7 +20,7 @@ from holdfast.drills.history import Outcome
 from holdfast.model.activity import Activity
 from holdfast.model.probes import Output
 from holdfast.runner.onhost import usage
-from holdfast.wire.http import Answer, Door
+from holdfast.wire.http import HttpRequester, HttpResponse
 
 IDLE = Usage("a", processors=4, busy=0.2, taken=0.0, waiting=0.1, disk=0.05)
 LATE = Step(400, kept=False, slow_s=2.0)
@@ -33,14 +33,14 @@ def test_the_limit_is_found_though_single_moments_are_bad(limit_per_s: float, no
     while (rate := next_rate(steps, 20)) is not None:
         steps.append(Step(rate, kept=rate <= limit_per_s and dice.random() >= noise))
         assert len(steps) < 60
-    assert limit_per_s * 0.85 <= knee(steps) <= limit_per_s
+    assert limit_per_s * 0.85 <= highest_served_rate(steps) <= limit_per_s
 
 
 def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
     steps = list[Step]()
     while (rate := next_rate(steps, 20)) is not None:
         steps.append(Step(rate, kept=False))
-    assert knee(steps) == 0
+    assert highest_served_rate(steps) == 0
 
 
 @pytest.mark.parametrize(
@@ -49,17 +49,17 @@ def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
 )
 def test_95_of_100_visitors_must_be_served_in_time(took_s: list[float | None], kept: bool) -> None:
     visits = [Visit(10 + index / 100, each) for index, each in enumerate(took_s)]
-    assert judged(100, visits, begun_s=5, limit_s=0.5, asking=0.1).kept is kept
+    assert judge_step(100, visits, begun_s=5, limit_s=0.5, asking=0.1).kept is kept
 
 
 def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
     visits = [Visit(0, 0.1), Visit(1, 0.1), Visit(2, 4.0), Visit(3, None, "HTTP 502"), Visit(4, None, "HTTP 502")]
-    assert tally(visits, limit_s=0.5) == Tally(5, 2, {"HTTP 502": 2}, late=1, median_s=0.1, slowest_s=4.0)
+    assert tally_visits(visits, limit_s=0.5) == Tally(5, 2, {"HTTP 502": 2}, late=1, median_s=0.1, slowest_s=4.0)
 
 
 def test_the_first_seconds_do_not_count() -> None:
     visits = [*(Visit(index / 100, None) for index in range(100)), *(Visit(3, 0.1) for _ in range(100))]
-    assert judged(100, visits, begun_s=0, limit_s=0.5, asking=0.1).kept
+    assert judge_step(100, visits, begun_s=0, limit_s=0.5, asking=0.1).kept
 
 
 SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
@@ -79,7 +79,7 @@ SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
     ],
 )
 def test_what_is_at_its_limit_is_named(step: Step, changes: dict[str, object], what: str) -> None:
-    found = bottleneck(step, [replace(IDLE, **changes), replace(IDLE, host="b")])  # type: ignore[arg-type]
+    found = find_bottleneck(step, [replace(IDLE, **changes), replace(IDLE, host="b")])  # type: ignore[arg-type]
     assert found.what.startswith(what)
     assert found.remedy
 
@@ -106,12 +106,12 @@ def test_sessions_are_counted_without_the_values_of_their_statements() -> None:
         Activity("SELECT * FROM t WHERE key = ? AND n = ?", "a pause that it asked for itself", 0.5),
         Activity("SELECT $1", "", 0.25),
     )
-    assert merged([found, ()])[0].sessions == 0.25
+    assert average_activities([found, ()])[0].sessions == 0.25
 
 
 def test_counters_of_a_server_are_read_from_its_kernel() -> None:
     stat = "cpu 9 9 9 9 9 9 9 9\ncpu0 100 0 50 800 5 0 0 10 0 0\ncpu1 1 1 1 1 1 1 1 1 0 0\nintr 5\n"
-    assert usage.processors(stat, {"cpu0"}) == (150 / usage.TICKS_PER_S, 10 / usage.TICKS_PER_S)
+    assert usage.parse_cpu_times(stat, {"cpu0"}) == (150 / usage.TICKS_PER_S, 10 / usage.TICKS_PER_S)
     here = usage.answer({})
     assert here["processors"] >= 1
     assert any(each["name"] == "pytest" or "python" in each["name"] for each in here["processes"].values())
@@ -128,14 +128,14 @@ def test_counters_of_a_server_are_read_from_its_kernel() -> None:
     ],
 )
 def test_only_a_page_counts_as_served(status: int, headers: dict[str, str], reason: str) -> None:
-    judged = shop.judge_page("/", Answer(status, headers, b"text"))
+    judged = shop.judge_page("/", HttpResponse(status, headers, b"text"))
     assert (judged.outcome is Outcome.OK, judged.reason) == (not reason, reason)
 
 
 def test_a_page_that_is_not_there_is_refused_before_the_test() -> None:
     class Lost:
-        async def ask(self, *_words: object, **_options: object) -> Answer:
-            return Answer(404, {}, b"not found")
+        async def ask(self, *_words: object, **_options: object) -> HttpResponse:
+            return HttpResponse(404, {}, b"not found")
 
     with pytest.raises(LoadError, match=r"GET /serch gives no page.*HTTP 404"):
-        asyncio.run(Visitors(cast("Door", Lost()), ("/serch",), 0.5).arrive())
+        asyncio.run(Visitors(cast("HttpRequester", Lost()), ("/serch",), 0.5).arrive())

@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.drills.faults.catalogue import scenarios, unsupported
 from holdfast.drills.faults.targets import words
-from holdfast.drills.monitoring.journals import steps_of
+from holdfast.drills.monitoring.journals import component_milestones
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from pages import DISASTERS
 from test_contract import LAYOUTS, units
@@ -75,7 +75,7 @@ OTHER_LINES = (
 
 @pytest.mark.parametrize("component", sorted(LINES))
 def test_milestones_are_found_in_journals_of_real_failovers(component: str) -> None:
-    milestones = {each.phase: each for each in steps_of(design("three"), component)}
+    milestones = {each.phase: each for each in component_milestones(design("three"), component)}
     assert set(milestones) == set(LINES[component]) <= PHASES
     for phase, each in milestones.items():
         assert re.search(each.pattern, LINES[component][phase])

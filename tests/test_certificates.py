@@ -19,8 +19,16 @@ from holdfast.host.errors import Failed
 from holdfast.host.files import digest_of
 from holdfast.model.parts import Certificate, File, value
 from holdfast.runner import authority
-from holdfast.runner.authority import Pair, delegate, issue, name_constrained, new_authority, now, renewed_authority
-from holdfast.runner.manifest import to_act, to_look
+from holdfast.runner.authority import (
+    CertifiedKey,
+    constrain_authority,
+    issue,
+    new_authority,
+    new_issuer,
+    now,
+    renew_authority,
+)
+from holdfast.runner.manifest import serialize_for_act, serialize_for_look
 from holdfast.runner.onhost import act, certificates, look
 
 WANTED = Certificate("pki/host/a", "a", ("a", "localhost"), ("10.0.0.1", "127.0.0.1"))
@@ -32,7 +40,7 @@ def loaded(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def accepts(folder: Path, root: Pair, chain: str) -> bool:
+def accepts(folder: Path, root: CertifiedKey, chain: str) -> bool:
     """Whether OpenSSL, as strict as Python is with it, trusts a chain (its first certificate counts)."""
     (folder / "root").write_text(root.certificate)
     (folder / "chain").write_text(chain)
@@ -69,36 +77,36 @@ def test_a_certificate_is_for_server_and_client_and_names_its_host(tmp_path: Pat
 )
 def test_a_host_can_sign_for_itself_only(names: Certificate, good: bool, tmp_path: Path) -> None:
     root = new_authority("toy", now())
-    issuer = delegate(root, WANTED, now())
+    issuer = new_issuer(root, WANTED, now())
     assert accepts(tmp_path, root, issue(issuer, names, now()).certificate + issuer.certificate) is good
 
 
 def test_a_host_cannot_make_another_authority(tmp_path: Path) -> None:
     root = new_authority("toy", now())
-    issuer = delegate(root, WANTED, now())
-    for second, names in ((delegate(issuer, OTHER, now()), WANTED), (delegate(issuer, WANTED, now()), OTHER)):
+    issuer = new_issuer(root, WANTED, now())
+    for second, names in ((new_issuer(issuer, OTHER, now()), WANTED), (new_issuer(issuer, WANTED, now()), OTHER)):
         leaf = issue(second, names, now())
         assert not accepts(tmp_path, root, leaf.certificate + second.certificate + issuer.certificate)
 
 
-def first_version(root: Pair) -> Pair:
+def first_version(root: CertifiedKey) -> CertifiedKey:
     """The same authority as the first version made it: it could sign certificates, but no issuers."""
     key = serialization.load_pem_private_key(root.key.encode(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     name = loaded(root.certificate).subject
     built = authority._builder(name, name, key.public_key(), now(), authority.AUTHORITY_LIFETIME)
     signed = built.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-    signed = signed.add_extension(authority._usage(authority=True), critical=True)
-    return Pair(authority._pem(signed.sign(key, hashes.SHA256())), root.key)
+    signed = signed.add_extension(authority._key_usage(authority=True), critical=True)
+    return CertifiedKey(authority._certificate_pem(signed.sign(key, hashes.SHA256())), root.key)
 
 
 def test_old_and_new_authority_accept_each_others_certificates(tmp_path: Path) -> None:
     old = first_version(new_authority("toy", now()))
-    new = renewed_authority(old, now())
+    new = renew_authority(old, now())
     assert new.certificate != old.certificate
     before, after = issue(old, WANTED, now()).certificate, issue(new, WANTED, now()).certificate
     assert [accepts(tmp_path, root, leaf) for root in (old, new) for leaf in (before, after)] == [True] * 4
-    issuer = delegate(new, WANTED, now())
+    issuer = new_issuer(new, WANTED, now())
     chain = issue(issuer, WANTED, now()).certificate + issuer.certificate
     # Why an apply brings certificates that the authority signed itself: nobody knows the new one yet.
     assert [accepts(tmp_path, root, chain) for root in (old, new)] == [False, True]
@@ -106,30 +114,32 @@ def test_old_and_new_authority_accept_each_others_certificates(tmp_path: Path) -
 
 def test_what_people_import_is_good_for_the_names_in_use_only(tmp_path: Path) -> None:
     root = new_authority("toy", now())
-    shown = Pair(name_constrained(root, (WANTED,), "", now()), root.key)
+    shown = CertifiedKey(constrain_authority(root, (WANTED,), "", now()), root.key)
     strange = Certificate("x", "bank.example", ("bank.example",), ("10.0.0.9",))
-    issuer = delegate(root, WANTED, now())
+    issuer = new_issuer(root, WANTED, now())
     renewed = issue(issuer, WANTED, now()).certificate + issuer.certificate
     chains = issue(root, WANTED, now()).certificate, renewed, issue(root, strange, now()).certificate
     assert [accepts(tmp_path, shown, chain) for chain in chains] == [True, True, False]
     # It stays as it was imported, until a name comes or goes.
-    assert name_constrained(root, (WANTED,), shown.certificate, now()) == shown.certificate
-    assert accepts(tmp_path, Pair(name_constrained(root, (WANTED, strange), shown.certificate, now()), ""), chains[2])
+    assert constrain_authority(root, (WANTED,), shown.certificate, now()) == shown.certificate
+    assert accepts(
+        tmp_path, CertifiedKey(constrain_authority(root, (WANTED, strange), shown.certificate, now()), ""), chains[2]
+    )
 
 
 @pytest.mark.parametrize(("years", "same"), [(0, True), (7.5, True), (8.5, False)])
 def test_the_authority_is_signed_anew_in_time(years: float, same: bool) -> None:
     root = new_authority("toy", now())
-    assert (renewed_authority(root, now() + timedelta(days=365 * years)) == root) is same
+    assert (renew_authority(root, now() + timedelta(days=365 * years)) == root) is same
 
 
 def test_an_issuer_is_made_anew_for_other_names_and_with_its_authority() -> None:
     first, second = new_authority("toy", now()), new_authority("toy", now())
-    issuer = delegate(first, WANTED, now())
+    issuer = new_issuer(first, WANTED, now())
     assert authority.can_renew(issuer, WANTED, first)
     assert not authority.can_renew(issuer, OTHER, first)
     assert not authority.can_renew(issuer, WANTED, second)
-    assert not authority.can_renew(issuer, WANTED, renewed_authority(first, now() + timedelta(days=365 * 8.5)))
+    assert not authority.can_renew(issuer, WANTED, renew_authority(first, now() + timedelta(days=365 * 8.5)))
 
 
 # On a server
@@ -141,7 +151,7 @@ class Host:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.root = new_authority("toy", now())
-        self.issuer = delegate(self.root, WANTED, now())
+        self.issuer = new_issuer(self.root, WANTED, now())
         self.ca = folder / "ca.crt"
         self.ca.write_text(self.root.certificate)
         self.reloaded: list[str] = []
@@ -156,14 +166,14 @@ class Host:
     def apply(self, made: datetime | None = None) -> None:
         """Do all that a look finds; the certificate is from another day, if wanted."""
         values = self.values(made or now())
-        wanted = [part for part in self.parts if self.states()[to_look(part, values)["key"]] != "same"]
-        parts = [to_act(part, values) for part in wanted]
+        wanted = [part for part in self.parts if self.states()[serialize_for_look(part, values)["key"]] != "same"]
+        parts = [serialize_for_act(part, values) for part in wanted]
         for part in parts:
             part |= {"unit": "engine.service", "effect": "reload"} if part["kind"] == "file" else {}
         act.answer({"remove": [], "stop": [], "members": [{"name": "pki@a", "parts": parts}]})
 
     def look(self) -> Data:
-        return look.answer({"parts": [to_look(part, self.values(now())) for part in self.parts]})
+        return look.answer({"parts": [serialize_for_look(part, self.values(now())) for part in self.parts]})
 
     def states(self) -> dict[str, str]:
         return {key: found["state"] for key, found in self.look()["states"].items()}
@@ -184,7 +194,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", ledger)
     monkeypatch.setattr("holdfast.runner.onhost.turn.LOCK", tmp_path / "act.lock")
     monkeypatch.setattr(stored, "FOLDER", folder)
-    monkeypatch.setattr(act, "settle_units", lambda ledger, *_: ledger["owed"].clear())
+    monkeypatch.setattr(act, "apply_units", lambda ledger, *_: ledger["owed"].clear())
     for name, path in {
         "FAILURE": folder / "failure",
         "AUTHORITIES": made.ca,
@@ -261,16 +271,16 @@ def test_each_certificate_is_judged_by_its_own_end(host: Host, tmp_path: Path, d
 
 def test_a_renewal_that_was_cut_off_is_finished_by_the_next(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     host.apply(now() - timedelta(days=61))
-    before, whole = host.served(), renew.copy
+    before, whole = host.served(), renew.update_file
 
     def cut_off(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(renew, "copy", cut_off)
+    monkeypatch.setattr(renew, "update_file", cut_off)
     with pytest.raises(KeyboardInterrupt):
         renew.main()
     assert host.served() == before
-    monkeypatch.setattr(renew, "copy", whole)
+    monkeypatch.setattr(renew, "update_file", whole)
     assert renew.main() == 0
     assert host.served() != before
     assert host.reloaded == ["reload"]

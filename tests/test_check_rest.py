@@ -11,8 +11,8 @@ from checkkit import DOUBT, FAIL, OK, write
 from holdfast.drills.check.bank import check_bank
 from holdfast.drills.check.cache import check_cache
 from holdfast.drills.check.ledger import check_ledger
-from holdfast.drills.check.ledger_index import bits_of, keys_of, places
-from holdfast.drills.check.linearizability import explain
+from holdfast.drills.check.ledger_index import bit_positions, encode_keys, make_bitset
+from holdfast.drills.check.linearizability import find_linearization
 from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import (
     BankHistory,
@@ -22,7 +22,7 @@ from holdfast.drills.check.values import (
     RegisterRead,
     RegisterWrite,
 )
-from holdfast.drills.check.verdict import overall
+from holdfast.drills.check.verdict import overall_verdict
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult, Verdict
 
@@ -31,15 +31,15 @@ from holdfast.drills.record import CheckResult, Verdict
 
 @given(some.sets(some.integers(0, 300)), some.integers(301, 400))
 def test_bits_are_the_places_they_were_made_of(found: set[int], size: int) -> None:
-    bits = bits_of(found, size)
-    assert list(places(bits)) == sorted(found)
+    bits = make_bitset(found, size)
+    assert list(bit_positions(bits)) == sorted(found)
     assert bits == sum(1 << each for each in found)
 
 
 @given(some.lists(some.sampled_from("abcdyz")))
 def test_a_multiset_of_keys_keeps_all_that_matters(keys: list[str]) -> None:
-    made = keys_of(keys, {key: place for place, key in enumerate("abcd")})
-    assert {"abcd"[place] for place in places(made.bits)} | set(made.unexpected) == set(keys)
+    made = encode_keys(keys, {key: place for place, key in enumerate("abcd")})
+    assert {"abcd"[place] for place in bit_positions(made.bits)} | set(made.unexpected) == set(keys)
     assert set(made.unexpected) <= set("yz")
     assert set(made.doubled) == {key for key in keys if keys.count(key) > 1}
 
@@ -154,7 +154,7 @@ def test_what_cannot_be_a_history_of_registers_is_refused(history: RegisterHisto
 def test_a_search_gives_up_rather_than_guess() -> None:
     there = [swap(None, "o", f"v{number}", 0, 1) for number in range(20)]
     back = [swap(None, f"v{number}", "o", 0, 1) for number in range(20)]
-    answer = explain(("o", 0), there + back, (), ("o", 41))
+    answer = find_linearization(("o", 0), there + back, (), ("o", 41))
     assert answer.explained is None, "all subsets of 20 doubtful pairs are too many"
     history = register(*there, *back, final=("o", 38))
     assert "register linearizable" not in checkkit.broken(check_register(history))
@@ -162,8 +162,8 @@ def test_a_search_gives_up_rather_than_guess() -> None:
 
 def test_doubtful_writes_that_do_the_same_are_no_riddle() -> None:
     same = [swap(None, *pair, 0, 1) for pair in [("o", "a"), ("a", "o")] * 100]
-    assert explain(("o", 0), same, (), ("o", 200)).explained is True
-    assert explain(("o", 0), same, (), ("o", 201)).explained is False
+    assert find_linearization(("o", 0), same, (), ("o", 200)).explained is True
+    assert find_linearization(("o", 0), same, (), ("o", 201)).explained is False
 
 
 # Bank
@@ -284,7 +284,7 @@ BROKEN = CheckResult("fork", Verdict.BROKEN, "")
 
 
 def test_a_promise_is_kept_when_it_was_really_tried() -> None:
-    assert overall([KEPT, UNJUDGED], **ENOUGH, confirmed=True, final_read=True) == (
+    assert overall_verdict([KEPT, UNJUDGED], **ENOUGH, confirmed=True, final_read=True) == (
         Verdict.KEPT,
         "1 rules found no violation in 900 acknowledged writes and 40 reads; 30 writes were tried during the fault. "
         "Not judged: dual primary.",
@@ -293,7 +293,7 @@ def test_a_promise_is_kept_when_it_was_really_tried() -> None:
 
 @pytest.mark.parametrize("missing", sorted(ENOUGH))
 def test_a_drill_that_tried_nothing_shows_nothing(missing: str) -> None:
-    verdict, reason = overall([KEPT], **{**ENOUGH, missing: 0}, confirmed=True, final_read=True)
+    verdict, reason = overall_verdict([KEPT], **{**ENOUGH, missing: 0}, confirmed=True, final_read=True)
     assert verdict is Verdict.UNKNOWN
     assert reason.startswith("Too little was seen: no ")
 
@@ -310,12 +310,12 @@ def test_a_drill_that_tried_nothing_shows_nothing(missing: str) -> None:
 def test_without_evidence_nothing_is_kept(
     checks: list[CheckResult], confirmed: bool, final_read: bool, reason: str
 ) -> None:
-    assert overall(checks, **ENOUGH, confirmed=confirmed, final_read=final_read) == (Verdict.UNKNOWN, reason)
+    assert overall_verdict(checks, **ENOUGH, confirmed=confirmed, final_read=final_read) == (Verdict.UNKNOWN, reason)
 
 
 def test_a_violation_counts_whatever_else_is_missing() -> None:
     nothing = dict.fromkeys(ENOUGH, 0)
-    assert overall([KEPT, BROKEN], **nothing, confirmed=False, final_read=False) == (
+    assert overall_verdict([KEPT, BROKEN], **nothing, confirmed=False, final_read=False) == (
         Verdict.BROKEN,
         "Violated: fork.",
     )
@@ -323,6 +323,6 @@ def test_a_violation_counts_whatever_else_is_missing() -> None:
 
 def test_no_verdict_says_that_anything_is_proved() -> None:
     texts = [each.text for each in check_ledger(checkkit.run(1))] + [
-        overall([KEPT], **ENOUGH, confirmed=True, final_read=True)[1]
+        overall_verdict([KEPT], **ENOUGH, confirmed=True, final_read=True)[1]
     ]
     assert not [each for each in texts if "prove" in each.lower()]

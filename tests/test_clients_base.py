@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from holdfast.drills.clients.base import DoubtError, Issuer, UndoneError, outcome_of
+from holdfast.drills.clients.base import InDoubtError, NotCommittedError, RequestScheduler, outcome_of
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
@@ -14,7 +14,7 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
     ("error", "outcome"),
     [
         (NotSentError("connection refused"), Outcome.FAIL),
-        (UndoneError("no COMMIT was sent"), Outcome.FAIL),
+        (NotCommittedError("no COMMIT was sent"), Outcome.FAIL),
         (RefusedError("25006", "cannot execute INSERT in a read-only transaction"), Outcome.FAIL),
         (RefusedError("57P03", "the database system is starting up"), Outcome.FAIL),
         (RefusedError("53300", "too many clients"), Outcome.FAIL),
@@ -25,7 +25,7 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
         (RefusedError("40003", "statement completion unknown"), Outcome.INDETERMINATE),
         (RefusedError("XX000", "something"), Outcome.INDETERMINATE),
         (UnansweredError("reset by peer"), Outcome.INDETERMINATE),
-        (DoubtError("canceling wait for synchronous replication"), Outcome.INDETERMINATE),
+        (InDoubtError("canceling wait for synchronous replication"), Outcome.INDETERMINATE),
     ],
 )
 def test_only_what_certainly_had_no_effect_has_failed(error: Exception, outcome: Outcome) -> None:
@@ -40,7 +40,7 @@ def test_operations_begin_on_time_though_earlier_ones_hang() -> None:
         await asyncio.sleep(60)
 
     async def play() -> None:
-        issuer = Issuer()
+        issuer = RequestScheduler()
         issuer.begin(100, hang, time.monotonic())
         await asyncio.sleep(0.3)
         await issuer.close()
@@ -55,7 +55,7 @@ def test_nothing_begins_at_a_pace_of_zero() -> None:
         raise AssertionError("begun")
 
     async def play() -> None:
-        issuer = Issuer()
+        issuer = RequestScheduler()
         issuer.begin(0, never, time.monotonic())
         await asyncio.sleep(0.05)
         await issuer.stop(0.1, lambda: None)
@@ -71,7 +71,7 @@ def test_a_stop_waits_a_while_and_then_breaks_the_lines() -> None:
             await broken.wait()
             ended.append("ended by itself")
 
-        issuer = Issuer()
+        issuer = RequestScheduler()
         issuer.begin(1, hang, time.monotonic())
         await asyncio.sleep(0.05)
         begun_s = time.monotonic()
@@ -88,7 +88,7 @@ def test_a_fault_of_the_client_is_no_silence_of_the_service() -> None:
         raise ZeroDivisionError
 
     async def play() -> None:
-        issuer = Issuer()
+        issuer = RequestScheduler()
         issuer.begin(100, wrong, time.monotonic())
         await asyncio.sleep(0.05)
         await issuer.stop(1.0, lambda: None)

@@ -13,7 +13,7 @@ from holdfast.drills.clients.cache import WRITE, CacheConnector, CacheLoad
 from holdfast.drills.clients.endpoints import Endpoints, Tunnels
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, Wire, WireError
-from holdfast.wire.cache import CacheSession, translated
+from holdfast.wire.cache import CacheSession, translate_error
 
 PACE = LoadPace(cache_writes_per_s=100, give_up_s=0.2, grace_s=0.5)
 
@@ -138,12 +138,12 @@ def test_without_a_connection_nothing_was_set() -> None:
     ],
 )
 def test_an_answer_keeps_its_first_word(error: Exception, state: str) -> None:
-    found = translated(error)
+    found = translate_error(error)
     assert isinstance(found, RefusedError)
     assert found.state == state
 
 
 def test_a_lost_connection_is_no_answer_and_a_mistake_of_ours_stays_one() -> None:
-    assert isinstance(translated(exceptions.ConnectionError("reset by peer")), UnansweredError)
-    assert isinstance(translated(ConnectionResetError("reset")), UnansweredError)
-    assert translated(TypeError("a mistake")) is None
+    assert isinstance(translate_error(exceptions.ConnectionError("reset by peer")), UnansweredError)
+    assert isinstance(translate_error(ConnectionResetError("reset")), UnansweredError)
+    assert translate_error(TypeError("a mistake")) is None

@@ -8,19 +8,19 @@ from typing import Any
 
 from holdfast.drills.clients.base import CustomerPace, LoadPace
 from holdfast.drills.clients.customers import EDGE, READ, STATIC, WRITE, CustomerLoad
-from holdfast.drills.clients.shop import ORDERS
+from holdfast.drills.clients.shop import ORDERS_PATH
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import UnansweredError
-from holdfast.wire.http import Answer
+from holdfast.wire.http import HttpResponse
 
 PACE = LoadPace(
     customers=CustomerPace(reads_per_s=100, writes_per_s=100, give_up_s=0.2, pause_s=0.01), order_reads_per_s=20
 )
 
 
-def answer(status: int, data: Any) -> Answer:
+def answer(status: int, data: Any) -> HttpResponse:
     body = data if isinstance(data, bytes) else json.dumps(data).encode()
-    return Answer(status, {"x-served-by": "b"}, body)
+    return HttpResponse(status, {"x-served-by": "b"}, body)
 
 
 @dataclass
@@ -35,7 +35,7 @@ class Site:
 
     async def ask(
         self, method: str, path: str, *, timeout_s: float, data: Any = None, headers: Mapping[str, str] | None = None
-    ) -> Answer:
+    ) -> HttpResponse:
         await asyncio.sleep(0)
         self.asked.append(f"{method} {path.split('?')[0]}")
         if self.dead:
@@ -45,11 +45,11 @@ class Site:
         if method == "POST":
             key = (headers or {})["Idempotency-Key"]
             return answer(201, {"id": self.orders.setdefault(key, len(self.orders) + 1)})
-        if path.startswith(ORDERS):
+        if path.startswith(ORDERS_PATH):
             return self._listed(int(path.split("after=")[1].split("&")[0]), int(path.split("limit=")[1]))
         return answer(200, {"products": [1]} if path.startswith("/api") else b"<html>")
 
-    def _listed(self, after: int, limit: int) -> Answer:
+    def _listed(self, after: int, limit: int) -> HttpResponse:
         later = sorted((number, key) for key, number in self.orders.items() if number > after)
         page = later[: min(limit, self.page)]
         return answer(200, {"orders": [{"id": number, "idempotency_key": key} for number, key in page]})

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
-from holdfast.drills.clients.base import DoubtError
+from holdfast.drills.clients.base import InDoubtError
 from holdfast.drills.clients.sessions import LoginQueue, Result, SessionPool, Slot
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import RefusedError, UnansweredError, WireError
@@ -126,7 +126,7 @@ def test_a_session_warned_of_changes_its_name_but_keeps_its_line() -> None:
     found = pool(host)
     slot = taken(found)
     before = slot.session
-    assert used(found, slot, fails(DoubtError("canceling wait"))).outcome is Outcome.INDETERMINATE
+    assert used(found, slot, fails(InDoubtError("canceling wait"))).outcome is Outcome.INDETERMINATE
     assert slot.session != before
     assert slot.connection is host.lines[0]
     assert not host.lines[0].closed

@@ -11,12 +11,12 @@ import pytest
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.drills.check.values import PRIMARY, REPLICA
 from holdfast.drills.clients import bank, ledger, register
-from holdfast.drills.clients.bank import Bank, transfer
+from holdfast.drills.clients.bank import Bank, transfer_changes
 from holdfast.drills.clients.base import LoadError, LoadPace
 from holdfast.drills.clients.endpoints import Server, SqlEndpoints, Tunnels
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
-from holdfast.drills.clients.sql import SqlConnector, SqlLoad, at_leader, from_every_member
+from holdfast.drills.clients.sql import SqlConnector, SqlLoad, read_all_members, run_on_leader
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, Wire, WireError
 from holdfast.wire.sql import Rows, SqlSession
@@ -267,7 +267,7 @@ def test_a_replica_is_read_when_it_has_replayed_everything() -> None:
     slow = Database(replayed_after=2)
 
     async def play() -> tuple[dict[str, int], dict[str, str]]:
-        return await from_every_member(FakeDoor(Database(), slow), number_of_rows, timeout_s=10)
+        return await read_all_members(FakeDoor(Database(), slow), number_of_rows, timeout_s=10)
 
     found, missing = asyncio.run(play())
     assert set(found) == {"db@a", "db@b"}
@@ -281,7 +281,7 @@ async def number_of_rows(session: SqlSession) -> int:
 
 def test_a_member_that_does_not_answer_is_missing_with_the_reason() -> None:
     async def play() -> tuple[dict[str, int], dict[str, str]]:
-        return await from_every_member(FakeDoor(Database(), Database(down=True)), number_of_rows, timeout_s=0.1)
+        return await read_all_members(FakeDoor(Database(), Database(down=True)), number_of_rows, timeout_s=0.1)
 
     found, missing = asyncio.run(play())
     assert set(found) == {"db@a"}
@@ -290,7 +290,7 @@ def test_a_member_that_does_not_answer_is_missing_with_the_reason() -> None:
 
 def test_without_a_leader_nothing_can_be_read_back() -> None:
     with pytest.raises(LoadError, match="connection refused"):
-        asyncio.run(at_leader(FakeDoor(Database(down=True)), number_of_rows, timeout_s=0.1))
+        asyncio.run(run_on_leader(FakeDoor(Database(down=True)), number_of_rows, timeout_s=0.1))
 
 
 # The registers
@@ -370,5 +370,5 @@ def test_a_transfer_whose_commit_got_no_answer_is_in_doubt() -> None:
 
 
 def test_accounts_are_always_locked_in_the_same_order() -> None:
-    assert transfer(3, 1, 5) == ((1, 5), (3, -5))
-    assert transfer(1, 3, 5) == ((1, -5), (3, 5))
+    assert transfer_changes(3, 1, 5) == ((1, 5), (3, -5))
+    assert transfer_changes(1, 3, 5) == ((1, -5), (3, 5))

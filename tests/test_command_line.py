@@ -18,8 +18,8 @@ import pytest
 
 import house
 from clikit import Desk, a_shop
-from holdfast.cli.dispatch import PACKAGE, command
-from holdfast.cli.remote_command import follow
+from holdfast.cli.dispatch import PACKAGE, load_command
+from holdfast.cli.remote_command import stream_command
 from holdfast.cli.terminal import Format, emit
 from holdfast.cli.verbs import VERBS
 from holdfast.model.errors import Exit
@@ -98,7 +98,7 @@ def test_errors_are_data_where_data_was_asked_for(desk: Desk) -> None:
 def test_every_verb_with_data_has_its_errors_as_data(desk: Desk) -> None:
     tried = 0
     for words, verb in VERBS.items():
-        known = command(words).params if verb.examples else []
+        known = load_command(words).params if verb.examples else []
         if any("--output" in each.opts for each in known) and any("--file" in each.opts for each in known):
             needed = ["x"] * sum(each.param_type_name == "argument" and each.required for each in known)
             code, printed, said = desk.holdfast(*words.split(), *needed, "--file", "no/such.yaml", "-o", "json")
@@ -236,7 +236,7 @@ def test_a_command_runs_wherever_a_role_is(desk: Desk, monkeypatch: pytest.Monke
 )
 def test_lines_and_exit_codes_come_as_the_command_gave_them(script: str, lines: list[str], code: int) -> None:
     heard: list[str] = []
-    assert asyncio.run(follow(LocalWire(), ("sh", "-c", script, "a b", "$HOME;"), heard.extend)) == code
+    assert asyncio.run(stream_command(LocalWire(), ("sh", "-c", script, "a b", "$HOME;"), heard.extend)) == code
     assert heard == lines
 
 
@@ -300,7 +300,7 @@ def asked(url: str) -> str:
 
 def test_every_verb_is_loaded_by_its_name_and_has_examples() -> None:
     for words, verb in VERBS.items():
-        assert command(words).help, words
+        assert load_command(words).help, words
         assert all("holdfast" in each for each in verb.examples), words
 
 

@@ -16,14 +16,14 @@ import house
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
-from holdfast.design.render import sentence
+from holdfast.design.render import describe_part
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Part, Unit
 from holdfast.model.probes import Output, Probe, State, reading_of
 from holdfast.model.spec import Spec
 from holdfast.model.staging import Staging
-from holdfast.model.templates import program
+from holdfast.model.templates import program_source
 
 EXAMPLE = house.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
@@ -209,7 +209,7 @@ def rendered(component: str) -> dict[str, str]:
     parts = home(component).parts[Member(component, "a")]
     own = programs(component)
     files = [part for part in parts if isinstance(part, File)]
-    words = [line for part in parts if (line := sentence(part))]
+    words = [line for part in parts if (line := describe_part(part))]
     words += [f"{each.path} is {own[each.content]} as it is" for each in files if each.content in own]
     texts = {
         each.path.lstrip("/"): PROGRAM_DIGEST.sub("…", each.content) for each in files if each.content not in own
@@ -227,7 +227,7 @@ def programs(component: str) -> dict[str, str]:
     kinds = ("service/*.py", *(f"templates/*.{kind}.j2" for kind in ("sh", "js", "html", "css")))
     own = (path for kind in kinds for path in sorted(folder.glob(kind)))
     package = f"holdfast.components.{component}"
-    shipped = {path: program(package, path.stem) if path.suffix == ".py" else path.read_text() for path in own}
+    shipped = {path: program_source(package, path.stem) if path.suffix == ".py" else path.read_text() for path in own}
     return {text: path.relative_to(folder).as_posix() for path, text in shipped.items()} | readers | shared
 
 

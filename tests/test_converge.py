@@ -17,10 +17,10 @@ from holdfast.model.spec import Spec
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster, StaleError
 from holdfast.runner.context import RunContext
-from holdfast.runner.converge import split
+from holdfast.runner.converge import split_by_interruption
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.plan import Change, Plan, saved_plan
+from holdfast.runner.plan import Change, Plan, parse_saved_plan
 from holdfast.runner.runs import past_runs
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire, WireError
@@ -200,7 +200,7 @@ def test_a_given_up_file_that_was_changed_by_hand_is_left_alone(lab: Lab) -> Non
 
 
 def test_a_stale_plan_is_refused_with_what_changed(lab: Lab) -> None:
-    old = saved_plan(json.loads(json.dumps(lab.plan().as_json())))
+    old = parse_saved_plan(json.loads(json.dumps(lab.plan().as_json())))
     lab.machines["c"].packages.add("store")
     with pytest.raises(StaleError, match=r"no longer needed: \+ store@c package store"):
         lab.apply(plan=old)
@@ -229,10 +229,10 @@ def test_harmless_things_are_done_together_and_the_leader_is_touched_last(tmp_pa
     a, b, c = members = design.of("store")
     fresh = {member: tuple(each for each in lab.plan().changes if each.member == member) for member in members}
     nothing = {member: Reading(State.UNKNOWN) for member in members}
-    assert split(design, members, fresh, nothing) == ((a, b, c), ())
+    assert split_by_interruption(design, members, fresh, nothing) == ((a, b, c), ())
     restart = {member: (Change(member, "file:/x", "~", Effect.RESTART, "x"),) for member in members}
     led = {a: Reading(State.OK, "leader"), b: Reading(State.OK, "replica"), c: Reading(State.DOWN)}
-    assert split(design, members, restart, led) == ((c,), (b, a))
+    assert split_by_interruption(design, members, restart, led) == ((c,), (b, a))
 
 
 def test_a_change_that_brings_another_about_is_followed_to_its_end(lab: Lab) -> None:

@@ -11,16 +11,16 @@ from typing import Any, cast
 import pytest
 
 from holdfast.drills.clients.base import CustomerPace, LoadError, LoadPace
-from holdfast.drills.clients.customers import READ, REPEATS_AT_ONCE, WRITE, CustomerLoad
+from holdfast.drills.clients.customers import MAX_CONCURRENT_RETRIES, READ, WRITE, CustomerLoad
 from holdfast.drills.clients.shop import all_orders, judge_order, judge_read, judge_visit
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import Answer
+from holdfast.wire.http import HttpResponse
 
 
-def answer(status: int, data: Any, **headers: str) -> Answer:
+def answer(status: int, data: Any, **headers: str) -> HttpResponse:
     body = data if isinstance(data, bytes) else json.dumps(data).encode()
-    return Answer(status, headers, body)
+    return HttpResponse(status, headers, body)
 
 
 # Judging answers
@@ -39,7 +39,9 @@ def answer(status: int, data: Any, **headers: str) -> Answer:
         (answer(500, b"\xff"), Outcome.INDETERMINATE),
     ],
 )
-def test_only_a_number_is_an_acknowledgement_and_only_4xx_a_refusal(given_answer: Answer, outcome: Outcome) -> None:
+def test_only_a_number_is_an_acknowledgement_and_only_4xx_a_refusal(
+    given_answer: HttpResponse, outcome: Outcome
+) -> None:
     assert judge_order(given_answer).outcome is outcome
 
 
@@ -65,8 +67,8 @@ class FakeShop:
     Nobody is answered before ``crowd`` customers stand in it at once; then it is ``full``.
     """
 
-    before: Callable[[str, str], Answer | None] = lambda _method, _key: None
-    after: Callable[[str, str], Answer | None] = lambda _method, _key: None
+    before: Callable[[str, str], HttpResponse | None] = lambda _method, _key: None
+    after: Callable[[str, str], HttpResponse | None] = lambda _method, _key: None
     orders: dict[str, int] = field(default_factory=dict)
     crowd: int = 0
     inside: int = 0
@@ -80,7 +82,7 @@ class FakeShop:
         timeout_s: float,
         data: Any = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> HttpResponse:
         self.inside += 1
         if self.inside >= self.crowd:
             self.full.set()
@@ -90,7 +92,7 @@ class FakeShop:
             return early
         return self._answer(method, path, key)
 
-    def _answer(self, method: str, path: str, key: str) -> Answer:
+    def _answer(self, method: str, path: str, key: str) -> HttpResponse:
         if method == "POST":
             number = self.orders.setdefault(key, len(self.orders) + 1)
             return self.after(method, key) or answer(201, {"id": number}, **{"x-served-by": "b"})
@@ -148,7 +150,7 @@ def test_a_slow_shop_does_not_slow_its_customers_down() -> None:
 def test_an_order_in_doubt_is_repeated_under_its_key_and_is_one_order() -> None:
     asked: dict[str, int] = {}
 
-    def fail_twice(_method: str, key: str) -> Answer | None:
+    def fail_twice(_method: str, key: str) -> HttpResponse | None:
         asked[key] = asked.get(key, 0) + 1
         if asked[key] == 1:
             raise UnansweredError("reset")
@@ -163,7 +165,7 @@ def test_an_order_in_doubt_is_repeated_under_its_key_and_is_one_order() -> None:
 
 
 def test_patience_ends_and_doubt_stays_doubt() -> None:
-    def silent_then_refused(method: str, key: str) -> Answer | None:
+    def silent_then_refused(method: str, key: str) -> HttpResponse | None:
         if method == "POST" and key not in seen:
             seen.add(key)
             raise UnansweredError("timeout")
@@ -185,7 +187,7 @@ def test_repeats_take_turns_and_first_requests_do_not_wait_for_them() -> None:
             self.seen: set[str] = set()
             self.enough = asyncio.Event()
 
-        async def ask(self, method: str, _path: str, **more: Any) -> Answer:
+        async def ask(self, method: str, _path: str, **more: Any) -> HttpResponse:
             key = more["headers"]["Idempotency-Key"]
             if key in self.seen:
                 self.repeats += 1
@@ -196,7 +198,7 @@ def test_repeats_take_turns_and_first_requests_do_not_wait_for_them() -> None:
             else:
                 self.seen.add(key)
                 self.first += method == "POST"
-                self.beside += self.repeats == REPEATS_AT_ONCE
+                self.beside += self.repeats == MAX_CONCURRENT_RETRIES
                 if self.beside == 35:
                     self.enough.set()
             raise UnansweredError("silence")
@@ -204,13 +206,13 @@ def test_repeats_take_turns_and_first_requests_do_not_wait_for_them() -> None:
     shop = Silent()
     waiting = asyncio.wait_for(shop.enough.wait(), LIMIT_S)
     writes = writes_of(asyncio.run(shop_while(cast("Any", shop), waiting, replace(WRITERS, give_up_s=1.0))))
-    assert shop.most == REPEATS_AT_ONCE
+    assert shop.most == MAX_CONCURRENT_RETRIES
     assert shop.first == len(writes)
     assert {each.outcome for each in writes} == {Outcome.INDETERMINATE}
 
 
 def test_what_was_never_sent_certainly_failed() -> None:
-    def closed(_method: str, _key: str) -> Answer | None:
+    def closed(_method: str, _key: str) -> HttpResponse | None:
         raise NotSentError("connection refused")
 
     history = asyncio.run(shop_for(FakeShop(before=closed), 0.1))
@@ -219,7 +221,7 @@ def test_what_was_never_sent_certainly_failed() -> None:
 
 
 def test_a_fault_of_the_client_is_not_taken_for_silence() -> None:
-    def broken(_method: str, _key: str) -> Answer | None:
+    def broken(_method: str, _key: str) -> HttpResponse | None:
         raise RuntimeError("a bug")
 
     with pytest.raises(RuntimeError, match="a bug"):
@@ -229,7 +231,7 @@ def test_a_fault_of_the_client_is_not_taken_for_silence() -> None:
 def test_all_orders_are_read_back_page_by_page_and_failures_are_repeated() -> None:
     failures = iter([UnansweredError("reset"), NotSentError("refused")])
 
-    def fail_at_first(_method: str, _key: str) -> Answer | None:
+    def fail_at_first(_method: str, _key: str) -> HttpResponse | None:
         if (error := next(failures, None)) is not None:
             raise error
         return None

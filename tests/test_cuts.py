@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from holdfast.runner.sealing import seal
-from holdfast.soak.receipts import Receipt, Rewind, wrong_orders
+from holdfast.soak.receipts import Receipt, Rewind, describe_order_errors
 from lab.cuts import COMMANDS, cases
 from lab.disks import EMPTY, NEEDED, Disk, torn_files
 
@@ -66,9 +66,9 @@ def test_a_restore_takes_back_exactly_the_orders_between_its_moment_and_itself()
     )
     right = {"old", "before", "restored"}
     for either in (set(), {"at"}):
-        assert wrong_orders(right | either, ["old"], orders, rewind) == ""
+        assert describe_order_errors(right | either, ["old"], orders, rewind) == ""
     for name in right:
-        assert wrong_orders(right - {name}, ["old"], orders, rewind) == f"lost: 1 × {name}"
+        assert describe_order_errors(right - {name}, ["old"], orders, rewind) == f"lost: 1 × {name}"
     for name in ("after", "mistaken"):
-        assert wrong_orders(right | {name}, ["old"], orders, rewind) == f"not taken back: 1 × {name}"
-    assert wrong_orders(right, ["old"], orders, None) == "lost: 3 × after, at, mistaken"
+        assert describe_order_errors(right | {name}, ["old"], orders, rewind) == f"not taken back: 1 × {name}"
+    assert describe_order_errors(right, ["old"], orders, None) == "lost: 3 × after, at, mistaken"

@@ -39,7 +39,7 @@ def test_what_an_engine_cannot_open_is_put_aside(
     test.chmod(0o755)
     words = ["Starting TSDB ...", f'err="{FAILED}: {said}"'.replace("{BLOCK}", BLOCK)]
     monkeypatch.setattr(crashes, "read_fatal_output", lambda _unit: words)
-    monkeypatch.setattr(put_aside, "become", lambda _user, path: path.mkdir(exist_ok=True))
+    monkeypatch.setattr(put_aside, "drop_privileges", lambda _user, path: path.mkdir(exist_ok=True))
     put_aside.main("x.service", "x", str(folder), FAILED, str(test), "wal", "chunks_head")
     there = [path.name for path in tmp_path.glob("metrics2.damaged/*/*")]
     assert there == aside
@@ -51,7 +51,7 @@ def test_when_all_blocks_are_well_the_newest_figures_are_put_aside(
 ) -> None:
     (tmp_path / "metrics2/wal").mkdir(parents=True)
     monkeypatch.setattr(crashes, "read_fatal_output", lambda _unit: [f"{FAILED}: segments are not sequential"])
-    monkeypatch.setattr(put_aside, "become", lambda _user, path: path.mkdir())
+    monkeypatch.setattr(put_aside, "drop_privileges", lambda _user, path: path.mkdir())
     put_aside.main("x.service", "x", str(tmp_path / "metrics2"), FAILED, "", "wal", "chunks_head")
     assert not list((tmp_path / "metrics2").iterdir())
 
@@ -90,34 +90,34 @@ def test_damaged_files_of_a_repository_are_found(repository: Path) -> None:
         written(repository / folder)
     # So many bytes are left of each.
     broken = {written(repository / folder, left) for folder, left in (("locks", 20), ("index", 50), ("data/ab", 0))}
-    assert set(repair.damaged(repository)) == broken
+    assert set(repair.find_damaged_files(repository)) == broken
 
 
 def test_without_its_config_a_repository_gets_it_back(repository: Path) -> None:
-    assert repair.keep_spare(repository, repair.SPARE)
+    assert repair.sync_spare_keys(repository, repair.SPARE)
     (repository / "config").write_text("")
     for key in (repository / "keys").iterdir():
         key.unlink()
-    assert repair.keep_spare(repository, repair.SPARE)
+    assert repair.sync_spare_keys(repository, repair.SPARE)
     assert (repository / "config").read_text() == "config"
     assert len(list((repository / "keys").iterdir())) == 1
 
 
 def test_a_repository_that_was_just_being_made_is_made_anew(repository: Path) -> None:
     (repository / "config").unlink()
-    assert not repair.keep_spare(repository, repair.SPARE)
+    assert not repair.sync_spare_keys(repository, repair.SPARE)
     assert not (repository / "keys").exists()
 
 
 def test_notes_that_were_cut_off_are_forgotten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "note.json"
     monkeypatch.setattr(progress, "PROGRESS", path)
-    progress.record(newest={"a": 1})
-    progress.record(wrong={"b": "silent"})
-    assert progress.progress() == progress.Progress(newest={"a": 1}, wrong={"b": "silent"})
+    progress.update_progress(newest={"a": 1})
+    progress.update_progress(wrong={"b": "silent"})
+    assert progress.read_progress() == progress.Progress(newest={"a": 1}, wrong={"b": "silent"})
     for rest in ("", '{"newest": {"a"'):
         path.write_text(rest)
-        assert progress.progress() == progress.Progress()
+        assert progress.read_progress() == progress.Progress()
 
 
 @pytest.mark.parametrize("rest", ["", '{"files": {"/etc/ho'])

@@ -76,20 +76,20 @@ DAMAGES: dict[str, tuple[str, Callable[[Path], object]]] = {
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_damage_is_named_and_mended_and_a_restart_owed(damage: str, host: Host) -> None:
     name, do = DAMAGES[damage]
-    sound = manifests.manifest_of(host.path)
+    sound = manifests.make_manifest(host.path)
     assert (host.state(), read_ledger()["owed"]) == ({}, {})
     do(host.path / name)
     for _ in range(2):
         assert host.state() == {"state": "differs", "why": f"damaged or missing: {name!r}", "live": True}
     host.deliver()
     assert (host.state(), read_ledger()["owed"]) == ({}, {"app.service": "restart"})
-    assert manifests.manifest_of(host.path) == sound
+    assert manifests.make_manifest(host.path) == sound
     assert (host.path / "film").read_text() == "large"
 
 
 def test_files_are_read_once_for_each_boot(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     assert host.state() == {}
-    monkeypatch.setattr(manifests, "_described", lambda _: "other bytes under the same times")
+    monkeypatch.setattr(manifests, "_describe_entry", lambda _: "other bytes under the same times")
     assert host.state() == {}
     host.boot.write_text("second")
     assert host.state()["state"] == "differs"

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.dashboard.build import LOCAL_PORT
-from holdfast.components.dashboard.service.forecast import forecast
-from holdfast.components.dashboard.service.history import absences, acts, leads
-from holdfast.components.dashboard.service.login import SESSION_S, Login
-from holdfast.components.dashboard.service.web import MOST_CONNECTIONS, Page, Server
+from holdfast.components.dashboard.service.forecast import forecast_exhaustion
+from holdfast.components.dashboard.service.history import deduplicate_actions, find_host_outages, find_leader_changes
+from holdfast.components.dashboard.service.login import SESSION_LIFETIME_S, Login
+from holdfast.components.dashboard.service.web import MAX_CONNECTIONS, ConsoleHandler, Server
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.monitoring import PAGE_PORT
@@ -25,7 +25,7 @@ def test_a_session_is_good_on_every_host_until_it_ends() -> None:
     session = Login(USERS, "key").session("anna", "long and random", NOW_S)
     elsewhere = Login(USERS, "key")
     assert elsewhere.user(session, NOW_S) == "anna"
-    assert elsewhere.user(session, NOW_S + SESSION_S + 1) == ""
+    assert elsewhere.user(session, NOW_S + SESSION_LIFETIME_S + 1) == ""
 
 
 @pytest.mark.parametrize(("user", "password"), [("anna", "another one"), ("eve", ""), ("", ""), ("anna", "")])
@@ -45,7 +45,7 @@ def test_a_session_that_was_changed_is_none() -> None:
 @pytest.fixture
 def page(monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[str, int]]:
     """The page as it is served on loopback; nobody has logged in."""
-    monkeypatch.setattr(Page, "login", Login(USERS, "key"), raising=False)
+    monkeypatch.setattr(ConsoleHandler, "login", Login(USERS, "key"), raising=False)
     with Server(socket.create_server(("127.0.0.1", 0)), None) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True)
         thread.start()
@@ -70,15 +70,15 @@ def test_the_link_of_an_alert_needs_no_login(
     page: tuple[str, int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "runbook.html").write_text("what to do")
-    monkeypatch.setattr(f"{Page.__module__}.RUNBOOK", tmp_path / "runbook.html")
+    monkeypatch.setattr(f"{ConsoleHandler.__module__}.RUNBOOK", tmp_path / "runbook.html")
     assert first_line(page, b"GET /runbook HTTP/1.1\r\n\r\n") == b"HTTP/1.1 200 OK"
 
 
 def test_silent_visitors_keep_nobody_out(page: tuple[str, int]) -> None:
-    silent = [socket.create_connection(page, 5) for _ in range(3 * MOST_CONNECTIONS)]
+    silent = [socket.create_connection(page, 5) for _ in range(3 * MAX_CONNECTIONS)]
     try:
         assert first_line(page, b"GET /api/members HTTP/1.1\r\n\r\n") == b"HTTP/1.1 401 Unauthorized"
-        assert threading.active_count() < 2 * MOST_CONNECTIONS
+        assert threading.active_count() < 2 * MAX_CONNECTIONS
     finally:
         for each in silent:
             each.close()
@@ -90,10 +90,10 @@ def curve(days: float, first: float, a_day: float, noise: float = 0.0) -> list[t
 
 
 def test_a_disk_that_fills_is_told_with_how_sure_that_is() -> None:
-    exact = forecast(curve(14, 0.5, 0.01))
+    exact = forecast_exhaustion(curve(14, 0.5, 0.01))
     assert exact
     assert exact.days == pytest.approx((1 - 0.64) / 0.01, abs=0.1)
-    rough = forecast(curve(14, 0.5, 0.01, noise=0.05))
+    rough = forecast_exhaustion(curve(14, 0.5, 0.01, noise=0.05))
     assert rough
     assert rough.earliest < rough.days < rough.latest
     assert rough.latest - rough.earliest > exact.latest - exact.earliest
@@ -110,17 +110,20 @@ def test_a_disk_that_fills_is_told_with_how_sure_that_is() -> None:
     ],
 )
 def test_nothing_is_foretold_without_need(points: list[tuple[float, float]]) -> None:
-    assert forecast(points) is None
+    assert forecast_exhaustion(points) is None
 
 
 def test_changes_are_told_once() -> None:
     role = {"member": "postgres", "role": "leader"}
     curves = [({**role, "host": "a"}, [(1.0, 1.0), (2.0, 1.0)]), ({**role, "host": "b"}, [(3.0, 1.0)])]
-    assert list(leads(curves)) == [(3.0, "postgres: b is leader now; before it was a")]
+    assert list(find_leader_changes(curves)) == [(3.0, "postgres: b is leader now; before it was a")]
     silent = [({"host": "c"}, [(0.0, 1.0), (300.0, 0.5), (600.0, 0.9), (900.0, 1.0), (1200.0, 0.9)])]
     expected = [(300.0, "c did not answer for 3 min"), (1200.0, "c did not answer for 30 s until now")]
-    assert list(absences(silent, 300.0)) == expected
-    assert list(acts([(10.0, "apply"), (11.0, "apply"), (500.0, "apply")])) == [(10.0, "apply"), (500.0, "apply")]
+    assert list(find_host_outages(silent, 300.0)) == expected
+    assert list(deduplicate_actions([(10.0, "apply"), (11.0, "apply"), (500.0, "apply")])) == [
+        (10.0, "apply"),
+        (500.0, "apply"),
+    ]
 
 
 def design(page: str) -> Design:

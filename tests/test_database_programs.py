@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holdfast.components.postgres.service import recovery_target, restore, roles, start
-from holdfast.components.postgres.service.configtest import parameters, quoted
+from holdfast.components.postgres.service.configtest import quote_value, read_parameters
 from holdfast.components.postgres.service.facts import read_facts
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.host.errors import Failed
@@ -84,26 +84,26 @@ ENDED = replace(BEGUN, leads="b", until="2026-12-18T12:00:00+00:00")
 
 
 def test_what_was_begun_comes_before_anything_new() -> None:
-    assert recovery_target.choices(facts(), "latest", BEGUN, []) == [BEGUN]
-    assert recovery_target.choices(facts(), "undo", BEGUN, []) == [replace(BEGUN, given_up=True)]
+    assert recovery_target.list_restore_choices(facts(), "latest", BEGUN, []) == [BEGUN]
+    assert recovery_target.list_restore_choices(facts(), "undo", BEGUN, []) == [replace(BEGUN, given_up=True)]
 
 
 def test_another_target_still_knows_who_led_before_the_first_try() -> None:
-    (other,) = recovery_target.choices(facts(), "2026-12-18T11:00:00+00:00", BEGUN, [])
+    (other,) = recovery_target.list_restore_choices(facts(), "2026-12-18T11:00:00+00:00", BEGUN, [])
     assert (other.host, other.former, other.before) == ("b", "a", 4)
     assert other.to == ("time", "2026-12-18 11:00:00.000000+00")
 
 
 def test_a_restore_that_has_ended_can_be_gone_on_with_or_done_again() -> None:
-    first, second = recovery_target.choices(facts(), "latest", None, [ENDED])
+    first, second = recovery_target.list_restore_choices(facts(), "latest", None, [ENDED])
     assert first == ENDED
     assert "host" not in second.as_data()
     with pytest.raises(Failed, match="nothing to undo"):
-        recovery_target.choices(facts(), "undo", None, [])
+        recovery_target.list_restore_choices(facts(), "undo", None, [])
 
 
 def test_a_restore_is_accepted_once() -> None:
-    keys = restore.accepted("b", BEGUN, {"ttl": 20}, [replace(ENDED, before=2)])
+    keys = restore.build_acceptance_keys("b", BEGUN, {"ttl": 20}, [replace(ENDED, before=2)])
     assert json.loads(keys["restore"])["leads"] == "b"
     assert [each["before"] for each in json.loads(keys["restores"])] == [2, 4]
     assert restore.is_accepted(Keys(keys), BEGUN)
@@ -123,26 +123,26 @@ def test_a_restore_without_former_data_is_not_rolled_back() -> None:
 def test_a_role_gets_what_it_lacks_and_its_password_is_never_said() -> None:
     role = roles.Role("app", "secret", "LOGIN", database="app")
     nothing = roles.Catalogue(replica=False, roles={}, owners={}, open=[])
-    made, owned = roles.statements(role, nothing)
+    made, owned = roles.plan_role_statements(role, nothing)
     assert made.startswith('CREATE ROLE "app" LOGIN PASSWORD \'SCRAM-SHA-256$4096:')
     assert "secret" not in made
     assert owned == 'CREATE DATABASE "app" OWNER "app"; REVOKE ALL ON DATABASE "app" FROM PUBLIC;'
-    there = replace(nothing, roles={"app": roles.verifier("secret", b"salt")}, owners={"app": "postgres"})
-    assert roles.statements(role, there) == [
+    there = replace(nothing, roles={"app": roles.make_verifier("secret", b"salt")}, owners={"app": "postgres"})
+    assert roles.plan_role_statements(role, there) == [
         'ALTER DATABASE "app" OWNER TO "app"; REVOKE ALL ON DATABASE "app" FROM PUBLIC;'
     ]
 
 
 def test_a_role_gets_and_loses_its_connection_limit() -> None:
     role = roles.Role("app", "secret", "LOGIN", connection_limit=160)
-    there = roles.Catalogue(replica=False, roles={"app": roles.verifier("secret", b"salt")}, owners={}, open=[])
-    assert roles.statements(role, there) == ['ALTER ROLE "app" CONNECTION LIMIT 160;']
-    assert roles.is_right([role], limited := replace(there, limits={"app": 160}))
-    assert not roles.is_right([replace(role, connection_limit=-1)], limited)
+    there = roles.Catalogue(replica=False, roles={"app": roles.make_verifier("secret", b"salt")}, owners={}, open=[])
+    assert roles.plan_role_statements(role, there) == ['ALTER ROLE "app" CONNECTION LIMIT 160;']
+    assert roles.is_up_to_date([role], limited := replace(there, limits={"app": 160}))
+    assert not roles.is_up_to_date([replace(role, connection_limit=-1)], limited)
 
 
 def test_parameters_are_tried_as_all_files_have_them(tmp_path: Path) -> None:
     for name, own in (("dynamic", {"jit": "on", "port": "1"}), ("restart", {"port": "2"})):
         (tmp_path / name).write_text(json.dumps({"postgresql": {"parameters": own}}))
-    assert parameters([str(tmp_path / "dynamic"), str(tmp_path / "restart")]) == {"jit": "on", "port": "2"}
-    assert quoted(r"it's \n") == r"'it''s \\n'"
+    assert read_parameters([str(tmp_path / "dynamic"), str(tmp_path / "restart")]) == {"jit": "on", "port": "2"}
+    assert quote_value(r"it's \n") == r"'it''s \\n'"

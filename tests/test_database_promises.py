@@ -9,11 +9,11 @@ from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.failures import Failure, cost_of
 from holdfast.model.guarantees import Feature
-from holdfast.model.outage import LASTING, Outage
+from holdfast.model.outage import UNTIL_REPAIRED, Outage
 from holdfast.model.probes import Output, Reading, State, reading_of
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.sql import SqlTerms
-from holdfast.views.description.markdown import description
+from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
 from sqlkit import ENGINES, apart, guarantees_of, parsed, placed, refused, spec, weaknesses_of
 
@@ -32,7 +32,7 @@ def outage(design: Design, engine: str, *hosts: str) -> Outage:
 
 
 def described(given: Spec) -> str:
-    text = description(Subject(make_design(given), weaknesses(given)), "2026-12-27")
+    text = render_description(Subject(make_design(given), weaknesses(given)), "2026-12-27")
     return " ".join(text.replace("\\", "").split())
 
 
@@ -78,7 +78,7 @@ def test_one_dead_host_costs_the_guaranteed_time_and_no_data_and_two_stop_the_wr
     for host in "abc":
         cost = outage(design, engine, host)
         assert (cost.seconds, cost.lost) == (guarantees_of(engine).failover_s, "")
-    assert outage(design, engine, "a", "b").seconds == LASTING
+    assert outage(design, engine, "a", "b").seconds == UNTIL_REPAIRED
 
 
 def test_what_it_says_of_migrations_is_what_it_offers(engine: str) -> None:

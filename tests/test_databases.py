@@ -10,7 +10,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.drills.clients.endpoints import sql_endpoints
 from holdfast.drills.faults.catalogue import faults_of, scenarios
-from holdfast.drills.monitoring.journals import failover_steps
+from holdfast.drills.monitoring.journals import failover_milestones
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Step, Unit
 
@@ -148,4 +148,4 @@ def test_drills_are_for_the_first_one_and_its_faults_for_each() -> None:
     ]
     assert not any("newsdb" in fault.fault for each in drills.values() for fault in each.faults)
     assert sql_endpoints(both) == sql_endpoints(alone)
-    assert failover_steps(both) == failover_steps(alone)
+    assert failover_milestones(both) == failover_milestones(alone)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from clikit import Desk, a_shop
-from holdfast.cli.measurements import move_of
+from holdfast.cli.measurements import estimate_move
 from holdfast.design.design import weaknesses
 from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
@@ -18,14 +18,14 @@ from holdfast.design.planning.reading import read_answers
 from holdfast.design.site_findings import site_weaknesses
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Finding
-from holdfast.runner.runs import RESULTS, recorded
+from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
-from holdfast.views.description.markdown import description
+from holdfast.views.description.markdown import render_description
 from holdfast.views.description.overview import overview_svg
-from holdfast.views.description.page import page
+from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Record, Subject
-from holdfast.views.topology import spread_words
+from holdfast.views.topology import format_spread
 from test_failures import design
 
 pytestmark = pytest.mark.slow
@@ -81,12 +81,12 @@ def subject(name: str, answers: str = "") -> Subject:
     made = design(FILES[name])
     given = read_answers(answers, "answers.yaml") if answers else None
     proposal = assess(given, read_prices(), made) if given else None
-    return Subject(made, weaknesses(made.spec), proposal, moves={"app": move_of("app", (), given)})
+    return Subject(made, weaknesses(made.spec), proposal, moves={"app": estimate_move("app", (), given)})
 
 
 def document(name: str, answers: str = "", *records: Record) -> str:
     """The text with single spaces, and each paragraph and table row on one line."""
-    text = description(replace(subject(name, answers), records=records), "2026-12-25")
+    text = render_description(replace(subject(name, answers), records=records), "2026-12-25")
     return re.sub(" +", " ", re.sub(r"(?<!\n)\n(?![\n|-])", " ", text))
 
 
@@ -256,7 +256,7 @@ def test_a_zone_is_not_a_server() -> None:
 
 
 def test_servers_are_not_said_to_stand_apart_unless_the_file_does() -> None:
-    assert [spread_words(subject(name).design) for name in ("usual", "zoned")] == ["3 hosts", "3 hosts in 2 zones"]
+    assert [format_spread(subject(name).design) for name in ("usual", "zoned")] == ["3 hosts", "3 hosts in 2 zones"]
     assert "Are the servers independent?" in document("usual")
 
 
@@ -341,8 +341,10 @@ def test_the_move_names_the_tools_of_its_database_and_what_shortens_it() -> None
 
 def test_only_a_full_rehearsal_on_real_servers_replaces_the_estimate(desk: Desk) -> None:
     def plan_after(size_bytes: int, took_s: float) -> str:
-        with recorded(desk.folder / "cluster.yaml", "import", "0" * 64) as run:
-            run.write(RESULTS["import"], {"application": "app", "dump": {"size_bytes": size_bytes, "took_s": took_s}})
+        with record_run(desk.folder / "cluster.yaml", "import", "0" * 64) as run:
+            run.write(
+                RESULT_FILES["import"], {"application": "app", "dump": {"size_bytes": size_bytes, "took_s": took_s}}
+            )
         return desk.holdfast("import", "--plan")[1]
 
     desk.down |= set("abc")
@@ -370,7 +372,7 @@ def test_uploads_in_object_storage_are_neither_backed_up_nor_imported(name: str,
 
 def test_words_of_the_cluster_file_stay_words() -> None:
     hostile = replace(subject("usual"), findings=(Finding("<script>alert(1)</script> [a](javascript:b)", "x", "y"),))
-    made = page("shop", description(hostile, "2026-12-25"))
+    made = render_description_html("shop", render_description(hostile, "2026-12-25"))
     assert "<script" not in made
     assert "javascript:b" in made
     assert 'href="javascript' not in made

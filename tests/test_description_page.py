@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from holdfast.cli.measurements import move_of
-from holdfast.views.description.markdown import description
-from holdfast.views.description.page import page
+from holdfast.cli.measurements import estimate_move
+from holdfast.views.description.markdown import render_description
+from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Subject
 from test_description import FILES, WITH_FILES, document, file_of, row, subject
@@ -16,16 +16,16 @@ pytestmark = pytest.mark.slow
 
 
 def test_the_contents_link_to_every_chapter() -> None:
-    made = page("shop", description(subject("usual", "peak: 2"), "2026-12-25"))
+    made = render_description_html("shop", render_description(subject("usual", "peak: 2"), "2026-12-25"))
     chapters = re.findall(r'<h2 id="(\d[^"]*)"', made)
     assert re.findall('href="#([^"]*)"', made) == ["contents", "summary", *chapters]
     assert any(each.endswith("-moving-from-todays-system") for each in chapters)
 
 
 def test_missed_goals_come_first_and_only_they_are_marked() -> None:
-    text = description(subject("usual", "{outage: 1 s, uploads: none}"), "2026-12-25")
+    text = render_description(subject("usual", "{outage: 1 s, uploads: none}"), "2026-12-25")
     assert "> **✗ As it stands, this design misses 2 goals.**" in text.partition("**The need")[0]
-    marked = re.findall('<tr class="broken">\n<td>(.*)</td>', page("shop", text))
+    marked = re.findall('<tr class="broken">\n<td>(.*)</td>', render_description_html("shop", text))
     assert marked == ["Outage when a server fails", "Protection against fire"]
     assert "✗" not in document("offsite", "uploads: none")
 
@@ -61,6 +61,8 @@ def test_ports_are_an_assumption_and_no_risk() -> None:
 def test_several_applications_are_told_apart_and_not_repeated() -> None:
     apps = {name: f"kind: app, {WITH_FILES}, domains: [{name}.example.org]" for name in ("blog", "shop")}
     made = design(file_of(app=None, uploads="kind: files", **apps))
-    text = description(Subject(made, moves={name: move_of(name, (), None) for name in apps}), "2026-12-25")
+    text = render_description(
+        Subject(made, moves={name: estimate_move(name, (), None) for name in apps}), "2026-12-25"
+    )
     assert row(text, "blog, shop") == ["That application is unreachable until it is repaired"]
     assert text.count("The way back") == text.count("- Uploaded files") == text.count("--plan --app shop") == 1

@@ -7,7 +7,7 @@ import pytest
 from holdfast.design import bind
 from holdfast.design.cluster_status import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, judge
 from holdfast.design.design import Design, make_design
-from holdfast.design.render import rendered
+from holdfast.design.render import render_design
 from holdfast.model.component import Declaration, Need
 from holdfast.model.member import Member
 from holdfast.model.parts import File, put_values, value, values_in
@@ -94,7 +94,7 @@ def test_the_digest_is_of_the_content_only() -> None:
 
 
 def test_rendered_files_hold_names_of_secrets_only() -> None:
-    files = rendered(make_design(spec(), TOYS))
+    files = render_design(make_design(spec(), TOYS))
     assert "password = @@store/admin@@" in files["a/etc/store.conf"]
     assert "unit store.service enabled and running" in files["a/PARTS.txt"]
 

@@ -19,7 +19,7 @@ from holdfast.components import registry
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.design.parse import parse
-from holdfast.design.render import rendered
+from holdfast.design.render import render_design
 from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
@@ -237,7 +237,7 @@ def test_the_component_of_the_contributing_page_works(motd: Path) -> None:
     known = holdfast.components.registry.__wrapped__()
     assert set(known) == {*registry(), "motd"}, "a folder is all it takes"
     made = make_design(load(EXAMPLE), known)
-    assert rendered(made)["a/etc/motd.d/holdfast"].startswith("a (10.77.0.11, zone rack1) of cluster shop.\n")
+    assert render_design(made)["a/etc/motd.d/holdfast"].startswith("a (10.77.0.11, zone rack1) of cluster shop.\n")
     (probe,) = known["motd"].probes(made.contexts[Member("motd", "a")])
     samples = sorted(motd.glob("samples/*.json"))
     assert len(samples) == 2

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.postgres.service import dropped_tables
-from holdfast.components.postgres.service.dropped_tables import last_drop, spans
+from holdfast.components.postgres.service.dropped_tables import find_last_drop, list_timeline_spans
 
 COMMIT = (
     "tx: {0}, lsn: 0/00BE9FF8, prev 0/00BE9FC0, desc: COMMIT 2026-12-18 14:03:00.25 UTC; {1}; inval msgs: catcache 80"
@@ -60,8 +60,8 @@ def found(
                 Path(images, f"00000001-00000000-{number:08X}.1663.5.1259.0_main").write_bytes(image)
         yield from [commit] if "--rmgr=Transaction" in argv else [*records, commit]
 
-    monkeypatch.setattr(dropped_tables, "lines_of", answer)
-    drop = last_drop(folder, "pg_waldump", lambda _, tables: ["products"] if "16394" in tables else [])
+    monkeypatch.setattr(dropped_tables, "stream_output_lines", answer)
+    drop = find_last_drop(folder, "pg_waldump", lambda _, tables: ["products"] if "16394" in tables else [])
     if drop:
         assert (drop.at, drop.before) == ("2026-12-18 14:03:00.25", "0/00BE9FC0")
     return drop.what if drop else ""
@@ -107,7 +107,7 @@ def test_only_timelines_that_led_to_the_present_one_count(tmp_path: Path) -> Non
         (tmp_path / name).touch()
     (tmp_path / "000000030000000000000004").touch()
     (tmp_path / "00000003.history").write_text("1\t0/A00000\tbefore 2026-12-18 14:03:00+00\n")
-    assert spans(tmp_path) == [
+    assert list_timeline_spans(tmp_path) == [
         ("000000030000000000000004", "000000030000000000000004", float("inf")),
         ("000000010000000000000003", "000000010000000000000004", 0xA00000),
     ]

@@ -15,10 +15,10 @@ from holdfast.components.galera import dump_loading as mysql
 from holdfast.components.galera.dump_rules import Translation as MysqlTranslation
 from holdfast.components.postgres import dump_loading as postgres
 from holdfast.components.postgres.dump_rules import Translation as PostgresTranslation
-from holdfast.model.dump import Answer, Ask, Contents, DumpError, Refusal, Talk
+from holdfast.model.dump import Answer, DumpContents, DumpError, Query, Refusal, SqlScript
 from holdfast.model.errors import Exit
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import Size, examine, uploads
+from holdfast.moving.uploads import Size, examine, open_uploads
 
 DATA = Path(__file__).parent / "data" / "dumps"
 
@@ -37,12 +37,12 @@ def run_of(translation: MysqlTranslation | PostgresTranslation, text: bytes) -> 
     return found
 
 
-def held(talk: Talk[Any], answers: dict[bytes, Answer]) -> tuple[list[str], Any]:
+def held(talk: SqlScript[Any], answers: dict[bytes, Answer]) -> tuple[list[str], Any]:
     """Hold a talk to its end; return what it asked, and its result. ``answers``: by what a question begins with."""
     asked, answer = list[str](), None
     while True:
         try:
-            ask: Ask = talk.send(answer)  # type: ignore[arg-type]
+            ask: Query = talk.send(answer)  # type: ignore[arg-type]
         except StopIteration as end:
             return asked, end.value
         asked.append(" ".join(ask.text.decode().split()))
@@ -150,7 +150,7 @@ def test_sorting_that_mariadb_lacks_is_translated() -> None:
 )
 def test_half_a_dump_and_two_in_one_are_refused(text: bytes, why: str) -> None:
     with pytest.raises(DumpError, match=why):
-        mysql.read(pieces(text))
+        mysql.read_contents(pieces(text))
 
 
 def test_tables_take_their_place_at_once_and_code_is_made_there() -> None:
@@ -158,7 +158,7 @@ def test_tables_take_their_place_at_once_and_code_is_made_there() -> None:
         b"SET a = 1;\nCREATE TABLE `a` (`x` int PRIMARY KEY);\nINSERT INTO a VALUES (1);\nINSERT INTO a VALUES (2);\n"
     )
     text += b"CREATE VIEW `v` AS SELECT 1;\n" + END
-    asked, in_place = held(mysql.load(pieces(text), "app-import", replace=True), {})
+    asked, in_place = held(mysql.load_into_database(pieces(text), "app-import", replace=True), {})
     assert asked[:3] == ["DROP DATABASE `app-import`", "CREATE DATABASE `app-import`", "USE `app-import`"]
     assert "START TRANSACTION; INSERT INTO a VALUES (1); INSERT INTO a VALUES (2); COMMIT" in asked
     asked, _ = held(in_place, {b"SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <>": (("a",),)})
@@ -246,21 +246,21 @@ def test_unlogged_tables_become_logged_and_settings_of_the_database_are_named() 
 )
 def test_commands_and_half_a_dump_are_refused(text: bytes, why: str) -> None:
     with pytest.raises(DumpError, match=why):
-        postgres.read(pieces(text))
+        postgres.read_contents(pieces(text))
 
 
 def test_an_archive_is_read_as_the_text_of_the_same_database() -> None:
     """Both were written by pg_dump 17 of one database."""
     archive, text = ((DATA / name).read_bytes() for name in ("shop.dump", "shop.sql"))
-    assert postgres.known(archive[:100])
-    assert postgres.read(pieces(archive)).rows == postgres.read(pieces(text)).rows
+    assert postgres.is_postgres_dump(archive[:100])
+    assert postgres.read_contents(pieces(archive)).rows == postgres.read_contents(pieces(text)).rows
     with pytest.raises(DumpError, match="ends in the middle"):
-        postgres.read(pieces(archive[:2900]))
+        postgres.read_contents(pieces(archive[:2900]))
 
 
 def test_what_was_refused_before_explains_a_failure() -> None:
     text = b"CREATE EXTENSION postgis;\nCREATE TABLE a (x geometry);\n" + DONE
-    talk = postgres.load(pieces(text), "app", replace=False)
+    talk = postgres.load_dump(pieces(text), "app", replace=False)
     answer: Any = None
     for _ in range(20):
         ask = talk.send(answer)
@@ -273,7 +273,7 @@ def test_what_was_refused_before_explains_a_failure() -> None:
 
 def test_a_transaction_ends_only_when_all_is_loaded() -> None:
     text = b"CREATE TABLE a (x int);\nCOMMIT;\n" + DONE
-    asked, in_place = held(postgres.load(pieces(text), "app", replace=True), {b"SELECT nspname": (("public",),)})
+    asked, in_place = held(postgres.load_dump(pieces(text), "app", replace=True), {b"SELECT nspname": (("public",),)})
     assert not [each for each in asked if "COMMIT" in each]
     assert 'ALTER SCHEMA "public" RENAME TO "public before the import"' in asked
     asked, _ = held(in_place, {})
@@ -360,7 +360,7 @@ def test_uploads_have_the_same_names_from_a_folder_and_an_archive(tmp_path: Path
     archive = tar(tmp_path / "a.tgz", ["./wp-content/uploads/2024/a.png"])
     for path in (folder, archive):
         old = examine(path, "uploads")
-        with uploads(old) as every:
+        with open_uploads(old) as every:
             assert [each.name for each in every] == ["2024/a.png"]
         assert (old.size, len(old.links)) == (Size(1, 3), 1)
 
@@ -368,7 +368,7 @@ def test_uploads_have_the_same_names_from_a_folder_and_an_archive(tmp_path: Path
 @pytest.mark.parametrize("prefix", ["", "uploads/", "wp-content/uploads/"])
 def test_a_plugins_own_folder_of_uploads_keeps_its_name(tmp_path: Path, prefix: str) -> None:
     names = ["formidable/uploads/cv.pdf", "cv.pdf"]
-    with uploads(examine(tar(tmp_path / "a.tgz", [prefix + name for name in names]), "uploads")) as every:
+    with open_uploads(examine(tar(tmp_path / "a.tgz", [prefix + name for name in names]), "uploads")) as every:
         assert [each.name for each in every] == names
 
 
@@ -383,7 +383,7 @@ def test_an_archive_that_leads_out_of_the_folder_is_refused(tmp_path: Path) -> N
 
 
 def test_sentences_of_a_dump_name_each_thing_once() -> None:
-    contents = Contents()
+    contents = DumpContents()
     for _ in range(2):
         contents.note("became InnoDB", "a")
     assert contents.changed == {"became InnoDB": {"a": None}}

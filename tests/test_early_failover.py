@@ -6,7 +6,7 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
-from holdfast.design.transition import phases_of
+from holdfast.design.transition import plan_phases
 from holdfast.model.parts import File
 
 WANTED, OFF = "early_failover: true", "early_failover: false"
@@ -47,14 +47,14 @@ def test_each_site_has_it_by_its_own_size(options: str) -> None:
 @pytest.mark.parametrize("options", ["", WANTED])
 def test_it_comes_and_goes_with_the_hosts(options: str) -> None:
     one, three = design("a"), design("abc", options)
-    (growing,) = phases_of(layout_of(one), three, frozenset())
-    (shrinking,) = phases_of(layout_of(three), one, frozenset())
+    (growing,) = plan_phases(layout_of(one), three, frozenset())
+    (shrinking,) = plan_phases(layout_of(three), one, frozenset())
     assert {each.host for each in growing.joining & shrinking.leaving if each.component == "watcher"} == set("abc")
 
 
 def test_an_upgrade_that_brings_it_moves_nothing_and_leaves_the_engines_alone() -> None:
     before, after = design("abc", OFF, standby="z"), design("abc", standby="z")
-    assert not phases_of(layout_of(before), after, frozenset())
+    assert not plan_phases(layout_of(before), after, frozenset())
     members = (*after.of("postgres"), *after.of("etcd"))
     pairs = (pair for member in members for pair in zip(before.parts[member], after.parts[member], strict=True))
     changed = {(new.path, new.unit) if isinstance(new, File) else new for old, new in pairs if old != new}

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.firewall.build import rules
-from holdfast.components.nginx.build import routes, uploads
+from holdfast.components.firewall.build import render_incoming_table
+from holdfast.components.nginx.build import max_concurrent_uploads, routes
 from holdfast.components.nginx.spec import NginxOptions
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
@@ -70,7 +70,7 @@ def test_browsers_are_told_to_come_encrypted_where_they_know_the_certificate(
     ("size", "count"), [("64m", 64), ("1m", 2000), ("2g", 8), ("1g", 8), ("0", 8), ("512k", 2000), ("100m", 40)]
 )
 def test_one_client_may_leave_four_gigabytes_here(size: str, count: int) -> None:
-    assert uploads(NginxOptions(max_body_size=size)) == count
+    assert max_concurrent_uploads(NginxOptions(max_body_size=size)) == count
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_the_proxy_protocol_has_ports_of_its_own_for_trusted_proxies_only() -> N
     text = file(made, "/etc/nginx/nginx.conf")
     assert set(re.findall(r"listen (\d+) .*proxy_protocol", text)) == {"7443", "7080"}
     assert "listen 443 ssl default_server" in text
-    opened = re.findall(r"(\S.*) tcp dport 7443", rules(made.contexts[Member("firewall", "a")]))
+    opened = re.findall(r"(\S.*) tcp dport 7443", render_incoming_table(made.contexts[Member("firewall", "a")]))
     assert opened == ["ip saddr 10.5.0.9/32", "ip6 saddr 2001:db8::/32"]
 
 

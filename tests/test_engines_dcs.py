@@ -90,7 +90,7 @@ def entry(name: str, *, seen: bool) -> dict[str, Any]:
     ],
 )
 def test_a_member_without_data_decides(members: list[dict[str, Any]] | None, action: str) -> None:
-    assert script("etcd", "start")["decide"](members, "https://10.0.0.12:2380")[0] == action
+    assert script("etcd", "start")["decide_start_action"](members, "https://10.0.0.12:2380")[0] == action
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_only_damaged_data_are_put_aside(journal: str, damaged: bool) -> None:
 def test_the_cluster_a_member_joins_is_the_one_that_is() -> None:
     others = [{"name": "a", "peerURLs": ["https://a:2380"]}, {"peerURLs": ["https://b:2380"]}]
     assert (
-        script("etcd", "start")["initial_cluster"](others, "b", "https://b:2380")
+        script("etcd", "start")["format_initial_cluster"](others, "b", "https://b:2380")
         == "a=https://a:2380,b=https://b:2380"
     )
 

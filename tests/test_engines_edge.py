@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from holdfast.components.app.readings import read_health
-from holdfast.components.app.units import systemd_words
+from holdfast.components.app.units import quote_for_systemd
 from holdfast.components.base.readings import read_host
-from holdfast.components.firewall.build import comment
+from holdfast.components.firewall.build import sanitize_comment
 from holdfast.components.keepalived.build import CHECK_COST, HOLDER_BONUS, priority, router_id
 from holdfast.components.keepalived.probes import violations as address_violations
 from holdfast.design.design import Design, make_design, problems
@@ -116,7 +116,7 @@ def test_only_those_who_vote_on_the_leader_say_everything_twice() -> None:
 
 @pytest.mark.parametrize("reason", ['say "hello"', "two\nlines", "naïve → arrow", "x" * 500, "a\\b"])
 def test_a_comment_cannot_break_out_of_its_quotes(reason: str) -> None:
-    assert re.fullmatch(r"[ !#-\[\]-~]{1,127}", comment(reason))
+    assert re.fullmatch(r"[ !#-\[\]-~]{1,127}", sanitize_comment(reason))
 
 
 # nginx
@@ -284,7 +284,7 @@ def test_two_holders_are_a_violation() -> None:
     ],
 )
 def test_a_command_reaches_systemd_unchanged(command: str, words: str) -> None:
-    assert systemd_words(command) == words
+    assert quote_for_systemd(command) == words
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from holdfast.components import haproxy, postgres
 from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.haproxy.build import _quoted
 from holdfast.components.haproxy.readings import read_haproxy
-from holdfast.components.postgres.defaults import LOOP_WAIT_S, RETRY_TIMEOUT_S, TTL_S, dynamic
+from holdfast.components.postgres.defaults import LOOP_WAIT_S, RETRY_TIMEOUT_S, TTL_S, dynamic_configuration
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design.design import make_design
@@ -80,7 +80,7 @@ def test_three_hosts_in_three_zones_lack_only_a_backup() -> None:
     ],
 )
 def test_durability_decides_what_a_commit_waits_for(durability: Durability, mode: object, strict: object) -> None:
-    shared = dynamic(durability, PostgresOptions(sync_replicas=2), 3)
+    shared = dynamic_configuration(durability, PostgresOptions(sync_replicas=2), 3)
     assert shared["synchronous_mode"] == mode
     assert shared.get("synchronous_mode_strict") is strict
     assert shared.get("synchronous_node_count") == (2 if mode else None)
@@ -93,7 +93,7 @@ def test_timings_obey_patronis_own_rule() -> None:
 
 def test_parameters_of_the_user_are_added_as_text() -> None:
     given = PostgresOptions(parameters={"JIT": False, "work_mem": "8MB", "x.y": 3, "autovacuum": "y"})
-    shared = dynamic(Durability.AVAILABILITY, given, 3)
+    shared = dynamic_configuration(Durability.AVAILABILITY, given, 3)
     parameters = shared["postgresql"]["parameters"]
     assert (parameters["jit"], parameters["work_mem"], parameters["x.y"]) == ("off", "8MB", "3")
     # Patroni knows the whole words only, and drops the rest.
@@ -102,7 +102,7 @@ def test_parameters_of_the_user_are_added_as_text() -> None:
 
 
 def test_the_shared_configuration_survives_json_sorted() -> None:
-    shared = dynamic(Durability.PROTECTION, PostgresOptions(), 3)
+    shared = dynamic_configuration(Durability.PROTECTION, PostgresOptions(), 3)
     assert json.loads(json.dumps(shared, sort_keys=True)) == shared
 
 
@@ -189,19 +189,21 @@ def test_a_verifier_is_the_one_of_the_standard() -> None:
         "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="
     )
     salt = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
-    assert roles["matches"]("pencil", known)
-    assert not roles["matches"]("Pencil", known)
-    assert not roles["matches"]("pencil", roles["verifier"]("pencil", salt, 16)), "drivers refuse so few rounds"
-    assert not roles["matches"]("pencil", "")
+    assert roles["matches_verifier"]("pencil", known)
+    assert not roles["matches_verifier"]("Pencil", known)
+    assert not roles["matches_verifier"]("pencil", roles["make_verifier"]("pencil", salt, 16)), (
+        "drivers refuse so few rounds"
+    )
+    assert not roles["matches_verifier"]("pencil", "")
 
 
 def test_a_role_is_right_only_with_its_password_and_database() -> None:
     roles = script("postgres", "roles")
     wanted = [roles["Role"]("app", "secret", "LOGIN", database="app")]
-    good = {"app": roles["verifier"]("secret", b"salt")}
+    good = {"app": roles["make_verifier"]("secret", b"salt")}
 
     def right(found: dict[str, Any]) -> bool:
-        return bool(roles["is_right"](wanted, roles["Catalogue"](**found)))
+        return bool(roles["is_up_to_date"](wanted, roles["Catalogue"](**found)))
 
     found = {"replica": False, "roles": good, "owners": {"app": "app"}, "open": ["postgres", "template1"]}
     assert right(found)

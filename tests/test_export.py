@@ -13,7 +13,7 @@ from holdfast.components.galera.service.facts import LARGE_PACKETS
 from holdfast.host.errors import Failed
 from holdfast.host.packing import despite_deletions
 from holdfast.model.errors import Exit
-from holdfast.moving.uploads import Size, spread, uploads
+from holdfast.moving.uploads import Size, assign_to_folders, open_uploads
 
 
 def test_an_export_that_fails_leaves_nothing(
@@ -36,18 +36,18 @@ def test_an_export_goes_back_into_each_of_its_folders(tmp_path: Path) -> None:
         return tmp_path / "files.tar"
 
     folders = ("web/uploads", "web/gallery")
-    found = spread(archive("web/uploads/./a", "web/gallery/./b/c"), folders)
-    with uploads(found["web/gallery"]) as every:
+    found = assign_to_folders(archive("web/uploads/./a", "web/gallery/./b/c"), folders)
+    with open_uploads(found["web/gallery"]) as every:
         assert ([each.name for each in every], found["web/uploads"].size) == (["b/c"], Size(1, 0))
-    assert list(spread(archive("uploads/a", "uploads/gallery/b"), folders)) == ["web/uploads"]
-    assert spread(archive("web/uploads/a", "elsewhere/b"), folders) == {}
+    assert list(assign_to_folders(archive("uploads/a", "uploads/gallery/b"), folders)) == ["web/uploads"]
+    assert assign_to_folders(archive("web/uploads/a", "elsewhere/b"), folders) == {}
 
 
 def test_a_folder_that_cannot_be_read_is_not_taken_for_empty(tmp_path: Path) -> None:
     (tmp_path / "invoices").mkdir()
     (tmp_path / "logo.png").touch()
     with patch("os.scandir", side_effect=[os.scandir(tmp_path), PermissionError()]), pytest.raises(PermissionError):
-        spread(tmp_path, ("uploads",))
+        assign_to_folders(tmp_path, ("uploads",))
 
 
 def test_mariadb_exports_rows_as_large_as_it_restores() -> None:

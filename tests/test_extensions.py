@@ -7,10 +7,20 @@ import pytest
 
 from holdfast.components import postgres
 from holdfast.components.postgres import dump_loading
-from holdfast.components.postgres.dump_extensions import PLACES, SETTINGS, advice
+from holdfast.components.postgres.dump_extensions import (
+    CONFIG_TABLES_QUERY,
+    EXTENSION_SCHEMAS_QUERY,
+    extension_advice,
+)
 from holdfast.components.postgres.extensions import _PRELOADED, PRELOAD, catalogue, parameters_for, with_required
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.components.postgres.service.extensions import Found, Server, Wanted, change_of, changes
+from holdfast.components.postgres.service.extensions import (
+    ExtensionStatus,
+    RequiredExtension,
+    ServerState,
+    plan_changes,
+    plan_next_change,
+)
 from holdfast.design.design import make_design
 from holdfast.model.parts import File, Package, Part, Step
 from holdfast.model.probes import Output
@@ -79,13 +89,17 @@ def test_what_cannot_be_created_is_refused_with_a_hint(name: str, hint: str) -> 
 @pytest.mark.parametrize(
     ("found", "begins", "role"),
     [
-        (Found("0.8.0"), "CREATE EXTENSION", "postgres"),
-        (Found("0.10.0", "0.8.0", "app"), "ALTER EXTENSION", "app"),
-        (Found("0.8.0", "0.8.0", "postgres", ("USAGE ON SCHEMA x",)), 'GRANT USAGE ON SCHEMA x TO "app"', "postgres"),
+        (ExtensionStatus("0.8.0"), "CREATE EXTENSION", "postgres"),
+        (ExtensionStatus("0.10.0", "0.8.0", "app"), "ALTER EXTENSION", "app"),
+        (
+            ExtensionStatus("0.8.0", "0.8.0", "postgres", ("USAGE ON SCHEMA x",)),
+            'GRANT USAGE ON SCHEMA x TO "app"',
+            "postgres",
+        ),
     ],
 )
-def test_an_extension_is_created_updated_and_granted(found: Found, begins: str, role: str) -> None:
-    change = change_of(Wanted("vector", ("app",)), found, "app")
+def test_an_extension_is_created_updated_and_granted(found: ExtensionStatus, begins: str, role: str) -> None:
+    change = plan_next_change(RequiredExtension("vector", ("app",)), found, "app")
     assert change
     assert begins in change.text
     assert change.role == role
@@ -93,12 +107,17 @@ def test_an_extension_is_created_updated_and_granted(found: Found, begins: str, 
 
 
 def test_a_leader_with_an_older_package_downgrades_nothing() -> None:
-    assert change_of(Wanted("vector", ("app",)), Found("0.8.0", "0.10.0", "postgres"), "app") is None
+    assert (
+        plan_next_change(RequiredExtension("vector", ("app",)), ExtensionStatus("0.8.0", "0.10.0", "postgres"), "app")
+        is None
+    )
 
 
-@pytest.mark.parametrize("server", [Server(True, False, {}), Server(False, True, {})], ids=["replica", "restart"])
-def test_nothing_is_due_on_a_replica_or_before_the_library_is_loaded(server: Server) -> None:
-    assert not list(changes(facts(), server, [Wanted("pg_cron", ("app",), is_preloaded=True)]))
+@pytest.mark.parametrize(
+    "server", [ServerState(True, False, {}), ServerState(False, True, {})], ids=["replica", "restart"]
+)
+def test_nothing_is_due_on_a_replica_or_before_the_library_is_loaded(server: ServerState) -> None:
+    assert not list(plan_changes(facts(), server, [RequiredExtension("pg_cron", ("app",), is_preloaded=True)]))
 
 
 def test_a_host_without_the_package_is_named() -> None:
@@ -116,18 +135,21 @@ def test_a_host_without_the_package_is_named() -> None:
     ],
 )
 def test_an_import_says_what_an_extension_lacks(statement: bytes, words: str) -> None:
-    assert words in advice(statement, {"vector": "public"})
+    assert words in extension_advice(statement, {"vector": "public"})
 
 
 def test_a_dump_names_the_extensions_that_its_application_cannot_create() -> None:
     text = b'CREATE EXTENSION "uuid-ossp";\nCREATE EXTENSION vector;\nCREATE EXTENSION plperl;\n' + DONE
-    assert {"vector": None, "plperl": None} in dump_loading.read([text]).changed.values()
+    assert {"vector": None, "plperl": None} in dump_loading.read_contents([text]).changed.values()
 
 
 def test_rows_for_a_closed_table_of_an_extension_are_neither_loaded_nor_counted() -> None:
     text = b"COPY cron.job (a) FROM stdin;\n1\n\\.\nINSERT INTO cron.job VALUES (2);\nINSERT INTO own VALUES (3);\n"
     asked: list[str] = []
-    answers = {PLACES: (("pg_cron", "pg_catalog"),), SETTINGS: (("cron.job", "", False, True),)}
+    answers = {
+        EXTENSION_SCHEMAS_QUERY: (("pg_cron", "pg_catalog"),),
+        CONFIG_TABLES_QUERY: (("cron.job", "", False, True),),
+    }
 
     def end_of(talk: Any) -> Any:
         answer = None
@@ -138,7 +160,7 @@ def test_rows_for_a_closed_table_of_an_extension_are_neither_loaded_nor_counted(
         except StopIteration as end:
             return end.value
 
-    end_of(end_of(dump_loading.load([text + DONE], "app", replace=False)))
+    end_of(end_of(dump_loading.load_dump([text + DONE], "app", replace=False)))
     (filling,) = (each for each in asked if "COPY" in each or "INSERT" in each)
     assert "$INSERT INTO own VALUES (3)\n$" in filling
-    assert end_of(dump_loading.count("app", ["cron.job"])) == {}
+    assert end_of(dump_loading.count_rows("app", ["cron.job"])) == {}

@@ -33,5 +33,5 @@ def test_a_benchmark_that_is_ended_leaves_no_lab(monkeypatch: pytest.MonkeyPatch
     before = signal.getsignal(signal.SIGTERM)
     with pytest.raises(SystemExit, match="143"), plan.cluster(3):
         signal.raise_signal(signal.SIGTERM)
-    assert done == [("lab up", True), ("apply --yes", True), ("lab down", True)]
+    assert done == [("lab up --disk-gb 8", True), ("apply --yes", True), ("lab down", True)]
     assert signal.getsignal(signal.SIGTERM) is before

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.quoting import sh
+from holdfast.model.quoting import quote_shell
 from holdfast.model.templates import render
 
 PACKAGE = "holdfast.components.pgbackrest"
@@ -37,7 +37,7 @@ def replica(tmp_path: Path) -> Replica:
     (tmp_path / "data").mkdir()
     (tmp_path / "data/postmaster.pid").touch()
     there = 'case "$4" in 00000002*) exit 0 ;; esac; exit 1'
-    programs = {"date": f"cat {sh(str(tmp_path / 'now'))}", "pgbackrest": there}
+    programs = {"date": f"cat {quote_shell(str(tmp_path / 'now'))}", "pgbackrest": there}
     for name, text in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)

@@ -7,8 +7,8 @@ import pytest
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
-from holdfast.design.render import rendered
-from holdfast.model.fields import shown
+from holdfast.design.render import render_design
+from holdfast.model.fields import quote_input
 from holdfast.model.member import Member
 from holdfast.model.parts import File, literal, put_values, value, values_in
 from holdfast.model.spec import Spec
@@ -226,7 +226,7 @@ def test_a_key_that_json_escapes_is_named_as_it_was_meant() -> None:
 def test_a_variable_arrives_as_it_is_written(written: str, arrives: str) -> None:
     made = make_design(read(text(app=f"{COMMAND}, environment: {{IT: {written}}}")))
     assert f'\nIT="{arrives}"\n' in content(made, "app", "/etc/holdfast/app.env")
-    assert f'\nIT="{arrives}"\n' in rendered(made)["a/etc/holdfast/app.env"]
+    assert f'\nIT="{arrives}"\n' in render_design(made)["a/etc/holdfast/app.env"]
 
 
 def test_marks_are_never_made_of_a_text() -> None:
@@ -251,4 +251,4 @@ def test_a_long_name_fits_the_certificate() -> None:
 
 @pytest.mark.parametrize("scheme", ["", "https://"])
 def test_a_message_never_repeats_the_password_of_a_url(scheme: str) -> None:
-    assert shown(f"{scheme}key:se/cret@s3.example.org") == f"'{scheme}key:…@s3.example.org'"
+    assert quote_input(f"{scheme}key:se/cret@s3.example.org") == f"'{scheme}key:…@s3.example.org'"

@@ -11,7 +11,7 @@ import pytest
 
 from holdfast.model.member import Member
 from holdfast.moving import transfer
-from holdfast.moving.uploads import INCOMING, FileTree, UploadFolder, examine, on_disk
+from holdfast.moving.uploads import INCOMING, FileTree, UploadFolder, examine, open_file_tree
 from holdfast.wire.base import WireError
 from holdfast.wire.local import LocalWire
 
@@ -37,13 +37,13 @@ def import_files(old: Path, live: Path, *, publishes: bool = True) -> list[str]:
     place = UploadFolder(Member("app", "a"), live.name, lambda argv: ("env", f"STATE_DIRECTORY={live.parent}", *argv))
 
     async def run(tree: FileTree) -> list[str]:
-        changed = await transfer.changed_files(wire, place, tree)
+        changed = await transfer.find_changed_files(wire, place, tree)
         await transfer.deliver(wire, place, changed, transfer.Reporter(lambda *_: nullcontext(print), print))
         if publishes:
             assert await transfer.publish(wire, place, tree, changed) == tree.size
         return list(changed.sizes)
 
-    with on_disk(examine(old, live.name), live.parent / "scratch") as tree:
+    with open_file_tree(examine(old, live.name), live.parent / "scratch") as tree:
         return asyncio.run(run(tree))
 
 

@@ -8,8 +8,8 @@ import pytest
 from holdfast.components.restic.inventory import read_inventory
 from holdfast.components.restic.service import repository
 from holdfast.components.restic.service.repository import Listing, Snapshot
-from holdfast.components.restic.service.restoring import newest_of
-from holdfast.components.restic.service.settings import Repository, Settings
+from holdfast.components.restic.service.restoring import find_best_backup
+from holdfast.components.restic.service.settings import Repository, ResticSettings
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
@@ -19,7 +19,7 @@ from holdfast.model.backup import Backups
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
-from holdfast.runner.fleet import unlisted
+from holdfast.runner.fleet import find_unlisted_backups
 
 TEXT = """\
 name: shop
@@ -47,7 +47,7 @@ def test_hosts_with_files_save_them_and_only_those_that_keep_backups_are_there_b
     made = design()
     assert [each.host for each in made.of("restic")] == ["a", "d"]
     folders = ["/var/lib/app-wiki/uploads", "/var/lib/app-wiki/keys"]
-    wiki = {"folders": folders, "user": "app-wiki", "shared": [], "standby": []}
+    wiki = {"folders": folders, "user": "app-wiki", "shared": [], "standby": [], "bulk_load": []}
     assert settings(made, "a")["applications"] == {"wiki": wiki | {"has_outsiders": False}}
     assert not settings(made, "d")["applications"]
     assert not design(TEXT.replace(", files: [uploads/, keys]", "")).of("restic")
@@ -131,14 +131,16 @@ def test_an_empty_repository_falls_short() -> None:
 def test_what_no_repository_lists_is_missed(engine: str) -> None:
     made = design(TEXT.replace("database: {", f"database: {{engine: {engine}, "))
     database, files = Backups("database", "d"), Backups("files of wiki on a", "d")
-    assert unlisted(made, frozenset(), [database, files]) == []
-    assert unlisted(made, frozenset(), [database]) == [files.database]
-    assert unlisted(made, frozenset(), [files]) == [database.database]
-    assert unlisted(made, frozenset("a"), [database]) == []
+    assert find_unlisted_backups(made, frozenset(), [database, files]) == []
+    assert find_unlisted_backups(made, frozenset(), [database]) == [files.database]
+    assert find_unlisted_backups(made, frozenset(), [files]) == [database.database]
+    assert find_unlisted_backups(made, frozenset("a"), [database]) == []
 
 
 def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.components.restic.service.restoring.settings", lambda: Settings("a", 1, (), {}))
+    monkeypatch.setattr(
+        "holdfast.components.restic.service.restoring.read_settings", lambda: ResticSettings("a", 1, (), {})
+    )
 
     def backup(begun: float, application: str = "wiki", host: str = "a", undo: bool = False) -> Snapshot:
         return Snapshot("", host, begun, begun, application=application, undo=undo)
@@ -149,9 +151,9 @@ def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: 
         Listing(far, [backup(2), backup(2.5, host="b"), backup(2.6, application="app")]),
         Listing(dead, error="dead does not answer"),
     ]
-    assert newest_of("wiki", answers, 3.5) == (far, backup(2))
-    assert newest_of("wiki", answers, 3.5, undo=True) == (near, backup(3, undo=True))
-    assert newest_of("wiki", answers, 0.5) is None
+    assert find_best_backup("wiki", answers, 3.5) == (far, backup(2))
+    assert find_best_backup("wiki", answers, 3.5, undo=True) == (near, backup(3, undo=True))
+    assert find_best_backup("wiki", answers, 0.5) is None
 
 
 def test_an_error_is_told_without_its_stack_trace(monkeypatch: pytest.MonkeyPatch) -> None:

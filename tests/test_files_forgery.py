@@ -25,12 +25,12 @@ pytestmark = [pytest.mark.slow, WITH_RESTIC]
 @pytest.fixture
 def place(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> settings.Repository:
     """The repository, to which hosts of other applications can write. Each clean backup replaces all earlier ones."""
-    config = settings.settings()
+    config = settings.read_settings()
     application = replace(config.applications["app"], has_outsiders=True)
     records.write(settings.SETTINGS, replace(config, days=0, applications={"app": application}))
     monkeypatch.setattr(retention, "KEEP_ALL_S", 0)
     monkeypatch.setattr(restoring, "ROOT", uploads.parent)
-    monkeypatch.setattr(restoring, "SILENT_TIMEOUT_S", 0)
+    monkeypatch.setattr(restoring, "UNREACHABLE_TIMEOUT_S", 0)
     monkeypatch.setattr(restoring, "start_upkeep", lambda: None)
     return config.places[0]
 
@@ -73,7 +73,7 @@ def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
     write(uploads, old="unreadable", edited="after", new="2")
     (uploads / "old").chmod(0)
     with monkeypatch.context() as patch:
-        patch.setattr(backups, "without_links", lambda _: ("setpriv", "--bounding-set=-all"))
+        patch.setattr(backups, "no_symlinks_wrapper", lambda _: ("setpriv", "--bounding-set=-all"))
         assert "uploads/old: permission denied" in backups.back_up("app", [place], wait=SHORT_LOCK_WAIT)["b"]
     (listed,) = read_inventory(Output(0, records.text(backups.list_backups())))
     assert receipts.INCOMPLETE in listed.fault
@@ -83,7 +83,7 @@ def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
 
 def test_a_new_server_waits_for_a_repository_that_may_be_newer(uploads: Path, place: settings.Repository) -> None:
     silent = settings.Repository("far", "rest:https://127.0.0.1:1/", address=("127.0.0.1", 1))
-    records.write(settings.SETTINGS, replace(settings.settings(), places=(place, silent)))
+    records.write(settings.SETTINGS, replace(settings.read_settings(), places=(place, silent)))
     with pytest.raises(Failed, match="far does not answer"):
         files_of_new_server(uploads)
     assert files_of_new_server(uploads, may_be_empty=True) == {"old": "1"}
@@ -110,7 +110,7 @@ def test_no_stream_expires_while_the_last_restore_test_has_failed(
 ) -> None:
     store = replace(place, is_store=True)
     monkeypatch.setattr(repository, "STORE_KEY", repository.KEY)
-    records.write(settings.SETTINGS, replace(settings.settings(), stores=(store,)))
+    records.write(settings.SETTINGS, replace(settings.read_settings(), stores=(store,)))
     for _ in range(3):
         streams.upload("b", "galera", streams.FULL, "all", (), ("echo",))
     *_, second, third = snapshots(store)

@@ -48,7 +48,7 @@ def uploads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     write(tmp_path / "KEYS", **{"app": "a signing key", "a-slow-one": "another"})
     folder, place = tmp_path / "uploads", settings.Repository("b", str(tmp_path / "repository"))
     own = settings.Application((str(folder),), "app-of-a-test")
-    records.write(tmp_path / "SETTINGS", settings.Settings("a", 7, (place,), {"app": own}))
+    records.write(tmp_path / "SETTINGS", settings.ResticSettings("a", 7, (place,), {"app": own}))
     repository.restic(place, "init")
     write(folder, old="1")
     assert back_up("app", [place], wait=repository.SHORT_LOCK_WAIT) == {}
@@ -149,7 +149,7 @@ def test_without_a_fitting_backup_nothing_is_changed(uploads: Path, tmp_path: Pa
 
 @WITH_RESTIC
 def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(uploads: Path) -> None:
-    first, shared = settings.settings(), (str(uploads),)
+    first, shared = settings.read_settings(), (str(uploads),)
     first = replace(first, applications={"app": settings.Application(shared, "app-of-a-test", shared)})
     second = replace(first, host="b", applications={"app": settings.Application((), "app-of-a-test", (), shared)})
 
@@ -158,7 +158,7 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
         return [each.host for each in repository.snapshots(second.places[0])]
 
     records.write(settings.SETTINGS, second)
-    progress.mark("app")
+    progress.set_restore_status("app")
     assert "only the first host" in back_up_all(second.places, 0)["b"]
     records.write(settings.SETTINGS, first)
     assert back_up_all(first.places) == {}
@@ -178,7 +178,7 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
 def share(folder: Path) -> settings.Application:
     """Make it a folder that other hosts write to."""
     own = settings.Application((str(folder),), "app-of-a-test", (str(folder),))
-    records.write(settings.SETTINGS, replace(settings.settings(), applications={"app": own}))
+    records.write(settings.SETTINGS, replace(settings.read_settings(), applications={"app": own}))
     return own
 
 
@@ -189,7 +189,7 @@ def share(folder: Path) -> settings.Application:
 def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folder(
     uploads: Path, tmp_path: Path
 ) -> None:
-    own, (place,) = share(uploads), settings.settings().places
+    own, (place,) = share(uploads), settings.read_settings().places
     write(tmp_path / "programs", program="genuine")
     write(uploads / "a", **{str(each): os.urandom(50_000).hex() for each in range(300)})
     write(uploads / "z", program="of the application")
@@ -216,7 +216,7 @@ def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folde
 
 def reading() -> Reading:
     """Return what `status` makes of the record."""
-    answer = {"now": progress.progress().at, "note": json.loads(progress.PROGRESS.read_text()), "checks": {}}
+    answer = {"now": progress.read_progress().at, "note": json.loads(progress.PROGRESS.read_text()), "checks": {}}
     return read_files(Output(0, json.dumps(answer), ""), saves=True)
 
 
@@ -224,27 +224,27 @@ def reading() -> Reading:
 def test_a_backup_that_outlasts_its_turn_holds_up_no_other_one_and_still_ends(
     uploads: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known = settings.settings()
+    known = settings.read_settings()
     write(tmp_path / "large", film="1")
     slow = settings.Application((str(tmp_path / "large"),), "app-of-a-test")
     records.write(settings.SETTINGS, replace(known, applications={"a-slow-one": slow, **known.applications}))
-    for name in settings.settings().applications:
-        progress.mark(name)
+    for name in settings.read_settings().applications:
+        progress.set_restore_status(name)
     with (uploads / "holes").open("w") as file:
         file.truncate(2 * shutil.disk_usage(uploads).total)
     monkeypatch.setattr(rounds, "TURN_S", 0)
     running = dict[str, rounds.Backup]()
-    with locks.locked(progress.lock_of("a-slow-one"), 0):
-        assert rounds.make_round(running, known.places) == {}
+    with locks.locked(progress.application_lock("a-slow-one"), 0):
+        assert rounds.run_round(running, known.places) == {}
         wait_until("the other backup", lambda: "app" not in running or running["app"].outcome.done(), 600)
-        assert rounds.make_round(running, ()) == {}
+        assert rounds.run_round(running, ()) == {}
         assert list(running) == ["a-slow-one"]
         found = reading()
         assert (found.state, "newest_backup" in found.facts) == (State.OK, False)
         assert "a-slow-one" in found.warnings[Code.BACKUP_OVERDUE]
         assert "uploads/holes" in found.warnings[Code.BACKUP_INCOMPLETE]
     running["a-slow-one"].outcome.result(600)
-    assert rounds.make_round(running, ()) == {}
+    assert rounds.run_round(running, ()) == {}
     assert Code.BACKUP_OVERDUE not in reading().warnings
     made = [(each.application, each.files) for each in repository.snapshots(known.places[0])]
     assert made == [("app", 1), ("app", 1), ("a-slow-one", 1)]
@@ -252,7 +252,7 @@ def test_a_backup_that_outlasts_its_turn_holds_up_no_other_one_and_still_ends(
 
 @WITH_RESTIC
 def test_forged_duplicates_make_prune_delete_no_real_data(uploads: Path, tmp_path: Path) -> None:
-    place = replace(settings.settings().places[0], here=True)
+    place = replace(settings.read_settings().places[0], here=True)
     root = Path(place.repository)
     assert not pruning.has_duplicates(repository.restic(place, "prune", "--verbose"))
     twins = [shutil.copytree(root, tmp_path / f"twin{number}") for number in range(5)]
@@ -282,17 +282,17 @@ def test_the_backups_of_a_host_that_stood_in_expire_behind_those_of_the_first_on
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as a folder's owner")
 def test_files_are_not_called_restored_when_the_process_that_moves_them_is_killed(tmp_path: Path) -> None:
     with pytest.raises(Failed, match="was killed"):
-        placing.as_owner(tmp_path.stat(), tmp_path, lambda: os.kill(os.getpid(), signal.SIGKILL))
+        placing.run_as_owner(tmp_path.stat(), tmp_path, lambda: os.kill(os.getpid(), signal.SIGKILL))
 
 
 @WITH_RESTIC
 def test_files_that_do_not_fit_are_refused(uploads: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (place,) = settings.settings().places
+    (place,) = settings.read_settings().places
     write(tmp_path / "restoring-killed", half="1")
     monkeypatch.setattr(placing, "ROOT", tmp_path)
     monkeypatch.setattr(disks, "ROOM_MIB", shutil.disk_usage(uploads).total // disks.MIB)
     with pytest.raises(Failed, match="make room"):
-        placing.put_back(place, ("restore", f"latest:{uploads}"), uploads, ("--delete",), uploads.stat())
+        placing.restore_via_staging(place, ("restore", f"latest:{uploads}"), uploads, ("--delete",), uploads.stat())
     assert (read(uploads), (tmp_path / "restoring-killed").exists()) == ({"new": "2"}, False)
 
 
@@ -306,9 +306,9 @@ def test_a_restore_of_missing_files_says_how_many_came(uploads: Path, capsys: py
 @WITH_RESTIC
 def test_files_that_the_last_round_lacked_do_not_wait_for_an_hour(uploads: Path) -> None:
     """When backups are added, the timer may come before the application's files are known to be here."""
-    (place,) = settings.settings().places
+    (place,) = settings.read_settings().places
     assert back_up_all([place]) == {}
-    progress.mark("app")
+    progress.set_restore_status("app")
     assert rounds.due_repositories() == [place]
     assert back_up_all([place]) == {}
     assert rounds.due_repositories() == []
@@ -316,9 +316,9 @@ def test_files_that_the_last_round_lacked_do_not_wait_for_an_hour(uploads: Path)
 
 @WITH_RESTIC
 def test_retention_gives_way_to_a_lock_that_stays(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    place = replace(settings.settings().places[0], here=True)
+    place = replace(settings.read_settings().places[0], here=True)
     repository.run(place, "backup", "--stdin-from-command", "--", "sh", "-c", "kill -KILL $PPID")
-    monkeypatch.setattr(retention, "expired", lambda found, *_, **__: [each.id for each in found])
+    monkeypatch.setattr(retention, "find_expired", lambda found, *_, **__: [each.id for each in found])
     with ThreadPoolExecutor() as pool:
         try:
             for each in [pool.submit(retention.expire, place), pool.submit(pruning.prune, place)]:

@@ -17,12 +17,18 @@ from holdfast.components.galera.service.decision import (
     Answer,
     LastView,
     decide,
+    find_newest,
     is_stranded,
-    newest,
     read_last_view,
 )
-from holdfast.components.galera.service.roles import ServerStatus, is_left_out, role_of, server_status, should_claim
-from holdfast.components.galera.service.state import MemberState, state_from
+from holdfast.components.galera.service.roles import (
+    ServerStatus,
+    is_left_out,
+    parse_server_status,
+    role_of,
+    should_claim,
+)
+from holdfast.components.galera.service.state import MemberState, state_from_answer
 from holdfast.model.probes import Output, State
 
 ORDER = ("a", "b", "c")
@@ -63,7 +69,7 @@ def test_no_two_members_ever_start_a_cluster_though_each_hears_something_else() 
             answers = {name: each for name, each in truth.items() if name in others | {own}}
             if decide(own, ORDER, answers).act == "start":
                 decided.add(own)
-        assert decided == {newest(ORDER, truth)}
+        assert decided == {find_newest(ORDER, truth)}
 
 
 class Machines:
@@ -199,7 +205,7 @@ def test_joiners_that_outlived_their_donor_wait_for_it(joiner: Answer) -> None:
 def test_the_last_members_need_nobody_else_when_one_of_them_was_synced() -> None:
     b, c = (LastView(name, "9", frozenset("bc")) for name in "bc")
     told = {"b": Answer(READY, last_view=b), "c": replace(ready(14), last_view=c, was_synced=True)}
-    assert starters({name: state_from(each, None).answer for name, each in told.items()}) == ["c"]
+    assert starters({name: state_from_answer(each, None).answer for name, each in told.items()}) == ["c"]
 
 
 def test_a_member_without_data_never_starts_what_others_have() -> None:
@@ -282,8 +288,8 @@ def test_a_writer_is_replaced_when_it_has_left_the_cluster_only() -> None:
 
 def test_a_writer_is_gone_when_the_cluster_has_no_such_member() -> None:
     status = {"wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "4"}
-    assert not should_claim(server_status(status, ["c", "a"], "a"))
-    assert should_claim(server_status(status, ["c", "b"], "a"))
+    assert not should_claim(parse_server_status(status, ["c", "a"], "a"))
+    assert should_claim(parse_server_status(status, ["c", "b"], "a"))
 
 
 def test_a_joiner_gives_up_soon_when_a_member_waits_for_it_and_late_when_all_are_silent() -> None:

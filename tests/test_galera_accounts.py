@@ -26,7 +26,7 @@ def test_transient_errors_are_tried_again(
         if left:
             raise SqlError(left.pop(0), "refused")
 
-    monkeypatch.setattr(accounts, "provide", provide)
+    monkeypatch.setattr(accounts, "create_missing", provide)
     monkeypatch.setattr(accounts, "wait_for_server", lambda _: None)
     (wanted := tmp_path / "accounts.json").write_text("{}")
     facts = cast(Facts, SimpleNamespace(accounts=wanted))

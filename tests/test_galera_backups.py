@@ -11,22 +11,22 @@ from typing import Any
 import pytest
 
 from holdfast.components.galera.service import archive
-from holdfast.components.galera.service.archive import due_repositories, listing
-from holdfast.components.galera.service.archive_progress import Archived, Progress
+from holdfast.components.galera.service.archive import describe_repository, due_repositories
+from holdfast.components.galera.service.archive_progress import Progress, RepositoryState
 from holdfast.components.galera.service.catalog import (
     Entry,
     NoBackupError,
-    base_of,
     binlogs_after,
+    choose_base_backup,
+    find_archive_position,
+    has_gap_after,
     history_at,
-    is_cut,
     lacks_binlog,
-    reach_of,
     without_newest_backup,
 )
-from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
-from holdfast.components.galera.service.roles import archivist
-from holdfast.components.galera.service.session import first_error
+from holdfast.components.galera.service.restore import PUT_IN_PLACE_SCRIPT, ROLL_BACK_SCRIPT
+from holdfast.components.galera.service.roles import choose_archivist
+from holdfast.components.galera.service.session import read_first_error
 from holdfast.components.galera.service.state import MemberState, RecoveryTarget
 from holdfast.components.restic.service.repository import Snapshot
 from holdfast.components.restic.service.retention import expired_streams
@@ -50,26 +50,26 @@ def test_the_log_of_one_member_goes_on_where_that_of_another_ends() -> None:
     kept = (full(100, 5), log(5, 20, 110), log(0, 30, 120, "b"), log(30, 40, 130, "b"), log(50, 60, 150, "b"))
     chain = binlogs_after(kept, kept[0], 8)
     assert [(each.host, each.upto) for each in chain] == [("c", 20), ("b", 30), ("b", 40)]
-    assert reach_of(kept, "one", 0) == 40
-    assert reach_of(kept[1:], "one", 0) is None
+    assert find_archive_position(kept, "one", 0) == 40
+    assert find_archive_position(kept[1:], "one", 0) is None
 
 
 def test_log_goes_on_behind_the_oldest_backup_that_it_can_still_be_joined_to() -> None:
     kept = (full(100, 5), full(200, 20), log(20, 30, 210))
-    assert reach_of(kept, "one", 3) == 5
-    assert reach_of(kept, "one", 8) == 30
+    assert find_archive_position(kept, "one", 3) == 5
+    assert find_archive_position(kept, "one", 8) == 30
     # What the server still has begins later: log is missing, and the next backup is due.
-    assert reach_of(kept, "one", 50) == 30
+    assert find_archive_position(kept, "one", 50) == 30
 
 
 def test_a_backup_fits_only_if_it_ended_before_the_moment_and_is_of_its_history() -> None:
     kept = (full(100, 5), full(200, 9), full(300, 7, "two"))
-    assert base_of(kept, RecoveryTarget("one", at=250)).ended == 200
-    assert base_of(kept, RecoveryTarget("one", at=150)).ended == 100
-    assert base_of(kept, RecoveryTarget("one")).ended == 200
+    assert choose_base_backup(kept, RecoveryTarget("one", at=250)).ended == 200
+    assert choose_base_backup(kept, RecoveryTarget("one", at=150)).ended == 100
+    assert choose_base_backup(kept, RecoveryTarget("one")).ended == 200
     assert [history_at(kept, {}, at) for at in (250, 295)] == ["one", "two"]
     with pytest.raises(NoBackupError, match="no backup ended before"):
-        base_of(kept, RecoveryTarget("two", at=250))
+        choose_base_backup(kept, RecoveryTarget("two", at=250))
     with pytest.raises(NoBackupError, match="no backup is that old; c does not answer"):
         history_at(kept, {"c": "c does not answer"}, 50)
 
@@ -92,26 +92,26 @@ def test_a_moment_behind_missing_log_is_not_taken_for_reached() -> None:
 
 def test_a_restore_leaves_a_gap_until_the_next_backup() -> None:
     kept = [full(100, 5), log(5, 20, 140), full(200, 9, "two"), log(9, 12, 230, history="two")]
-    found: Any = listing("b", kept, "")
+    found: Any = describe_repository("b", kept, "")
     assert (found["gaps"], found["newest"], len(found["backups"])) == ([(140, 200)], 230, 2)
-    assert listing("b", [], "")["problem"] == "no backup yet"
+    assert describe_repository("b", [], "")["problem"] == "no backup yet"
 
 
 def test_a_time_without_writes_is_no_gap() -> None:
     kept = (full(100, 5), log(5, 9, 110), full(200, 9), full(300, 9))
-    assert listing("b", kept, "")["gaps"] == []
-    assert listing("b", (*kept, full(400, 9, "two")), "")["gaps"] == [(300, 400)]
+    assert describe_repository("b", kept, "")["gaps"] == []
+    assert describe_repository("b", (*kept, full(400, 9, "two")), "")["gaps"] == [(300, 400)]
 
 
 def test_binlog_that_goes_on_behind_a_gap_is_cut() -> None:
     base = full(100, 5)
-    assert not is_cut([base, log(3, 9, 110), log(9, 12, 120)], base)
-    assert is_cut([base, log(3, 9, 110), log(10, 12, 120)], base)
+    assert not has_gap_after([base, log(3, 9, 110), log(9, 12, 120)], base)
+    assert has_gap_after([base, log(3, 9, 110), log(10, 12, 120)], base)
 
 
 def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:
     def is_due(now: float, **changes: Any) -> bool:
-        known = replace(Archived(backup=last_scheduled(NOON, "02:30") + 60), **changes)
+        known = replace(RepositoryState(backup=last_scheduled(NOON, "02:30") + 60), **changes)
         return due_repositories(now, "02:30", Progress(places={"b": known})) == ["b"]
 
     assert not is_due(NOON)
@@ -123,10 +123,10 @@ def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:
 
 
 def test_who_takes_no_writes_makes_the_backups_if_there_is_such_a_member() -> None:
-    assert archivist(("a", "b", "c"), "a") == "c"
-    assert archivist(("a", "b", "c"), "c") == "b"
-    assert archivist(("a",), "a") == "a"
-    assert archivist((), "a") == ""
+    assert choose_archivist(("a", "b", "c"), "a") == "c"
+    assert choose_archivist(("a", "b", "c"), "c") == "b"
+    assert choose_archivist(("a",), "a") == "a"
+    assert choose_archivist((), "a") == ""
 
 
 @pytest.mark.parametrize(("b", "archives"), [("replica", False), ("", True)])
@@ -143,14 +143,16 @@ def test_the_writer_archives_when_all_others_are_joining(
 def test_a_restore_test_begins_with_the_backup_before_only_if_binlog_leads_on_from_there() -> None:
     older, newest = full(100, 5), full(200, 20)
     for binlog, base in ((log(5, 25, 210), older), (log(5, 19, 150), newest), (log(9, 25, 210), newest)):
-        assert base_of(without_newest_backup([older, newest, binlog], "one"), RecoveryTarget("one")) == base
+        assert (
+            choose_base_backup(without_newest_backup([older, newest, binlog], "one"), RecoveryTarget("one")) == base
+        )
     assert without_newest_backup([newest], "one") == [newest]
 
 
 def test_an_answer_ends_with_the_error_that_quotes_the_word_whatever_came_before() -> None:
     def error_in(*packets: bytes) -> bytes:
         answer = io.BytesIO(b"".join(len(each).to_bytes(4, "little") + each for each in (*packets, b"\xffnear word")))
-        found = first_error(answer.read, b"word")
+        found = read_first_error(answer.read, b"word")
         assert not answer.read()
         return found
 
@@ -202,18 +204,18 @@ def test_data_are_replaced_and_come_back_wherever_that_was_cut_off(tmp_path: Pat
             subprocess.run(["sh", "-c", script], cwd=data / ".copies", check=True)
         return sorted(path.name for path in data.iterdir() if path.is_file())
 
-    assert run("on", PUT_IN_PLACE) == ["new", "newer"]
-    assert run("forth and back", PUT_IN_PLACE, TAKE_BACK) == ["old", "older"]
-    assert run("back", TAKE_BACK, TAKE_BACK) == ["old", "older"]
+    assert run("on", PUT_IN_PLACE_SCRIPT) == ["new", "newer"]
+    assert run("forth and back", PUT_IN_PLACE_SCRIPT, ROLL_BACK_SCRIPT) == ["old", "older"]
+    assert run("back", ROLL_BACK_SCRIPT, ROLL_BACK_SCRIPT) == ["old", "older"]
 
 
 def test_a_backup_of_another_place_is_as_good() -> None:
     kept = (full(100, 5), replace(full(200, 9), repository="c"))
-    assert base_of(kept, RecoveryTarget("one")).repository == "c"
+    assert choose_base_backup(kept, RecoveryTarget("one")).repository == "c"
 
 
 def test_a_repository_that_never_failed_is_listed_again_after_an_hour() -> None:
     now = time.time()
-    known = Archived("history", at=now, reach=7, listed=now - 3000)
+    known = RepositoryState("history", at=now, reach=7, listed=now - 3000)
     assert not archive.is_stale(known, "history", 7)
     assert archive.is_stale(replace(known, listed=now - 4000), "history", 7)

@@ -8,9 +8,9 @@ import pytest
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import corruption, datadir, drift, run, switchover
 from holdfast.components.galera.service.decision import Answer, LastView, decide
-from holdfast.components.galera.service.roles import archivist
+from holdfast.components.galera.service.roles import choose_archivist
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, check_restore
-from holdfast.components.galera.service.state import sparse
+from holdfast.components.galera.service.state import dump_without_none
 from holdfast.host import files, quarantine, records
 from holdfast.host.errors import Failed
 from holdfast.model.probes import Output, State
@@ -44,12 +44,12 @@ def test_a_corrupt_member_bootstraps_only_to_save_commits(position: int, expecte
 
 def test_a_corrupt_member_is_the_last_donor_writer_and_backup_source() -> None:
     corrupt = replace(REPLICA, corrupt="a page", position=9)
-    assert run.donors({"b": corrupt, "c": WRITER}) == ["--wsrep-sst-donor=c"]
-    assert run.donors({"b": corrupt}) == []
-    assert archivist(ORDER, "a", corrupt=("b", "c")) == "a"
-    assert switchover.successor({"b": corrupt, "c": REPLICA}, "") == "c"
+    assert run.donor_options({"b": corrupt, "c": WRITER}) == ["--wsrep-sst-donor=c"]
+    assert run.donor_options({"b": corrupt}) == []
+    assert choose_archivist(ORDER, "a", corrupt=("b", "c")) == "a"
+    assert switchover.choose_successor({"b": corrupt, "c": REPLICA}, "") == "c"
     with pytest.raises(Failed, match="a page"):
-        switchover.successor({"b": corrupt, "c": REPLICA}, "b")
+        switchover.choose_successor({"b": corrupt, "c": REPLICA}, "b")
 
 
 def test_a_log_line_counts_only_if_the_disk_confirms_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -81,27 +81,27 @@ def test_interrupted_transfers_leave_one_whole_copy_in_quarantine(
         datadir.clear(tmp_path)
     monkeypatch.setattr(files, "move", move)
     install = ("mkdir", f"{tmp_path}/mysql", f"{tmp_path}/#binlog_cache_files")
-    run.make_whole(tmp_path, install)
+    run.initialize_if_incomplete(tmp_path, install)
     datadir.clear(tmp_path)
     files.replace(tmp_path / "shop/orders.ibd", "half of a transfer")
-    run.make_whole(tmp_path, install)
+    run.initialize_if_incomplete(tmp_path, install)
 
     newest = quarantine.list_entries(tmp_path / datadir.QUARANTINE)[-1]
     assert {(newest / name).read_text() for name in names} == {"old"}
     state = replace(WRITER, quarantines=datadir.list_quarantines(tmp_path))
-    assert Code.DATA_QUARANTINED in read_member(Output(0, records.text(sparse(state)))).warnings
+    assert Code.DATA_QUARANTINED in read_member(Output(0, records.text(dump_without_none(state)))).warnings
 
 
 def test_a_drift_check_that_keeps_failing_is_unknown_and_no_alarm(tmp_path: Path) -> None:
     check = drift.DriftCheck(replace(member_a(tmp_path), parameters=tmp_path / "missing"))
     states = [replace(WRITER, drift=check.run()) for _ in range(drift.MAX_FAILURES)]
-    readings = [read_member(Output(0, records.text(sparse(state)))) for state in states]
+    readings = [read_member(Output(0, records.text(dump_without_none(state)))) for state in states]
     assert [(reading.state, reading.warnings) for reading in readings[-2:]] == [(State.OK, {}), (State.UNKNOWN, {})]
 
 
 def test_an_account_that_only_looks_like_ours_is_drift() -> None:
-    assert drift.describe_account("app@localhost", {"app": ["secret"]}) is None
-    assert drift.describe_account("holdfast_backdoor@%", {"app": ["secret"]}) is None
+    assert drift.allowed_access("app@localhost", {"app": ["secret"]}) is None
+    assert drift.allowed_access("holdfast_backdoor@%", {"app": ["secret"]}) is None
     grants = {"USAGE", "access to app", "access to app-import", "access to app-replaced"}
     assert drift.is_former_application("app@%", grants)
     assert not drift.is_former_application("app@%", grants | {"SUPER"})

@@ -16,7 +16,7 @@ import pytest
 from holdfast.components.galera.service import facts, force, guard, reload, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
 from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
-from holdfast.components.galera.service.state import MemberState, Restore, Seeding, sparse
+from holdfast.components.galera.service.state import MemberState, Restore, Seeding, dump_without_none
 from holdfast.host import peers, records
 from holdfast.host.errors import Failed, TimedOut
 from test_peers import certified, one_call
@@ -93,8 +93,8 @@ def test_a_reload_fails_if_it_is_refused_but_not_if_the_server_will_read_its_fil
 
 def test_a_state_has_no_key_for_what_is_not_there() -> None:
     """Readers, and members of an older version, ask whether these keys exist."""
-    assert not {"seed", "restore", "handed_over", "joiner_pid"} & sparse(MemberState(READY)).keys()
-    told = sparse(MemberState(READY, seed=Seeding(), restore=Restore(since="7")))
+    assert not {"seed", "restore", "handed_over", "joiner_pid"} & dump_without_none(MemberState(READY)).keys()
+    told = dump_without_none(MemberState(READY, seed=Seeding(), restore=Restore(since="7")))
     assert told["seed"] == {}
     assert not {"host", "former", "until", "past"} & told["restore"].keys()
 
@@ -210,7 +210,7 @@ def test_a_joiner_without_a_donor_is_restarted_unless_its_transfer_has_arrived(
 def test_routers_and_peers_are_answered_over_https(own: facts.Facts, tmp_path: Path) -> None:
     member = status.Member(own, server())
     member.reconcile()
-    listener = peers.Server(certified(tmp_path), partial(status.Page, member), 5.0, mutual=False)
+    listener = peers.Server(certified(tmp_path), partial(status.StatusHandler, member), 5.0, mutual=False)
 
     def get(path: str) -> tuple[int, bytes]:
         with one_call(listener) as address, peers.dial(address, "a", peers.anonymous(tmp_path), 5.0) as link:
@@ -230,11 +230,11 @@ def test_routers_and_peers_are_answered_over_https(own: facts.Facts, tmp_path: P
 
 def test_the_next_writer_is_synced_and_the_most_advanced() -> None:
     others = {"b": replace(REPLICA, position=8), "c": replace(REPLICA, position=9), "d": replace(REPLICA, state=2)}
-    assert (switchover.successor(others, ""), switchover.successor(others, "b")) == ("c", "b")
+    assert (switchover.choose_successor(others, ""), switchover.choose_successor(others, "b")) == ("c", "b")
     with pytest.raises(Failed, match="d cannot take over"):
-        switchover.successor(others, "d")
+        switchover.choose_successor(others, "d")
     with pytest.raises(Failed, match="none can take over"):
-        switchover.successor({"d": others["d"]}, "")
+        switchover.choose_successor({"d": others["d"]}, "")
 
 
 @pytest.fixture

@@ -55,7 +55,7 @@ def test_a_resumed_restore_archives_the_binlog_with_the_last_commit(
     contexts: Any = [
         SimpleNamespace(member=each, host=SimpleNamespace(name=each.host), layer=layer) for each in readings
     ]
-    (moment,) = recovery.read_moments(Output(0, json.dumps([note])))
+    (moment,) = recovery.read_recovery_targets(Output(0, json.dumps([note])))
     holds = [task for task in recovery.restore(contexts, readings, moment) if "hold" in task.argv]
     archives = [task for task in holds if json.loads(task.argv[-1])["former"] == task.member.host]
     assert "".join(task.member.host for task in archives) == archiving
@@ -77,4 +77,4 @@ def test_a_member_that_somebody_has_stopped_is_started_for_a_restore(b: State, s
     states = {"a": HELD | {"restore": note}, "b": b}
     readings = {Member("galera", name): read_member(Output(0, told(each))) for name, each in states.items()}
     one, other = (cast(Any, SimpleNamespace(member=each, host=SimpleNamespace(name=each.host))) for each in readings)
-    assert bool(recovery._hold(other, one, note).pending(readings)) is started
+    assert bool(recovery._hold_task(other, one, note).pending(readings)) is started

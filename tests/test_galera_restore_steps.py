@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
-from holdfast.components.galera.service.archive_progress import Archived
+from holdfast.components.galera.service.archive_progress import RepositoryState
 from holdfast.components.galera.service.catalog import Entry
 from holdfast.components.galera.service.decision import BUSY, RESTORES, RUNS
-from holdfast.components.galera.service.restore_journal import ended_here, last_restore
+from holdfast.components.galera.service.restore_journal import read_ended_histories, read_last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
@@ -33,7 +33,7 @@ class Host:
     calls: list[str] = field(default_factory=list)
 
     def systemctl(self, verb: str, *_: str, **__: float) -> commands.Result:
-        self.calls.append(f"{verb} while {last_restore().phase or 'none'}")
+        self.calls.append(f"{verb} while {read_last_restore().phase or 'none'}")
         return commands.Result("systemctl", int(verb == self.refuses))
 
     def as_server(self, *argv: str) -> str:
@@ -42,7 +42,7 @@ class Host:
         return commands.output([each.replace("sync -f", ":") for each in argv], 10.0)
 
     def ended(self) -> set[str]:
-        return set(ended_here(self.facts))
+        return set(read_ended_histories(self.facts))
 
     def has(self) -> list[str]:
         return [each.name for each in self.data.glob("[!.]*")]
@@ -85,7 +85,7 @@ def test_the_journal_is_ahead_of_every_start_and_a_finished_restore_is_not_undon
         "stop while restores",
         "start while restored",
     ]
-    assert (host.has(), last_restore().phase, host.ended()) == (["new"], DONE, {"one"})
+    assert (host.has(), read_last_restore().phase, host.ended()) == (["new"], DONE, {"one"})
 
 
 def test_data_from_the_other_site_do_not_go_on_under_its_uuid(host: Host) -> None:
@@ -98,7 +98,7 @@ def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
     host.others["c"] = MemberState(RUNS)
     with pytest.raises(Failed, match="c still serves"):
         restore.finish(host.facts, JOB)
-    assert (host.has(), last_restore().phase) == (["old"], RESTORES)
+    assert (host.has(), read_last_restore().phase) == (["old"], RESTORES)
 
 
 def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> None:
@@ -110,24 +110,24 @@ def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> No
 
 
 def test_restored_data_that_do_not_start_are_rolled_back_with_their_journal(host: Host) -> None:
-    restore.mark(replace(JOB, since="3.0"), DONE)
-    earlier = last_restore()
-    restore.mark(JOB, PREPARED)
+    restore.record_phase(replace(JOB, since="3.0"), DONE)
+    earlier = read_last_restore()
+    restore.record_phase(JOB, PREPARED)
     restore.hold(host.facts, JOB)
     host.role = ""
     with pytest.raises(Failed, match="goes on with the data that it had"):
         restore.finish(host.facts, JOB)
-    assert (host.has(), last_restore(), host.ended()) == (["old"], earlier, set())
+    assert (host.has(), read_last_restore(), host.ended()) == (["old"], earlier, set())
     assert host.calls[-1] == "start while done"
 
 
 def test_one_member_does_not_roll_back_what_the_others_serve(host: Host) -> None:
     restore.put_in_place(host.facts, JOB)
-    restore.mark(JOB, RESTORED)
+    restore.record_phase(JOB, RESTORED)
     host.others["c"] = MemberState(RUNS, "replica")
     with pytest.raises(Failed, match="are on c already"):
         restore.undo(host.facts, JOB)
-    assert (host.has(), last_restore().phase, (restore.FORMER / "old").exists()) == (["new"], RESTORED, True)
+    assert (host.has(), read_last_restore().phase, (restore.FORMER / "old").exists()) == (["new"], RESTORED, True)
 
 
 @pytest.mark.parametrize(("repositories", "kept"), [(["full", "c"], []), (["full"], ["before-7.0"])])
@@ -139,7 +139,7 @@ def test_the_former_data_stay_unless_a_repository_took_a_backup_of_them(
             raise Failed("no room")
 
     monkeypatch.setattr(restore, "upload_backup", upload)
-    restore.save_present(host.facts, JOB, repositories)
+    restore.back_up_current_data(host.facts, JOB, repositories)
     restore.hold(host.facts, JOB)
     restore.finish(host.facts, JOB)
     assert [each.name for each in (host.data / ".copies").iterdir()] == kept
@@ -147,7 +147,7 @@ def test_the_former_data_stay_unless_a_repository_took_a_backup_of_them(
 
 def test_the_former_data_of_a_member_that_was_down_stay(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restore, "read_catalog", lambda *_: ((), {}))
-    monkeypatch.setattr(restore, "get_data", lambda *_, **__: 9)
+    monkeypatch.setattr(restore, "recover_beside_database", lambda *_, **__: 9)
     host.role = ""
     restore.prepare(host.facts, JOB)
     restore.hold(host.facts, JOB)
@@ -164,14 +164,14 @@ def test_a_restore_ends_the_history_of_a_cluster_that_is_down(
     backup = Entry("c", "1", "all.mbstream", "a", 1, 2, 1, 1, full=True, history="saved", after=5)
     monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": down})
     monkeypatch.setattr(recovery_target, "read_catalog", lambda _: ((backup,), {}))
-    (new,) = recovery_target.choices(member_a(Path("/")), "latest")
+    (new,) = recovery_target.list_choices(member_a(Path("/")), "latest")
     assert (new.left, new.goal) == (left, RecoveryTarget(left))
 
 
 def test_undoing_a_prepared_restore_stops_nothing(host: Host) -> None:
-    restore.mark(JOB, PREPARED)
+    restore.record_phase(JOB, PREPARED)
     restore.undo(host.facts, JOB)
-    assert (host.calls, host.has(), last_restore()) == ([], ["old"], Restore())
+    assert (host.calls, host.has(), read_last_restore()) == ([], ["old"], Restore())
     assert not restore.COPY.exists()
 
 
@@ -189,7 +189,7 @@ def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
     monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: {})
     restore.hold(host.facts, job)
     assert archived.read_text() == '{"since": "7.0"}'
-    lacking = {"b": Archived(reach=9, gap=True), "c": Archived(reach=None)}
+    lacking = {"b": RepositoryState(reach=9, gap=True), "c": RepositoryState(reach=None)}
     monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: lacking)
     restore.hold(host.facts, job)
     assert "incomplete" in archived.read_text()
@@ -198,7 +198,7 @@ def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
 def choices(monkeypatch: pytest.MonkeyPatch, last: Restore | None, wanted: str) -> list[Restore]:
     serving = MemberState(RUNS, "writer", cluster="two", restore=last)
     monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": serving})
-    return recovery_target.choices(member_a(Path("/")), wanted)
+    return recovery_target.list_choices(member_a(Path("/")), wanted)
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest
     member = status.Member(host.facts, server())
     acts: tuple[Callable[[], object], ...] = (
         lambda: run.wait_for_restore(host.facts),
-        lambda: restore.get_data(host.facts, JOB.goal, ()),
+        lambda: restore.recover_beside_database(host.facts, JOB.goal, ()),
         lambda: choices(monkeypatch, member.state().restore, "latest"),
         *(partial(step, host.facts, JOB) for step in (restore.hold, restore.finish, restore.undo)),
     )

@@ -99,13 +99,13 @@ def dumps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What was done with dumps, in order."""
     done: list[str] = []
 
-    def fetch(_source: object, file: Path) -> replication.Fetched:
+    def fetch(_source: object, file: Path) -> replication.FetchedDump:
         file.touch()
         done.append("fetch")
-        return replication.Fetched(file, (), 9)
+        return replication.FetchedDump(file, (), 9)
 
     monkeypatch.setattr(site, "COPIES", tmp_path)
-    monkeypatch.setattr(site, "logged", lambda *_: 0)
+    monkeypatch.setattr(site, "last_logged", lambda *_: 0)
     monkeypatch.setattr(replication, "fetch", fetch)
     monkeypatch.setattr(replication, "dump", lambda _: None)
     monkeypatch.setattr(site, "move_to_quarantine", lambda _, folder: done.append(f"keep {folder.name}"))
@@ -118,13 +118,13 @@ def test_diverged_data_are_kept_before_they_are_replaced_and_stay_if_their_site_
     own: facts.Facts, monkeypatch: pytest.MonkeyPatch, dumps: list[str], leader: str, last: list[str]
 ) -> None:
     knows(monkeypatch, Term(3, leader))
-    site.copy(in_north(own)[0], "z", FAR_WRITER)
+    site.copy_other_site(in_north(own)[0], "z", FAR_WRITER)
     assert dumps == ["fetch", "keep diverged", *last]
 
 
 def test_data_are_never_replaced_by_those_of_another_database(own: facts.Facts, dumps: list[str]) -> None:
     with pytest.raises(Failed, match="another database"):
-        site.copy(in_north(own, replace(BEAT, origin="blog"))[0], "z", FAR_WRITER)
+        site.copy_other_site(in_north(own, replace(BEAT, origin="blog"))[0], "z", FAR_WRITER)
     assert not dumps
 
 
@@ -134,7 +134,7 @@ def test_half_a_load_stays_marked_as_incomplete(own: facts.Facts, monkeypatch: p
     monkeypatch.setattr(replication, "load", lambda _: Scripted({"": Failed("disk full")}).query(""))
     member, session = in_north(own)
     with pytest.raises(Failed, match="disk full"):
-        site.copy(member, "z", FAR_WRITER)
+        site.copy_other_site(member, "z", FAR_WRITER)
     assert records.text(Lineage(copying=True)) in session.ran("REPLACE")[-1]
 
 

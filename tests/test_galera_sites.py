@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.galera.service import standby
-from holdfast.components.galera.service.binlog_files import last_opened, since
+from holdfast.components.galera.service.binlog_files import read_takeover, since
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, Step
 from holdfast.model.site_state import Report, Term
 
@@ -91,11 +91,11 @@ def test_a_restore_cannot_reach_across_the_other_sites_term() -> None:
 
 def test_the_gap_outlasts_the_other_site_but_not_the_binlog(tmp_path: Path) -> None:
     note = tmp_path / "opened"
-    assert last_opened(note, [{"made": 1}]) == 0
+    assert read_takeover(note, [{"made": 1}]) == 0
     note.write_text("9")
     later = {"made": note.stat().st_mtime + 1}
-    assert last_opened(note, [{"made": 1}, later]) == 9
-    assert last_opened(note, [later]) == 0
+    assert read_takeover(note, [{"made": 1}, later]) == 9
+    assert read_takeover(note, [later]) == 0
 
 
 @pytest.mark.parametrize(

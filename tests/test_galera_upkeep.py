@@ -12,12 +12,12 @@ from holdfast.components.galera.activity import read_activity
 from holdfast.components.galera.alerts import ALERTS
 from holdfast.components.galera.archive import back_up, inventory
 from holdfast.components.galera.names import SETTINGS
-from holdfast.components.galera.parameters import fault_of, written
-from holdfast.components.galera.service.arbitrate import has_ended, obstacle
-from holdfast.components.galera.service.archive import listing
-from holdfast.components.galera.service.metrics import page
-from holdfast.components.galera.service.reload import changes
-from holdfast.components.galera.service.run import complaint, failed_starts, starting_words
+from holdfast.components.galera.parameters import format_value, validate_parameter
+from holdfast.components.galera.service.arbitrate import explain_missing_vote, has_ended
+from holdfast.components.galera.service.archive import describe_repository
+from holdfast.components.galera.service.metrics import render_metrics
+from holdfast.components.galera.service.reload import reload_statements
+from holdfast.components.galera.service.run import count_failed_starts, describe_start, extract_error
 from holdfast.components.galera.service.state import MemberState
 from holdfast.components.galera.settings import DEFAULTS, copy_options, parameters
 from holdfast.components.galera.spec import GaleraOptions
@@ -53,8 +53,8 @@ from holdfast.runner.diagnosis import diagnose
     ],
 )
 def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> None:
-    assert fault_of(name, value) is None
-    assert written(name, value) == text
+    assert validate_parameter(name, value) is None
+    assert format_value(name, value) == text
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> Non
 def test_what_it_refuses_or_the_cluster_suffers_from_is_told(
     name: str, value: Scalar, message: str, hint: str
 ) -> None:
-    wrong = fault_of(name, value)
+    wrong = validate_parameter(name, value)
     assert wrong is not None
     assert message in wrong.message
     assert hint in wrong.hint
@@ -101,7 +101,7 @@ def test_a_wrong_parameter_is_named_with_its_line() -> None:
 
 
 def test_every_default_is_right_and_a_running_server_takes_it() -> None:
-    assert not {name: wrong for name, value in DEFAULTS.items() if (wrong := fault_of(name, value))}
+    assert not {name: wrong for name, value in DEFAULTS.items() if (wrong := validate_parameter(name, value))}
     assert parameters(GaleraOptions())[0] == {}
 
 
@@ -127,7 +127,7 @@ def test_only_what_a_start_reads_waits_for_one() -> None:
 
 def test_a_reload_sets_what_the_file_has_and_nothing_else_stays() -> None:
     text = "# Written\n[mariadbd]\nmax_connections = 500\nsql_mode = 'ANSI'\n"
-    assert changes(text, ["sql_mode", "sync_binlog", "slow_query_log"], {"sync_binlog": "1"}) == (
+    assert reload_statements(text, ["sql_mode", "sync_binlog", "slow_query_log"], {"sync_binlog": "1"}) == (
         "SET GLOBAL sync_binlog = 1",
         "SET GLOBAL slow_query_log = DEFAULT",
         "SET GLOBAL max_connections = 500",
@@ -136,8 +136,8 @@ def test_a_reload_sets_what_the_file_has_and_nothing_else_stays() -> None:
 
 
 def test_a_server_that_does_not_answer_has_no_old_figures() -> None:
-    assert page([], serves=False, writes=False) == "galera_serves 0\ngalera_writer 0"
-    assert page(["x 1"], serves=True, writes=True) == "galera_serves 1\ngalera_writer 1\nx 1"
+    assert render_metrics([], serves=False, writes=False) == "galera_serves 0\ngalera_writer 0"
+    assert render_metrics(["x 1"], serves=True, writes=True) == "galera_serves 1\ngalera_writer 1\nx 1"
 
 
 def test_every_alert_has_figures_that_bring_it_about() -> None:
@@ -183,18 +183,20 @@ def test_a_line_that_was_recorded_is_explained(line: str, what: str, remedy: str
 
 def test_a_server_that_cannot_start_says_why_in_its_own_words() -> None:
     text = f"2026-12-24 20:46:43 0 [Warning] no MAC\n{OWNER}\n2026-12-24 20:46:47 0 [ERROR] Aborting\n"
-    assert complaint(text) == "InnoDB: The data file './ibdata1' must be writable"
-    assert complaint("killed\n") == "killed"
-    assert complaint("")
+    assert extract_error(text) == "InnoDB: The data file './ibdata1' must be writable"
+    assert extract_error("killed\n") == "killed"
+    assert extract_error("")
 
 
 def test_a_server_that_ends_again_and_again_is_no_longer_said_to_start() -> None:
     failed = 0
     for _ in range(4):
-        failed = failed_starts(MemberState(failed=failed, begun_s=100.0), now_s=110.0)
-    assert "4 times" in starting_words(failed)
-    assert starting_words(failed_starts(MemberState(failed=4, begun_s=100.0), now_s=5000.0)).startswith("starts")
-    assert failed_starts(MemberState(), now_s=10.0) == 0
+        failed = count_failed_starts(MemberState(failed=failed, begun_s=100.0), now_s=110.0)
+    assert "4 times" in describe_start(failed)
+    assert describe_start(count_failed_starts(MemberState(failed=4, begun_s=100.0), now_s=5000.0)).startswith(
+        "starts"
+    )
+    assert count_failed_starts(MemberState(), now_s=10.0) == 0
 
 
 def test_statements_are_shown_without_their_values() -> None:
@@ -209,8 +211,8 @@ def test_an_arbitrator_stays_only_while_its_cluster_may_run() -> None:
     assert not has_ended({"one"}, {})
     assert has_ended({"one"}, {"b": waits})
     assert has_ended({"before a restore"}, {"a": runs})
-    assert obstacle("c", {"a": runs})
-    assert not obstacle("c", {"a": MemberState("runs", cluster="one", arbitrators=("c",))})
+    assert explain_missing_vote("c", {"a": runs})
+    assert not explain_missing_vote("c", {"a": MemberState("runs", cluster="one", arbitrators=("c",))})
 
 
 WITH_ARBITRATOR = """
@@ -229,10 +231,10 @@ def test_an_arbitrator_is_one_of_the_hosts() -> None:
 def test_backups_belong_to_the_layer_by_its_own_name_and_no_arbitrator_makes_them() -> None:
     design = make_design(parse(WITH_ARBITRATOR, "cluster.yaml", lambda *_: ""))
     contexts = tuple(design.contexts[each] for each in design.of("sitedb"))
-    (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([listing("b", [], "")])))
+    (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([describe_repository("b", [], "")])))
     assert found.database == "sitedb"
     assert [task.member.host for task in back_up(contexts, datetime.now(UTC))] == ["b"]
-    steps = operation.back_up(
+    steps = operation.plan_backup(
         design, datetime.now(UTC), frozenset(), leaders=frozenset(design.of("sitedb")[1:2])
     ).steps
     assert [each.member for each in steps if isinstance(each, Task)] == [contexts[0].member], "not on the writer"

@@ -24,7 +24,7 @@ from holdfast.runner.fleet import expected_backups
 from holdfast.runner.plan import Plan
 from holdfast.runner.runs import RunSummary
 from holdfast.views.description.subject import Record, Subject
-from holdfast.views.go_live import ITEMS, MAX_AGE, Facts, checklist
+from holdfast.views.go_live import ITEMS, MAX_AGE, Facts, evaluate_checklist
 from test_alerts import design
 
 NOW = datetime(2027, 1, 2, tzinfo=UTC)
@@ -85,7 +85,7 @@ def with_subject(**changed: Any) -> Facts:
 def left(facts: Facts) -> str:
     """Return what is not ok, of the items that a program checks."""
     return ", ".join(
-        f"{item.name} {each.result}" for item, each in checklist(facts) if item.judge and each.result != "ok"
+        f"{item.name} {each.result}" for item, each in evaluate_checklist(facts) if item.judge and each.result != "ok"
     )
 
 
@@ -195,7 +195,7 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
 def test_a_test_alert_and_a_test_mail_are_remembered(desk: Desk) -> None:
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"})
     desk.monkeypatch.setattr(Cluster, "try_alerts", AsyncMock(return_value="a"))
-    desk.monkeypatch.setattr("holdfast.cli.mail._ask", lambda *_: {"a": ""})
+    desk.monkeypatch.setattr("holdfast.cli.mail._ask_relays", lambda *_: {"a": ""})
     desk.holdfast("alert", "test")
     desk.holdfast("mail", "test", "me@example.org")
     assert only(desk, "alerts", "mail") == (Exit.OK, {"ok"})

@@ -17,19 +17,19 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.views.status import StatusView
 from test_contract import design
 
-DISK = smart.disk("sda", ata())
+DISK = smart.parse_disk("sda", ata())
 
 
 def after(*days: Sequence[Device], age_s: int = 0) -> Reading:
     kept: list[history.Snapshot] = []
     for day, devices in enumerate(days):
         now_s = day * history.DAY_S
-        kept = history.extended(kept, history.snapshot(devices, now_s))
+        kept = history.add_snapshot(kept, history.snapshot(devices, now_s))
     return read_report(Output(0, f"none\n{now_s + age_s}\n{json.dumps(history.report(days[-1], kept, now_s))}\n"))
 
 
 def disk_after(*days: Json) -> Reading:
-    return after(*([smart.disk("sda", each)] for each in days))
+    return after(*([smart.parse_disk("sda", each)] for each in days))
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ def test_a_failing_disk_is_degraded(answer: Json, reason: str) -> None:
     ],
 )
 def test_what_the_kernel_tells(tmp_path: Path, file: str, text: str, state: str, words: str) -> None:
-    well, sick = ((DISK, *sysfs.devices(write_sysfs(tmp_path, changes))) for changes in ({}, {file: text}))
+    well, sick = ((DISK, *sysfs.read_devices(write_sysfs(tmp_path, changes))) for changes in ({}, {file: text}))
     assert after(well).reason == after(well).warning == ""
     reading = after(well, sick)
     assert reading.word == state
@@ -108,7 +108,7 @@ def test_what_is_not_seen_is_not_healthy() -> None:
 
 def test_values_become_metrics() -> None:
     clock = Device("clock", gauges={"offset in seconds": 2e-05, "drift in ppm": -300.0})
-    reading = after([smart.disk("nvme0", nvme()), clock])
+    reading = after([smart.parse_disk("nvme0", nvme()), clock])
     assert reading.warning == "clock drifts by -300 ppm"
     lines = "".join(metrics({"hardware": reading}, {"hardware": False}))
     for end in ('media errors"} 0', 'share of rated writes (disk nvme0)"} 0.03', 'in seconds"} 0.00002'):

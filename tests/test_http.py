@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.model.parts import Certificate
-from holdfast.runner.authority import Pair, issue, new_authority
+from holdfast.runner.authority import CertifiedKey, issue, new_authority
 from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import Answer, HttpDoor
+from holdfast.wire.http import HttpDoor, HttpResponse
 
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -36,7 +36,7 @@ async def one_answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter)
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Served-By: a\r\n\r\n{}")
 
 
-async def ask(url: str, timeout_s: float = 2.0, ca: Path | None = None) -> Answer:
+async def ask(url: str, timeout_s: float = 2.0, ca: Path | None = None) -> HttpResponse:
     door = HttpDoor(url, ca)
     try:
         return await door.ask("GET", "/", timeout_s=timeout_s)
@@ -132,7 +132,7 @@ def test_a_ca_that_cannot_be_read_is_told_at_once(tmp_path: Path) -> None:
         HttpDoor("https://127.0.0.1", tmp_path / "none.crt")
 
 
-def tls_server(folder: Path, authority: Pair) -> ssl.SSLContext:
+def tls_server(folder: Path, authority: CertifiedKey) -> ssl.SSLContext:
     pair = issue(authority, Certificate("edge", "edge", ("localhost",), ("127.0.0.1",)), datetime.now(UTC))
     (folder / "edge.pem").write_text(pair.certificate + pair.key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

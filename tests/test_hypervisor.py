@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.lab import disk, freezer, partitions, power, slow_disk, slow_link
 from holdfast.lab.computer import module_argv
-from holdfast.lab.frames import HELD_FRAMES, DelayQueue
+from holdfast.lab.frames import MAX_QUEUED_FRAMES, DelayQueue
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, link_name, plan_of, table_name
 from holdfast.model.fault import HYPERVISOR, Hypervisor, Injection
@@ -170,16 +170,16 @@ def test_limits_are_taken_off_all_devices_that_ever_had_one(tmp_path: Path, monk
         return ""
 
     monkeypatch.setattr(slow_disk, "run", run)
-    monkeypatch.setattr(slow_disk, "directory", lambda *_: tmp_path)
-    monkeypatch.setattr(disk, "device", lambda _: number)
-    assert slow_disk.free_all("shop", ["a"]) == []
+    monkeypatch.setattr(slow_disk, "machine_directory", lambda *_: tmp_path)
+    monkeypatch.setattr(disk, "loop_device_number", lambda _: number)
+    assert slow_disk.unthrottle_all("shop", ["a"]) == []
     slow_disk.main(["slow", "shop", "a", "100"])
     number = "7:4"  # It was off and on again, and is made slow once more.
     slow_disk.main(["slow", "shop", "a", "100"])
     assert limits == {"7:1": "100", "7:4": "100"}
-    assert slow_disk.free_all("shop", ["a"]) == ["slow disk of a"]
+    assert slow_disk.unthrottle_all("shop", ["a"]) == ["slow disk of a"]
     assert limits == {"7:1": "0", "7:4": "0"}
-    assert slow_disk.free_all("shop", ["a"]) == []
+    assert slow_disk.unthrottle_all("shop", ["a"]) == []
     number = ""
     with pytest.raises(LabError, match="the disk of a is not in use"):
         slow_disk.main(["slow", "shop", "a", "100"])
@@ -227,8 +227,8 @@ def test_what_the_lab_cannot_do_is_said() -> None:
 def test_fault_tables_of_this_lab_are_found_among_others() -> None:
     ours, other = f"{table_name('shop')}_1234abcd", f"{table_name('bare')}_1234abcd"
     listing = f"table bridge {ours}\ntable bridge {other}\ntable bridge filter\n"
-    assert partitions.fault_tables("shop", listing) == [ours]
-    assert partitions.fault_tables("shop", "") == []
+    assert partitions.parse_fault_tables("shop", listing) == [ours]
+    assert partitions.parse_fault_tables("shop", "") == []
 
 
 def test_a_cut_that_is_only_tried_is_never_listed() -> None:
@@ -246,7 +246,7 @@ def test_a_cut_that_is_only_tried_is_never_listed() -> None:
     ],
 )
 def test_the_control_group_of_a_whole_machine(lines: str, group: str) -> None:
-    assert freezer.group_of(lines) == group
+    assert freezer.parse_machine_cgroup(lines) == group
 
 
 @pytest.fixture
@@ -281,6 +281,6 @@ def test_jitter_is_bounded_and_the_same_every_time(cables: tuple[socket.socket, 
 
 def test_a_full_cable_loses_what_comes(cables: tuple[socket.socket, socket.socket]) -> None:
     lag = DelayQueue(delay_s=0.0, jitter_s=0.0, seed="x")
-    for _ in range(HELD_FRAMES + 5):
+    for _ in range(MAX_QUEUED_FRAMES + 5):
         lag.hold(b"x", cables[0], now_s=10.0)
-    assert len(lag.due(10.0)) == HELD_FRAMES
+    assert len(lag.due(10.0)) == MAX_QUEUED_FRAMES

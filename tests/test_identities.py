@@ -12,7 +12,7 @@ from holdfast.design.parse import parse
 from holdfast.model.component import Context
 from holdfast.model.contract import Component
 from holdfast.model.parts import Certificate, Effect, File, Part, value, values_in
-from holdfast.runner.authority import Pair, now
+from holdfast.runner.authority import CertifiedKey, now
 from holdfast.runner.vault import Vault
 from test_certificates import accepts
 from test_converge import Lab
@@ -141,14 +141,14 @@ def test_servers_of_both_versions_understand_each_other_until_the_last_is_change
     earlier(lab)
     vault, design = Vault.beside(lab.file), make_design(lab.cluster().design.spec, NEW)
     values = vault.values_for(design, now())
-    former, old, new = (Pair(values[f"{name}.crt"], "") for name in ("pki/ca", "pki/ca", "pki/ca/sql"))
+    former, old, new = (CertifiedKey(values[f"{name}.crt"], "") for name in ("pki/ca", "pki/ca", "pki/ca/sql"))
     shown = {name: values[f"pki/{name}.pem"].partition("-----BEGIN CERTIFICATE")[1:] for name in ("a", "sql/a")}
     chains = {name: "".join(parts) for name, parts in shown.items()}
     assert [accepts(tmp_path, trusted, chains["sql/a"]) for trusted in (old, new)] == [True, True]
     assert accepts(tmp_path, new, chains["a"])
     vault.part()
     apart = vault.values_for(design, now())
-    only = Pair(apart["pki/ca/sql.crt"], "")
+    only = CertifiedKey(apart["pki/ca/sql.crt"], "")
     assert [accepts(tmp_path, only, chains[name]) for name in ("sql/a", "a")] == [True, False]
     assert former.certificate == apart["pki/ca.crt"]
 

@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.model.parts import Effect
 from holdfast.runner.errors import GateError, RunError
-from holdfast.runner.plan import saved_plan
+from holdfast.runner.plan import parse_saved_plan
 from test_converge import Lab
 
 
@@ -46,7 +46,7 @@ BOOKS = {
 def test_what_runs_already_is_named_first_and_only_ended_when_that_is_agreed_to(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     lab.machines["b"].foreign, lab.machines["b"].running = [BOOKS], {SQL}
-    plan = saved_plan(json.loads(json.dumps(lab.plan().as_json())))
+    plan = parse_saved_plan(json.loads(json.dumps(lab.plan().as_json())))
     assert plan.changes[0].effect is Effect.TAKEOVER
     assert "its data stays in /var/lib/postgresql/17/main" in plan.changes[0].what
     with pytest.raises(RunError, match=r"b: postgresql@17-main\.service .* on port 5432 .*\n.*--take-over"):

@@ -23,7 +23,7 @@ from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.onhost import fault, switch
-from holdfast.wire.base import Wire, WireError, once
+from holdfast.wire.base import Wire, WireError, single_chunk
 from holdfast.wire.local import LocalWire
 
 Data = dict[str, Any]
@@ -108,7 +108,7 @@ def test_healing_undoes_disarms_and_may_be_repeated(state: Path, tmp_path: Path)
     fault.answer(request)
     assert fault.is_alive(state / "one")
     assert not has_fired(state)
-    process = switch.read(state / "one/pid")
+    process = switch.read_optional_json(state / "one/pid")
     for _ in range(2):
         assert fault.answer({"do": "heal", "id": "one", "heal": request["heal"]})["by_switch"] is False
         assert not broken.exists()
@@ -144,7 +144,7 @@ def test_what_cannot_be_undone_stays_armed_and_is_told(state: Path, tmp_path: Pa
 def test_a_healing_command_that_fails_is_tried_again(state: Path, tmp_path: Path) -> None:
     count = tmp_path / "count"
     stubborn = python("p = Path(sys.argv[1]); p.open('a').write('x'); sys.exit(len(p.read_text()) < 3)", count)
-    assert switch.undo([stubborn]) == []
+    assert switch.run_undo_commands([stubborn]) == []
     assert count.read_text() == "xxx"
 
 
@@ -155,7 +155,7 @@ def test_the_switch_itself_insists_and_goes_on_after_a_failure(state: Path, tmp_
     fault.answer(a_request(broken, undo_after_s=0.2, heal=heal, switch=text))
     assert eventually(lambda: has_fired(state))
     assert not broken.exists()
-    assert "No such file" in switch.read(state / "one" / switch.FIRED)["complaints"][0]
+    assert "No such file" in switch.read_optional_json(state / "one" / switch.FIRED)["complaints"][0]
 
 
 def test_nothing_is_broken_without_a_switch(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -216,7 +216,7 @@ def test_a_switch_that_fired_long_ago_is_forgotten(
     assert eventually(lambda: (state / "one/fired.json").exists())
     fault.answer(a_request(tmp_path / "broken", id="two"))
     assert sorted(folder.name for folder in state.iterdir()) == ["one", "two"]
-    monkeypatch.setattr(fault, "FORGOTTEN_AFTER_S", 0.0)
+    monkeypatch.setattr(fault, "FIRED_RETENTION_S", 0.0)
     fault.answer(a_request(tmp_path / "broken", id="three"))
     assert sorted(folder.name for folder in state.iterdir()) == ["three", "two"]
 
@@ -233,10 +233,10 @@ def test_commands_run_here() -> None:
         begun = time.monotonic()
         assert (await wire.run(("sh", "-c", "sleep 60 & sleep 60"), timeout_s=0.2)).exit_code == 124
         assert time.monotonic() - begun < 5
-        lines = [line async for line in wire.lines(("sh", "-c", "cat; echo end"), once(b"one\n"))]
+        lines = [line async for line in wire.lines(("sh", "-c", "cat; echo end"), single_chunk(b"one\n"))]
         assert lines == ["one", "end"]
         with pytest.raises(WireError, match="ended with 4"):
-            assert [line async for line in wire.lines(("sh", "-c", "exit 4"), once(b""))] == []
+            assert [line async for line in wire.lines(("sh", "-c", "exit 4"), single_chunk(b""))] == []
         assert await wire.forward(5432) == 5432
         with pytest.raises(WireError):
             await wire.forward(5432, "10.0.0.9")

@@ -5,8 +5,15 @@ from math import inf
 
 import pytest
 
-from holdfast.drills.monitoring.clocks import Tick, clock_of, tick
-from holdfast.drills.monitoring.invariants import BRIDGE_S, Role, Sample, role_moments, role_periods, violations
+from holdfast.drills.monitoring.clocks import ClockReading, build_clock, make_clock_reading
+from holdfast.drills.monitoring.invariants import (
+    MAX_SAMPLE_GAP_S,
+    Role,
+    Sample,
+    find_violations,
+    role_moments,
+    role_periods,
+)
 
 LEADER = Role("leader", "leads the store")
 ADDRESS = Role("address", "holds the address", joined=False)
@@ -21,7 +28,7 @@ def asked(by: str, begin_s: float, end_s: float, *holders: str, role: str = "lea
 
 
 def broken(samples: list[Sample], errors_s: dict[str, float] | None = None) -> list[tuple[float, float]]:
-    found = violations((LEADER, ADDRESS), samples, errors_s or {}, PERIOD_S)
+    found = find_violations((LEADER, ADDRESS), samples, errors_s or {}, PERIOD_S)
     return [(round(each.at_s, 3), round(each.until_s or 0, 3)) for each in found]
 
 
@@ -37,7 +44,7 @@ def test_a_clean_change_breaks_nothing() -> None:
 
 def test_two_leaders_are_seen_with_begin_and_duration() -> None:
     samples = [*asked("a", 0, 6, "a", mark="timeline 1"), *asked("b", 0, 3.75), *asked("b", 4, 9, "b")]
-    (found,) = violations((LEADER,), samples, {}, PERIOD_S)
+    (found,) = find_violations((LEADER,), samples, {}, PERIOD_S)
     assert (round(found.at_s, 3), found.until_s) == (4.001, 6.0)
     assert "a (timeline 1) and b at once for 2.00 s" in found.text
     assert "every 0.25 s" in found.text
@@ -52,7 +59,7 @@ def test_an_overlap_within_the_error_of_the_clocks_is_none() -> None:
 
 def test_the_offset_of_a_clock_decides_whether_there_was_an_overlap() -> None:
     """The same answers of b: by its own clock it led too early, by the drill's it did not."""
-    b = clock_of([tick(100.0, 100.002, 98.001, 5.0)])
+    b = build_clock([make_clock_reading(100.0, 100.002, 98.001, 5.0)])
     assert b is not None
     own = asked("b", 5, 9, "b")
     late = [replace(each, asked_s=b.at(each.asked_s), answered_s=b.at(each.answered_s)) for each in own]
@@ -74,13 +81,13 @@ def test_a_machine_that_awakes_and_still_leads_is_caught() -> None:
 def test_silence_is_bridged_only_for_a_moment() -> None:
     short = [*asked("a", 0, 5, "a"), *asked("a", 5.75, 9, "a")]
     assert [(each.from_s, each.to_s) for each in role_periods(short)] == [(0.001, 9.0)]
-    long = [*asked("a", 0, 5, "a"), *asked("a", 5.25 + BRIDGE_S, 9, "a")]
+    long = [*asked("a", 0, 5, "a"), *asked("a", 5.25 + MAX_SAMPLE_GAP_S, 9, "a")]
     assert [each.to_s for each in role_periods(long)] == [5.0, 9.0]
 
 
 def test_three_at_once_are_one_violation() -> None:
     samples = [*asked("a", 0, 6, "a"), *asked("b", 4, 9, "b"), *asked("c", 5, 8, "c")]
-    (found,) = violations((LEADER,), samples, {}, PERIOD_S)
+    (found,) = find_violations((LEADER,), samples, {}, PERIOD_S)
     assert (round(found.at_s, 3), found.until_s) == (4.001, 8.0)
     assert "a and b and c at once" in found.text
 
@@ -98,7 +105,7 @@ def test_a_neighbour_that_hears_two_holders_sees_a_duplicate() -> None:
         *asked("c", 6.5, 9, "b", role="address"),
         *asked("a", 4.5, 7, "a", "b", role="address"),
     ]
-    (found,) = violations((ADDRESS,), samples, {}, PERIOD_S)
+    (found,) = find_violations((ADDRESS,), samples, {}, PERIOD_S)
     assert (round(found.at_s, 3), found.until_s) == (4.251, 7.0)
     assert "heard by a and c" in found.text
 
@@ -107,7 +114,7 @@ def test_a_holder_that_is_cut_off_has_a_moment_to_notice() -> None:
     """The leader of a database has none: its lease ends before another one begins."""
     samples = [*asked("c", 0, 4, "a", role="address"), *asked("c", 4.25, 5.0, "a", "b", role="address")]
     for grace_s, kind in ((0.0, "violation"), (0.5, "violation"), (1.0, "role"), (inf, "role")):
-        (found,) = violations((replace(ADDRESS, grace_s=grace_s),), samples, {}, PERIOD_S)
+        (found,) = find_violations((replace(ADDRESS, grace_s=grace_s),), samples, {}, PERIOD_S)
         assert found.kind == kind
 
 
@@ -155,8 +162,8 @@ def test_what_several_neighbours_hear_is_one_holder() -> None:
 
 
 def test_a_clock_is_read_by_the_best_round_trips() -> None:
-    good, bad = tick(10.0, 10.002, 500.0, 1.0), tick(20.0, 20.8, 509.999, 11.0)
-    clock = clock_of([good, bad])
+    good, bad = make_clock_reading(10.0, 10.002, 500.0, 1.0), make_clock_reading(20.0, 20.8, 509.999, 11.0)
+    clock = build_clock([good, bad])
     assert clock is not None
     assert clock.ticks == (good,)
     assert clock.at(501.0) == pytest.approx(11.001)
@@ -166,7 +173,7 @@ def test_a_clock_is_read_by_the_best_round_trips() -> None:
 
 
 def test_a_clock_that_moves_is_followed_and_makes_its_error_larger() -> None:
-    clock = clock_of([Tick(10.0, 500.0, 0.0, 0.001), Tick(20.0, 509.9, 10.0, 0.001)])
+    clock = build_clock([ClockReading(10.0, 500.0, 0.0, 0.001), ClockReading(20.0, 509.9, 10.0, 0.001)])
     assert clock is not None
     assert clock.at(500.5) == pytest.approx(10.5)
     assert clock.at(510.0) == pytest.approx(20.1)
@@ -174,4 +181,4 @@ def test_a_clock_that_moves_is_followed_and_makes_its_error_larger() -> None:
 
 
 def test_without_a_reading_there_is_no_clock() -> None:
-    assert clock_of([]) is None
+    assert build_clock([]) is None

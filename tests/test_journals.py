@@ -8,18 +8,18 @@ import pytest
 
 from fake_wire import FakeWire
 from holdfast.design.design import make_design
-from holdfast.drills.monitoring.clocks import Clock, Tick
+from holdfast.drills.monitoring.clocks import Clock, ClockReading
 from holdfast.drills.monitoring.journals import (
     JournalEntry,
-    entries,
-    failover_steps,
-    masked,
+    failover_milestones,
+    find_milestones,
+    format_journal,
+    journal_units,
+    mask_secrets,
+    measure_phases,
     milestone_moments,
-    milestones,
-    phases,
+    parse_entries,
     read_journal,
-    text_of,
-    units_of,
 )
 from holdfast.model.contract import Component, Drills
 from holdfast.model.fault import Milestone
@@ -28,7 +28,7 @@ from holdfast.model.probes import Output
 from toys import TOYS, spec
 
 # The machine's wall clock shows 1,000,000 s at second 100 of the drill.
-CLOCK = Clock((Tick(100.0, 50.0, 1_000_000.0, 0.001),))
+CLOCK = Clock((ClockReading(100.0, 50.0, 1_000_000.0, 0.001),))
 STEPS = (
     Milestone("detect", "store.service", "lost the leader"),
     Milestone("elect", "store.service", r"chose \w+"),
@@ -43,7 +43,7 @@ def line(at_s: float, unit: str, message: object, **more: object) -> str:
 
 
 def story(*told: tuple[float, str, str]) -> tuple[JournalEntry, ...]:
-    return entries("\n".join(line(*each) for each in told), "b", CLOCK)
+    return parse_entries("\n".join(line(*each) for each in told), "b", CLOCK)
 
 
 def test_entries_are_placed_on_the_clock_of_the_drill() -> None:
@@ -54,12 +54,12 @@ def test_entries_are_placed_on_the_clock_of_the_drill() -> None:
 
 def test_what_systemd_says_of_a_unit_is_of_that_unit() -> None:
     text = line(101, "init.scope", "Started the store.", UNIT="store.service")
-    assert [each.unit for each in entries(text, "b", CLOCK)] == ["store.service"]
+    assert [each.unit for each in parse_entries(text, "b", CLOCK)] == ["store.service"]
 
 
 def test_messages_that_are_no_text_are_read_and_nonsense_is_left_out() -> None:
     text = "\n".join([line(101, "x", list(b"caf\xc3\xa9")), line(102, "x", None), "-- No entries --", "{}", "[1]"])
-    assert [each.text for each in entries(text, "b", CLOCK)] == ["café", ""]
+    assert [each.text for each in parse_entries(text, "b", CLOCK)] == ["café", ""]
 
 
 def test_milestones_are_those_of_their_unit_within_the_window() -> None:
@@ -69,7 +69,7 @@ def test_milestones_are_those_of_their_unit_within_the_window() -> None:
         (102, "store.service", "a moment ago I lost the leader"),
         (103, "store.service", "leads now, nearly"),
     )
-    found = milestones(journal, STEPS, (100, 110))
+    found = find_milestones(journal, STEPS, (100, 110))
     (moment,) = milestone_moments(found)
     assert (round(moment.at_s, 6), moment.text, moment.host) == (102, "detect: a moment ago I lost the leader", "b")
 
@@ -86,8 +86,8 @@ def test_each_phase_comes_after_the_one_before_it() -> None:
         (105.5, "web.service", "server is UP"),
         (109, "web.service", "server is UP"),
     )
-    found = milestones(journal, STEPS, (90, 120))
-    assert phases(found, 100.0) == pytest.approx({"detect": 3, "elect": 4, "promote": 5, "route": 5.5})
+    found = find_milestones(journal, STEPS, (90, 120))
+    assert measure_phases(found, 100.0) == pytest.approx({"detect": 3, "elect": 4, "promote": 5, "route": 5.5})
 
 
 def test_a_router_that_knows_before_the_promotion_leads_nobody_there_yet() -> None:
@@ -97,15 +97,15 @@ def test_a_router_that_knows_before_the_promotion_leads_nobody_there_yet() -> No
         (102.1, "store.service", "chose b"),
         (103, "store.service", "leads now"),
     )
-    found = milestones(journal, STEPS, (90, 120))
-    assert phases(found, 100.0) == pytest.approx({"detect": 1, "elect": 2.1, "promote": 3, "route": 3})
+    found = find_milestones(journal, STEPS, (90, 120))
+    assert measure_phases(found, 100.0) == pytest.approx({"detect": 1, "elect": 2.1, "promote": 3, "route": 3})
 
 
 def test_a_phase_that_was_not_seen_is_left_out() -> None:
     journal = story((101, "store.service", "leads now"), (102, "web.service", "server is UP"))
-    found = milestones(journal, STEPS, (90, 120))
-    assert phases(found, 100.0) == pytest.approx({"promote": 1, "route": 2})
-    assert phases(found, 103.0) == {}
+    found = find_milestones(journal, STEPS, (90, 120))
+    assert measure_phases(found, 100.0) == pytest.approx({"promote": 1, "route": 2})
+    assert measure_phases(found, 103.0) == {}
 
 
 def test_a_journal_is_read_in_one_round_trip() -> None:
@@ -118,7 +118,7 @@ def test_a_journal_is_read_in_one_round_trip() -> None:
 
 def test_the_units_of_a_member_are_those_it_has_and_those_its_probes_name() -> None:
     design = make_design(spec(), TOYS)
-    assert units_of(design, Member("store", "a")) == ("store.service",)
+    assert journal_units(design, Member("store", "a")) == ("store.service",)
 
 
 def test_only_steps_of_the_database_and_of_its_guides_are_a_failover() -> None:
@@ -129,13 +129,13 @@ def test_only_steps_of_the_database_and_of_its_guides_are_a_failover() -> None:
         "web": replace(TOYS["web"], drills=Drills(milestones=(Milestone("route", "web.service", "other"),))),
         "guide": replace(guide, drills=Drills(milestones=STEPS)),
     }
-    steps = failover_steps(make_design(spec(), parts))
+    steps = failover_milestones(make_design(spec(), parts))
     assert steps == (*STEPS[:3], STEPS[3])
 
 
 def test_text_has_both_times_and_no_other_unit() -> None:
     journal = story((101.25, "store.service", "two"), (100.5, "store.service", "one"), (101, "web.service", "no"))
-    assert text_of(journal, ("store.service",)) == (
+    assert format_journal(journal, ("store.service",)) == (
         "13:46:40.500     100.500  store.service  one\n13:46:41.250     101.250  store.service  two\n"
     )
 
@@ -143,5 +143,5 @@ def test_text_has_both_times_and_no_other_unit() -> None:
 def test_secrets_are_masked_whole_and_line_by_line() -> None:
     key = "-----BEGIN KEY-----\nMIIEvQIBADANBgkq\nabc\n-----END KEY-----"
     text = "password hunter2hunter2hunter2, key MIIEvQIBADANBgkq abc"
-    veiled = masked(text, {"hunter2hunter2hunter2": "database/app", key: "pki/host/a.key"})
+    veiled = mask_secrets(text, {"hunter2hunter2hunter2": "database/app", key: "pki/host/a.key"})
     assert veiled == "password @@database/app@@, key @@pki/host/a.key@@ abc"

@@ -11,23 +11,23 @@ from checkkit import write
 from clikit import Desk, a_shop
 from fake_wire import FakeWire
 from holdfast.cli.common import open_design
-from holdfast.drills.environment import Environment, obstacle
+from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.catalogue import faults_of, scenarios
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.drills.judgement import (
-    first_broken,
-    leader_stays,
-    loses_nothing,
-    maintenance_ends,
-    no_request_fails,
-    recovers_in_time,
-    runs_to_its_end,
-    served_by_two,
-    without_writes,
+    describe_first_unkept,
+    judge_completion,
+    judge_failed_requests,
+    judge_maintenance,
+    judge_no_failover,
+    judge_no_loss,
+    judge_read_only,
+    judge_recovery_time,
+    report_vip_overlaps,
 )
 from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.record import Moment, PathNumbers, Promise, Verdict, worst
-from holdfast.drills.scenario import PlannedFault, Scenario, other_seed
+from holdfast.drills.scenario import PlannedFault, Scenario, derive_drill_seed
 from holdfast.model.errors import Exit
 
 EXAMPLES = ("cluster.yaml", "examples/standard/cluster.yaml")
@@ -39,26 +39,26 @@ def path(name: str, gap_s: float, *, lost: int | None = 0, back: bool = True, ac
 
 
 def test_gaps_are_compared_with_the_promised_time() -> None:
-    writes, reads = recovers_in_time([path("write order", 30.1), path("read page", 0.2)], 30.0)
+    writes, reads = judge_recovery_time([path("write order", 30.1), path("read page", 0.2)], 30.0)
     assert (writes.verdict, writes.measured, writes.target) == (Verdict.BROKEN, "30.10 s", "30 s")
     assert reads.verdict is Verdict.KEPT
-    assert recovers_in_time([path("write order", 2.0, back=False)], 30.0)[0].verdict is Verdict.BROKEN
-    assert recovers_in_time([path("sql write", 2.0)], 30.0)[0].verdict is Verdict.KEPT
-    assert recovers_in_time([path("read page", 2.0, acknowledged=0)], 30.0) == ()
+    assert judge_recovery_time([path("write order", 2.0, back=False)], 30.0)[0].verdict is Verdict.BROKEN
+    assert judge_recovery_time([path("sql write", 2.0)], 30.0)[0].verdict is Verdict.KEPT
+    assert judge_recovery_time([path("read page", 2.0, acknowledged=0)], 30.0) == ()
 
 
 def test_only_a_time_that_nobody_wrote_leaves_room_for_a_busy_computer() -> None:
     slow = [path("write order", 2.3)]
-    assert recovers_in_time(slow, 1.5)[0].verdict is Verdict.BROKEN
-    (roomy,) = recovers_in_time(slow, 1.5, room=2.0)
+    assert judge_recovery_time(slow, 1.5)[0].verdict is Verdict.BROKEN
+    (roomy,) = judge_recovery_time(slow, 1.5, room=2.0)
     assert (roomy.verdict, roomy.target) == (Verdict.KEPT, "1.5 s, on a busy computer 3 s")
-    assert recovers_in_time([path("write order", 3.1)], 1.5, room=2.0)[0].verdict is Verdict.BROKEN
+    assert judge_recovery_time([path("write order", 3.1)], 1.5, room=2.0)[0].verdict is Verdict.BROKEN
 
 
 def test_what_two_holders_of_the_address_cost_is_told_and_breaks_nothing() -> None:
     requests = {"read page": (Request(Kind.READ, "/", 0.0, 0.0, 1.0, Outcome.OK, 1),)}
-    assert served_by_two((), [path("read page", 0.4)], requests) == ()
-    (told,) = served_by_two([Moment(5.0, "role", "a and b", until_s=25.0)], [path("read page", 0.4)], requests)
+    assert report_vip_overlaps((), [path("read page", 0.4)], requests) == ()
+    (told,) = report_vip_overlaps([Moment(5.0, "role", "a and b", until_s=25.0)], [path("read page", 0.4)], requests)
     assert told.verdict is Verdict.KEPT
     assert told.measured == "20.0 s with two; 0 of 1 requests failed, 0.4 s without a page at most"
 
@@ -69,7 +69,7 @@ def test_each_application_is_judged_by_its_name() -> None:
         path("read page of wiki", 31.0),
         path("write order of app", 1.0),
     )
-    found = {each.sentence: each.verdict for each in recovers_in_time([news, wiki, writes], 30.0)}
+    found = {each.sentence: each.verdict for each in judge_recovery_time([news, wiki, writes], 30.0)}
     assert found == {
         "writes of app are back within the promised time": Verdict.KEPT,
         "reads of news are back within the promised time": Verdict.KEPT,
@@ -79,26 +79,26 @@ def test_each_application_is_judged_by_its_name() -> None:
 
 def test_where_nobody_may_lead_the_time_counts_from_the_healing() -> None:
     # The gap is from 5.0 to 45.0.
-    (writes,) = recovers_in_time([path("write order", 40.0)], 30.0, writes_from_s=43.0)
+    (writes,) = judge_recovery_time([path("write order", 40.0)], 30.0, writes_from_s=43.0)
     assert (writes.verdict, writes.measured) == (Verdict.KEPT, "2.00 s")
-    (late,) = recovers_in_time([path("write order", 40.0)], 30.0, writes_from_s=10.0)
+    (late,) = judge_recovery_time([path("write order", 40.0)], 30.0, writes_from_s=10.0)
     assert (late.verdict, late.measured) == (Verdict.BROKEN, "35.00 s")
-    assert recovers_in_time([path("write order", 1.0)], 30.0, writes_from_s=43.0)[0].measured == "0.00 s"
+    assert judge_recovery_time([path("write order", 1.0)], 30.0, writes_from_s=43.0)[0].measured == "0.00 s"
 
 
 def test_one_lost_write_breaks_the_promise_and_none_read_back_leaves_it_unknown() -> None:
-    assert loses_nothing([path("sql write", 1.0, lost=1)], Verdict.KEPT)[0].verdict is Verdict.BROKEN
-    assert loses_nothing([path("sql write", 1.0)], Verdict.KEPT)[0].measured == "0 lost of 100"
-    assert loses_nothing([path("sql write", 1.0)], Verdict.UNKNOWN)[0].verdict is Verdict.UNKNOWN
-    assert loses_nothing([path("sql write", 1.0, lost=None)], Verdict.KEPT)[0].verdict is Verdict.UNKNOWN
-    assert loses_nothing([path("read page", 1.0)], Verdict.KEPT) == ()
+    assert judge_no_loss([path("sql write", 1.0, lost=1)], Verdict.KEPT)[0].verdict is Verdict.BROKEN
+    assert judge_no_loss([path("sql write", 1.0)], Verdict.KEPT)[0].measured == "0 lost of 100"
+    assert judge_no_loss([path("sql write", 1.0)], Verdict.UNKNOWN)[0].verdict is Verdict.UNKNOWN
+    assert judge_no_loss([path("sql write", 1.0, lost=None)], Verdict.KEPT)[0].verdict is Verdict.UNKNOWN
+    assert judge_no_loss([path("read page", 1.0)], Verdict.KEPT) == ()
 
 
 def test_a_cluster_without_data_is_judged_by_its_readers() -> None:
-    assert without_writes(80, confirmed=True, anybody=True)[0] is Verdict.KEPT
-    assert without_writes(0, confirmed=True, anybody=True)[0] is Verdict.UNKNOWN
-    assert without_writes(80, confirmed=False, anybody=True)[0] is Verdict.UNKNOWN
-    verdict, reason = without_writes(0, confirmed=True, anybody=False)
+    assert judge_read_only(80, confirmed=True, anybody=True)[0] is Verdict.KEPT
+    assert judge_read_only(0, confirmed=True, anybody=True)[0] is Verdict.UNKNOWN
+    assert judge_read_only(80, confirmed=False, anybody=True)[0] is Verdict.UNKNOWN
+    verdict, reason = judge_read_only(0, confirmed=True, anybody=False)
     assert verdict is Verdict.UNKNOWN
     assert "the file has no edge with a vip" in reason
 
@@ -109,10 +109,12 @@ def test_an_order_that_a_customer_had_to_repeat_was_felt() -> None:
 
     good, repeated, lost = order(Outcome.OK, 1), order(Outcome.OK, 2), order(Outcome.FAIL, 1)
     elsewhere = {"sql write": (lost,)}
-    assert no_request_fails({"write order": (good,), "read page": (good,)} | elsewhere)[0].verdict is Verdict.KEPT
-    assert no_request_fails({"write order": (good, repeated)})[0].measured == "1 failed of 3"
-    assert no_request_fails({"write order": (good,), "read page": (lost,)})[0].verdict is Verdict.BROKEN
-    assert no_request_fails(elsewhere)[0].verdict is Verdict.UNKNOWN
+    assert (
+        judge_failed_requests({"write order": (good,), "read page": (good,)} | elsewhere)[0].verdict is Verdict.KEPT
+    )
+    assert judge_failed_requests({"write order": (good, repeated)})[0].measured == "1 failed of 3"
+    assert judge_failed_requests({"write order": (good,), "read page": (lost,)})[0].verdict is Verdict.BROKEN
+    assert judge_failed_requests(elsewhere)[0].verdict is Verdict.UNKNOWN
 
 
 def test_broken_outweighs_unknown_and_unknown_outweighs_kept() -> None:
@@ -122,8 +124,8 @@ def test_broken_outweighs_unknown_and_unknown_outweighs_kept() -> None:
     kept = Promise("a", "1", "0", Verdict.KEPT)
     broken = Promise("b", "1 s", "2 s", Verdict.BROKEN)
     unknown = Promise("c", "1", "?", Verdict.UNKNOWN)
-    assert first_broken([kept, unknown, broken]) == "b: 2 s (target 1 s)."
-    assert first_broken([kept]) == ""
+    assert describe_first_unkept([kept, unknown, broken]) == "b: 2 s (target 1 s)."
+    assert describe_first_unkept([kept]) == ""
 
 
 def test_what_goes_on_meanwhile_must_come_to_its_end_only_when_nothing_strikes_it() -> None:
@@ -133,21 +135,21 @@ def test_what_goes_on_meanwhile_must_come_to_its_end_only_when_nothing_strikes_i
         MaintenanceResult("the release took 9.0 s"),
         MaintenanceResult("the release failed after 2.0 s: no answer", failed=True),
     )
-    assert [each.verdict for each in maintenance_ends(alone, done)] == [Verdict.KEPT]
-    assert [each.verdict for each in maintenance_ends(alone, failed)] == [Verdict.BROKEN]
-    assert maintenance_ends(disturbed, failed) == ()
-    (never,) = maintenance_ends(
+    assert [each.verdict for each in judge_maintenance(alone, done)] == [Verdict.KEPT]
+    assert [each.verdict for each in judge_maintenance(alone, failed)] == [Verdict.BROKEN]
+    assert judge_maintenance(disturbed, failed) == ()
+    (never,) = judge_maintenance(
         disturbed, MaintenanceResult("the release failed after 1.0 s: no answer", failed=True, begun=False)
     )
     assert never.verdict is Verdict.UNKNOWN
-    (left,) = maintenance_ends(disturbed, MaintenanceResult(left="the release is not undone: no answer"))
+    (left,) = judge_maintenance(disturbed, MaintenanceResult(left="the release is not undone: no answer"))
     assert (left.verdict, left.measured) == (Verdict.BROKEN, "the release is not undone: no answer")
-    assert maintenance_ends(Scenario("x", "x"), MaintenanceResult()) == ()
+    assert judge_maintenance(Scenario("x", "x"), MaintenanceResult()) == ()
 
 
 def test_a_drill_that_was_stopped_is_never_kept() -> None:
-    assert runs_to_its_end("") == ()
-    (stopped,) = runs_to_its_end("stopped: no write was acknowledged for 3 s")
+    assert judge_completion("") == ()
+    (stopped,) = judge_completion("stopped: no write was acknowledged for 3 s")
     assert (stopped.verdict, stopped.measured) == (Verdict.UNKNOWN, "stopped: no write was acknowledged for 3 s")
 
 
@@ -155,17 +157,17 @@ def test_a_leader_that_is_to_stay_must_acknowledge_on_one_timeline_only() -> Non
     def of(*timelines: int) -> tuple[Request, ...]:
         return tuple(write(str(n), n, n + 0.1, timeline=timeline) for n, timeline in enumerate(timelines))
 
-    assert leader_stays(of(3, 3), 0.5)[0].verdict is Verdict.KEPT
-    assert leader_stays(of(3, 4), 0.5)[0].verdict is Verdict.BROKEN
-    assert leader_stays(of(3, 4), 0.5)[0].measured == "1 failovers"
-    assert leader_stays(of(3, 4), 9.0)[0].verdict is Verdict.BROKEN, "also before the fault"
-    assert leader_stays((), 0.5)[0].verdict is Verdict.UNKNOWN
+    assert judge_no_failover(of(3, 3), 0.5)[0].verdict is Verdict.KEPT
+    assert judge_no_failover(of(3, 4), 0.5)[0].verdict is Verdict.BROKEN
+    assert judge_no_failover(of(3, 4), 0.5)[0].measured == "1 failovers"
+    assert judge_no_failover(of(3, 4), 9.0)[0].verdict is Verdict.BROKEN, "also before the fault"
+    assert judge_no_failover((), 0.5)[0].verdict is Verdict.UNKNOWN
 
 
 @pytest.mark.parametrize(("nodes", "verdict"), [("aaaa", "kept"), ("aaab", "broken"), ("abba", "kept")])
 def test_without_timelines_the_servers_tell_whether_the_leader_stayed(nodes: str, verdict: str) -> None:
     writes = tuple(write(str(n), n, n + 0.1, node=node) for n, node in enumerate(nodes))
-    assert leader_stays(writes, fault_s=2.0)[0].verdict.value == verdict
+    assert judge_no_failover(writes, fault_s=2.0)[0].verdict.value == verdict
 
 
 def environment() -> Environment:
@@ -180,9 +182,9 @@ def environment() -> Environment:
 def test_what_cannot_be_played_says_why() -> None:
     field = environment()
     cut = Scenario("x", "x", (PlannedFault("machine-power-off", "leader"),))
-    assert "only a lab has it" in obstacle(cut, field)
-    assert "switchover" in obstacle(Scenario("x", "x", during="switchover"), field)
-    assert obstacle(Scenario("x", "x", (PlannedFault("app-kill", "app"),)), field) == ""
+    assert "only a lab has it" in find_obstacle(cut, field)
+    assert "switchover" in find_obstacle(Scenario("x", "x", during="switchover"), field)
+    assert find_obstacle(Scenario("x", "x", (PlannedFault("app-kill", "app"),)), field) == ""
 
 
 @pytest.mark.parametrize("example", EXAMPLES)
@@ -194,8 +196,8 @@ def test_every_drill_of_an_example_names_faults_that_are_there(example: str) -> 
 
 
 def test_a_suite_gives_each_drill_its_own_seed_again_and_again() -> None:
-    assert other_seed(7, "a") == other_seed(7, "a") != other_seed(7, "b")
-    assert other_seed(7, "a") != other_seed(8, "a")
+    assert derive_drill_seed(7, "a") == derive_drill_seed(7, "a") != derive_drill_seed(7, "b")
+    assert derive_drill_seed(7, "a") != derive_drill_seed(8, "a")
 
 
 def test_the_benchmark_counts_every_run() -> None:

@@ -90,33 +90,35 @@ def test_what_is_made_does_not_move() -> None:
 
 
 def test_the_image_is_named_by_what_is_in_it() -> None:
-    name = image.contents(a_plan()).name
-    assert name == image.contents(a_plan(packages=("etcd-server", "nginx-light", "python3"), name="other")).name
-    assert name != image.contents(a_plan(packages=("etcd-server",))).name
-    assert name != image.contents(a_plan(commands=(("sh", "-c", "make"),))).name
-    assert image.contents(a_plan(packages=())) == image.BASE
+    name = image.required_contents(a_plan()).name
+    assert (
+        name == image.required_contents(a_plan(packages=("etcd-server", "nginx-light", "python3"), name="other")).name
+    )
+    assert name != image.required_contents(a_plan(packages=("etcd-server",))).name
+    assert name != image.required_contents(a_plan(commands=(("sh", "-c", "make"),))).name
+    assert image.required_contents(a_plan(packages=())) == image.BASE
 
 
 def test_the_image_has_what_every_machine_needs() -> None:
     include = next(option for option in image.MMDEBSTRAP if option.startswith("--include="))
     assert {"openssh-server", "python3", "systemd"} <= set(include.removeprefix("--include=").split(","))
-    assert image.contents(a_plan()).packages == {"nginx-light", "etcd-server"}
+    assert image.required_contents(a_plan()).packages == {"nginx-light", "etcd-server"}
 
 
 def test_an_image_is_built_on_the_largest_one_that_has_nothing_else() -> None:
-    def having(packages: str, commands: str = "") -> image.Contents:
-        return image.Contents(frozenset(packages), frozenset(commands))
+    def having(packages: str, commands: str = "") -> image.ImageContents:
+        return image.ImageContents(frozenset(packages), frozenset(commands))
 
     built = [having("a"), having("ab"), having("abx"), having("abc", "y")]
-    assert image.parent_of(having("abcd"), built) == having("ab")
-    assert image.parent_of(having("abcd", "y"), built) == having("abc", "y")
-    assert image.parent_of(having("b"), built) == image.BASE
+    assert image.choose_parent(having("abcd"), built) == having("ab")
+    assert image.choose_parent(having("abcd", "y"), built) == having("abc", "y")
+    assert image.choose_parent(having("b"), built) == image.BASE
 
 
 def test_a_failed_build_is_reported_by_its_complaints() -> None:
     log = "I: installing\nReading lists\nE: Unable to locate package nope\nI: cleaning\n"
-    assert image.complaints(log) == "  E: Unable to locate package nope"
-    assert image.complaints("one\ntwo\n") == "one\ntwo"
+    assert image.extract_errors(log) == "  E: Unable to locate package nope"
+    assert image.extract_errors("one\ntwo\n") == "one\ntwo"
 
 
 def interface(name: str, address: str, prefix: int) -> dict[str, Any]:
@@ -131,7 +133,7 @@ def test_overlapping_networks_are_found_but_not_our_own() -> None:
         interface("hf-other", "10.77.0.129", 25),
         {"ifname": "down0"},
     ]
-    found = network.overlaps(a_plan(), interfaces)
+    found = network.find_overlaps(a_plan(), interfaces)
     assert found == [("vpn0", "10.0.0.1/8"), ("hf-other", "10.77.0.129/25")]
 
 
@@ -143,7 +145,7 @@ def test_only_traffic_that_leaves_the_bridge_is_masqueraded() -> None:
 
 def test_machines_get_no_resolver_that_only_this_computer_can_reach() -> None:
     text = "nameserver 127.0.0.53\nnameserver 9.9.9.9\nnameserver ::1\nsearch example.org\n"
-    assert network.reachable(text) == ["nameserver 9.9.9.9", "search example.org"]
+    assert network.without_loopback_resolvers(text) == ["nameserver 9.9.9.9", "search example.org"]
 
 
 def test_process_status_is_read() -> None:
@@ -157,39 +159,39 @@ def test_process_status_is_read() -> None:
 
 
 def test_the_process_table_knows_this_process() -> None:
-    assert processes.process_table()[os.getpid()].parent == os.getppid()
+    assert processes.read_process_table()[os.getpid()].parent == os.getppid()
 
 
 def test_a_process_that_becomes_another_program_keeps_its_arguments() -> None:
     again = 'exec sh -c "$0" "$0" HERE'
     with subprocess.Popen(["sh", "-c", again, again, "HERE"]) as restless:
         try:
-            assert all(b"HERE" in processes.arguments(restless.pid) for _ in range(2000))
+            assert all(b"HERE" in processes.read_cmdline(restless.pid) for _ in range(2000))
         finally:
             restless.kill()
-    assert processes.arguments(restless.pid) == [b""]
+    assert processes.read_cmdline(restless.pid) == [b""]
 
 
 def test_a_machine_is_recognised_by_its_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # Only root may look into the real folder.
     monkeypatch.setattr(processes, "LABS", tmp_path)
     argv = [argument.encode() for argument in machine.nspawn_argv("shop", "a")]
-    assert processes.host_of(argv, "shop") == "a"
-    assert processes.host_of(argv, "shop-two") is None
-    assert processes.host_of([b"systemd-nspawn", b"--directory=/"], "shop") is None
-    assert processes.host_of([b"cat", b"notes"], "shop") is None
+    assert processes.host_from_argv(argv, "shop") == "a"
+    assert processes.host_from_argv(argv, "shop-two") is None
+    assert processes.host_from_argv([b"systemd-nspawn", b"--directory=/"], "shop") is None
+    assert processes.host_from_argv([b"cat", b"notes"], "shop") is None
 
 
 def test_a_lock_is_held_until_it_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(computer, "STATE", tmp_path)
     monkeypatch.setattr(computer, "LOCKS", tmp_path / "locks")
     said: list[str] = []
-    assert not computer.held("image")
+    assert not computer.is_lock_held("image")
     with computer.locked("image", said.append):
-        assert computer.held("image")
+        assert computer.is_lock_held("image")
         with computer.locked("network", said.append):
-            assert computer.held("network")
-    assert not computer.held("image")
+            assert computer.is_lock_held("network")
+    assert not computer.is_lock_held("image")
     assert list((tmp_path / "locks").iterdir()) == []
     assert said == []
 
@@ -203,7 +205,7 @@ def test_a_failed_host_command_says_which_and_why() -> None:
 
 def test_missing_programs_are_named_by_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(computer, "program", lambda name: None if name in ("mmdebstrap", "nft") else name)
+    monkeypatch.setattr(computer, "find_program", lambda name: None if name in ("mmdebstrap", "nft") else name)
     assert computer.lab_obstacle() == "programs are missing: apt-get install mmdebstrap nftables"
 
 
@@ -222,7 +224,7 @@ def test_images_in_use_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(lab, "require_lab", lambda: None)
     for name in ("used", "below", "unused", "half.tmp"):
         (tmp_path / "images" / name / "rootfs").mkdir(parents=True)
-    (tmp_path / "images/used" / image.NOTE).write_text('{"parent": "below"}')
+    (tmp_path / "images/used" / image.METADATA_FILE).write_text('{"parent": "below"}')
     (tmp_path / "labs/shop/machines/a").mkdir(parents=True)
     (tmp_path / "labs/shop/machines/a/image").write_text("used")
     lab.remove_images()
@@ -238,7 +240,7 @@ def test_this_computers_file_system_is_never_shut_down(tmp_path: Path, monkeypat
     monkeypatch.setattr(disk, "LABS", tmp_path)
     (tmp_path / disk.MOUNT).mkdir()
     (tmp_path / disk.IMAGE).touch()
-    with disk.opened(tmp_path, os.getpid()) as descriptor:
+    with disk.open_mount(tmp_path, os.getpid()) as descriptor:
         assert descriptor is not None
         with pytest.raises(LabError, match="refused"):
             disk.shut_down(descriptor, tmp_path)

@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.cli.common import open_cluster
 from holdfast.cli.lab import lab_up
-from holdfast.design.lab_exits import exits
+from holdfast.design.lab_exits import find_lab_exits
 from holdfast.design.parse import parse
 from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
@@ -18,7 +18,7 @@ OWN = "acme_server: 'https://10.90.45.1:14000/dir'"
 
 
 def found(text: str) -> list[str]:
-    return [each.split()[0] for each in exits(parse(text, "f", lambda *_: "0" * 64), lambda _: "secret")]
+    return [each.split()[0] for each in find_lab_exits(parse(text, "f", lambda *_: "0" * 64), lambda _: "secret")]
 
 
 def test_the_files_of_the_lab_s_own_tests_stay_inside() -> None:
@@ -81,6 +81,6 @@ layers:
 def test_every_service_must_be_in_the_lab(server: str, count: int) -> None:
     spec = parse(SERVICES.replace("SERVER", server), "f", lambda *_: "0" * 64)
     texts = {"k": "secret", "url": f"https://10.0.0.1@{server}/secret\n"}
-    objections = list(exits(spec, texts.__getitem__))
+    objections = list(find_lab_exits(spec, texts.__getitem__))
     assert len(objections) == count
     assert "secret" not in "".join(objections)

@@ -12,8 +12,8 @@ from holdfast.cli.lab import lab_of, lab_up
 from holdfast.drills.clients.endpoints import applications
 from holdfast.lab import guest, owner, partitions, provider_rules, topology
 from holdfast.lab.api import digitalocean, generic, hetzner
-from holdfast.lab.api.cloud import ALLOWANCE, MOVE_S, Cloud, Move, Request, id_of
-from holdfast.lab.plan import LabError, LabPlan, MachinePlan, Topology, layout, plan_of, plan_text, refuse_change
+from holdfast.lab.api.cloud import MOVE_S, REQUEST_QUOTA, Cloud, Move, Request, resource_id
+from holdfast.lab.plan import LabError, LabPlan, MachinePlan, Topology, layout, plan_of, refuse_change, serialize_plan
 from holdfast.model.errors import UsageError
 from holdfast.runner.authority import new_authority
 from lab.providers import PAGES, furnished, spec_on_page
@@ -31,7 +31,7 @@ def test_the_file_of_each_page_fits_its_network(kind: Topology, tmp_path: Path) 
     cluster = furnished(tmp_path, spec_on_page(kind))
     plan = lab_of(cluster.file, cluster.design, topology=kind).plan
     topology.check(plan)
-    assert plan_of(plan_text(plan)).topology is kind
+    assert plan_of(serialize_plan(plan)).topology is kind
     assert "cloud-init" in plan.packages
 
 
@@ -87,28 +87,30 @@ def test_only_the_outside_reaches_a_provider(tmp_path: Path, monkeypatch: pytest
     monkeypatch.setattr(owner, "LABS", tmp_path)
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/lab.json").write_text(json.dumps(layout(a_plan(Topology.NAT)) | {owner.FOLDER: str(tmp_path)}))
-    assert not owner.reached_from_outside(tmp_path / "another")
+    assert not owner.uses_public_addresses(tmp_path / "another")
     with pytest.raises(LabError, match="holdfast lab outside"):
-        owner.reached_from_outside(tmp_path)
+        owner.uses_public_addresses(tmp_path)
 
 
 @pytest.mark.parametrize("kind", PAGES)
 def test_no_imitated_address_leaves_the_lab(kind: Topology) -> None:
     plan = a_plan(kind)
-    dropped = [line for line in provider_rules.firewall(plan).splitlines() if 'oifname "uplink" ip daddr' in line]
+    dropped = [
+        line for line in provider_rules.render_firewall(plan).splitlines() if 'oifname "uplink" ip daddr' in line
+    ]
     assert all(address in "".join(dropped) for address in (A.public, B.public, VIP, plan.network))
-    assert topology.uplink(plan).network.startswith("169.254.")
+    assert topology.plan_uplink(plan).network.startswith("169.254.")
 
 
 def test_a_private_card_is_behind_a_gateway() -> None:
-    text = guest.files(a_plan(Topology.ROUTED), A)["etc/network/interfaces.d/50-cloud-init"]
+    text = guest.guest_files(a_plan(Topology.ROUTED), A)["etc/network/interfaces.d/50-cloud-init"]
     assert "address 198.51.100.11/32\n    mtu 1500\n    gateway 172.31.1.1\n" in text
     assert "address 10.0.1.11/32\n    mtu 1450\n" in text
     assert "ip route add 10.0.0.0/16 via 10.0.0.1" in text
 
 
 def test_behind_nat_no_card_has_the_public_address() -> None:
-    (card,) = topology.cards(a_plan(Topology.NAT), B)
+    (card,) = topology.machine_interfaces(a_plan(Topology.NAT), B)
     assert (card.addresses, card.gateway) == (("10.0.2.12/24", "10.0.2.140/24"), "10.0.2.1")
 
 
@@ -124,8 +126,8 @@ class Project:
         self.cloud = Cloud(a_plan(self.kind), self.led.append, lambda: self.now_s)
 
     def ask(self, method: str, path: str, token: str = "any", **body: object) -> tuple[int, Any]:
-        dialect = {Topology.ROUTED: hetzner.answer, Topology.ANCHOR: digitalocean.answer}.get(
-            self.kind, generic.answer
+        dialect = {Topology.ROUTED: hetzner.handle_request, Topology.ANCHOR: digitalocean.handle_request}.get(
+            self.kind, generic.handle_request
         )
         answer = dialect(self.cloud, Request(method, path, B.public, token, body=body))
         return answer.status, answer.body
@@ -153,7 +155,7 @@ def test_hetzner_moves_an_address_after_it_has_answered() -> None:
 def test_digitalocean_locks_an_address_while_it_moves() -> None:
     project, path = Project(Topology.ANCHOR), f"/v2/reserved_ips/{VIP}"
     assert project.ask("POST", f"{path}/actions", type="assign", droplet_id=7)[0] == 422
-    action = project.ask("POST", f"{path}/actions", type="assign", droplet_id=id_of("b"))[1]["action"]
+    action = project.ask("POST", f"{path}/actions", type="assign", droplet_id=resource_id("b"))[1]["action"]
     assert project.ask("GET", path)[1]["reserved_ip"]["locked"]
     project.wait(MOVE_S)
     assert project.ask("GET", f"{path}/actions/{action['id']}")[1]["action"]["status"] == "completed"
@@ -172,6 +174,6 @@ def test_some_orders_are_refused() -> None:
 def test_requests_need_a_token_and_are_limited() -> None:
     project, path = Project(Topology.NAT), f"/addresses/{VIP}"
     assert project.ask("GET", path, token="")[0] == 401
-    assert [project.ask("GET", path)[0] for _ in range(ALLOWANCE + 1)] == [200] * ALLOWANCE + [429]
+    assert [project.ask("GET", path)[0] for _ in range(REQUEST_QUOTA + 1)] == [200] * REQUEST_QUOTA + [429]
     project.wait(1)
     assert project.ask("GET", path)[0] == 200

@@ -16,7 +16,7 @@ from holdfast.runner import releases
 from holdfast.runner.onhost import build, pieces, unpack
 from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES
-from holdfast.runner.releases import Releases, packed, pieces_of, split
+from holdfast.runner.releases import Releases, pack_to_bytes, pieces_of, split_tree
 
 KIB = 1024
 
@@ -25,7 +25,7 @@ KIB = 1024
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A site with 200 small files in 20 directories, a large one, a program and a link."""
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
-    monkeypatch.setattr(releases, "_SHARED_FROM_BYTES", 512 * KIB)
+    monkeypatch.setattr(releases, "_SPLIT_THRESHOLD_BYTES", 512 * KIB)
     monkeypatch.setattr(pieces, "BUNDLE_BYTES", 128 * KIB)
     root = tmp_path / "site"
     for number in range(200):
@@ -101,14 +101,14 @@ def test_a_link_in_the_former_release_does_not_become_part_of_the_next(tmp_path:
     (outside := tmp_path / "outside").write_text("theirs")
     (former / "page").symlink_to(outside)
     (own := tmp_path / "own").write_text("ours")
-    with tarfile.open(fileobj=io.BytesIO(packed([("page", own, 0o644)]))) as bundle:
+    with tarfile.open(fileobj=io.BytesIO(pack_to_bytes([("page", own, 0o644)]))) as bundle:
         extract_here(bundle, tmp_path / "next", unpacked={bundle: former})
     assert (tmp_path / "next/page").read_text() == "ours"
 
 
 def test_each_application_keeps_its_own_number_of_releases(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
-    data = packed([])
+    data = pack_to_bytes([])
     for path in ("one/releases/1", "two/releases/1", "two/releases/2"):
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
         unpack.answer({"path": str(tmp_path / path), "beside": "", "size_bytes": len(data), "keep": 1})
@@ -117,24 +117,24 @@ def test_each_application_keeps_its_own_number_of_releases(tmp_path: Path, monke
 
 
 def test_a_small_source_travels_whole(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(releases, "_SHARED_FROM_BYTES", 2**30)
+    monkeypatch.setattr(releases, "_SPLIT_THRESHOLD_BYTES", 2**30)
     there, parts = released(site, monkeypatch)
     assert (contents(there), parts) == (contents(site), 0)
 
 
 def test_one_large_directory_is_no_single_bundle() -> None:
-    found = pieces.bundles({f"pictures/{number}": 100 * KIB for number in range(3000)})
+    found = pieces.group_into_bundles({f"pictures/{number}": 100 * KIB for number in range(3000)})
     assert max(map(len, found.values())) < 200
 
 
 def test_a_server_that_builds_gets_the_source_in_pieces(site: Path, tmp_path: Path) -> None:
     (kept := tmp_path / PIECES).mkdir()
     (kept / "former").touch()
-    parts = split(source_files(site), tmp_path)
+    parts = split_tree(source_files(site), tmp_path)
     for piece, file in parts.pieces.items():
-        unpack.put(kept / piece, io.BytesIO(packed([file])))
+        unpack.store_piece(kept / piece, io.BytesIO(pack_to_bytes([file])))
     (own := tmp_path / "own").mkdir()
-    build.lay_out(io.BytesIO(packed(parts.rest)), dict(parts.names), kept, own)
+    build.unpack_source(io.BytesIO(pack_to_bytes(parts.rest)), dict(parts.names), kept, own)
     assert source_digest(own) == source_digest(site)
     assert (own / "media/film").stat().st_nlink == 1, "the build may change its files, and not those of the next"
     assert {path.name for path in kept.iterdir()} == set(parts.pieces)

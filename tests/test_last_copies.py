@@ -10,16 +10,16 @@ import pytest
 
 from holdfast.components.galera.migrations import read_stall
 from holdfast.components.galera.service.catalog import Entry, lacks_binlog
-from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, beside, is_unfinished
+from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, is_unfinished, prefixed_name
 from holdfast.components.galera.service.state import RecoveryTarget
-from holdfast.components.patcher.service.apt import failed_vendors, old_kernels
+from holdfast.components.patcher.service.apt import failed_third_party_sources, old_kernels
 from holdfast.components.pgbackrest.service.wal import limit_archive
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import retention, streams
 from holdfast.components.restic.service.backups import counts
 from holdfast.components.restic.service.repository import Listing, Snapshot
-from holdfast.components.restic.service.retention import expired
-from holdfast.components.restic.service.settings import Repository, Settings
+from holdfast.components.restic.service.retention import find_expired
+from holdfast.components.restic.service.settings import Repository, ResticSettings
 from holdfast.model.backup_schedule import DAY_S, HOUR_S
 from holdfast.model.probes import Output
 from holdfast.model.warnings import Code
@@ -33,7 +33,7 @@ def made(name: str, age_s: float, **more: object) -> Snapshot:
 
 def gone(true: list[Snapshot], forged: list[Snapshot], *, is_store: bool = False) -> list[str]:
     arrived = {each.id: each.ended for each in true} | {each.id: NOW for each in forged}
-    return expired([*true, *forged], arrived, NOW, KEEP_S, is_store=is_store)
+    return find_expired([*true, *forged], arrived, NOW, KEEP_S, is_store=is_store)
 
 
 def test_files_are_kept_hourly_then_daily_and_the_newest_always() -> None:
@@ -51,7 +51,7 @@ def test_a_snapshot_with_a_forged_time_replaces_none() -> None:
 
 
 def test_a_repository_that_was_copied_keeps_its_only_backups() -> None:
-    assert expired([made("only", 99 * DAY_S)], {"only": NOW - 50 * DAY_S}, NOW, KEEP_S, is_store=False) == []
+    assert find_expired([made("only", 99 * DAY_S)], {"only": NOW - 50 * DAY_S}, NOW, KEEP_S, is_store=False) == []
 
 
 def test_a_backup_with_far_fewer_files_is_named() -> None:
@@ -70,12 +70,12 @@ def test_only_the_streams_beside_the_files_that_were_there_first_count(
     place = Repository("b", "/files")
     full = made("old", DAY_S, application="", of="galera", what="full")
     beside = [full]
-    monkeypatch.setattr(streams, "EARLIER_IDS", tmp_path / "ids.json")
-    monkeypatch.setattr(streams, "settings", lambda: Settings("a", 7, (place,), {}))
-    monkeypatch.setattr(streams, "listings", lambda _: [Listing(place, beside)])
+    monkeypatch.setattr(streams, "LEGACY_IDS_FILE", tmp_path / "ids.json")
+    monkeypatch.setattr(streams, "read_settings", lambda: ResticSettings("a", 7, (place,), {}))
+    monkeypatch.setattr(streams, "list_repositories", lambda _: [Listing(place, beside)])
 
     def counted(*stored: Snapshot) -> list[str]:
-        return [each.id for each in streams.earlier_streams(Listing(place, stored)).snapshots]
+        return [each.id for each in streams.list_legacy_streams(Listing(place, stored)).snapshots]
 
     key, lock = tmp_path / "key", tmp_path / "lock"
     monkeypatch.setattr(streams, "STORE_KEY", key)
@@ -96,9 +96,11 @@ def test_those_streams_stay_until_the_store_covers_the_retention(
     monkeypatch: pytest.MonkeyPatch, age_s: float, expected: list[str]
 ) -> None:
     place, full = Repository("b", "/files"), made("new", age_s, application="", of="galera", what="full")
-    monkeypatch.setattr(retention, "settings", lambda: Settings("a", 7, (), {}, (replace(place, is_store=True),)))
+    monkeypatch.setattr(
+        retention, "read_settings", lambda: ResticSettings("a", 7, (), {}, (replace(place, is_store=True),))
+    )
     monkeypatch.setattr(retention, "snapshots", lambda _: [full])
-    assert retention.superseded(place, [replace(full, id="old"), made("files", 0)], NOW - KEEP_S) == expected
+    assert retention.superseded_streams(place, [replace(full, id="old"), made("files", 0)], NOW - KEEP_S) == expected
 
 
 def test_an_archive_is_closed_and_opened_with_all_its_folders(tmp_path: Path) -> None:
@@ -116,7 +118,7 @@ def test_the_latest_state_is_not_one_before_a_gap() -> None:
 
 
 def test_tables_with_long_names_keep_apart_when_they_are_converted() -> None:
-    long = {beside(OLD, "x" * 63 + last) for last in "ab"}
+    long = {prefixed_name(OLD, "x" * 63 + last) for last in "ab"}
     assert list(map(len, long)) == [LONGEST_NAME] * 2
 
 
@@ -127,10 +129,10 @@ def test_a_release_names_only_tables_that_take_long() -> None:
 
 def test_a_dead_source_of_a_vendor_holds_up_no_update_of_debian() -> None:
     vendor, debian = "Err:4 http://vendor.test/apt stable InRelease\n  no answer\n", ["http://mirror.test/debian/"]
-    assert failed_vendors(vendor, debian) == ("http://vendor.test/apt",)
-    assert failed_vendors(vendor + "Err:1 http://mirror.test/debian trixie InRelease\n", debian) == ()
-    assert failed_vendors(vendor + "Err:2 http://new.test/s trixie-security InRelease\n", debian) == ()
-    assert failed_vendors(vendor, []) == (), "no list of Debian has ever come"
+    assert failed_third_party_sources(vendor, debian) == ("http://vendor.test/apt",)
+    assert failed_third_party_sources(vendor + "Err:1 http://mirror.test/debian trixie InRelease\n", debian) == ()
+    assert failed_third_party_sources(vendor + "Err:2 http://new.test/s trixie-security InRelease\n", debian) == ()
+    assert failed_third_party_sources(vendor, []) == (), "no list of Debian has ever come"
 
 
 def test_the_running_kernel_and_the_newest_other_one_stay() -> None:

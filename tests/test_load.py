@@ -11,7 +11,7 @@ from typing import Any, Literal
 import pytest
 from pydantic import Field
 
-from holdfast.design.document import duration, seconds
+from holdfast.design.document import duration, parse_duration
 from holdfast.design.errors import Located, SourceError, SpecError
 from holdfast.design.load import load, source_digest
 from holdfast.design.parse import parse
@@ -222,14 +222,14 @@ def test_durability_decides_the_loss_that_is_promised(given: str, durability: Du
 
 @pytest.mark.parametrize(("text", "expected"), [("30s", 30), ("500ms", 0.5), ("2m", 120), ("1.5 h", 5400), (7, 7)])
 def test_durations(text: str | int, expected: float) -> None:
-    assert seconds(text) == expected
-    assert seconds(duration(expected)) == expected
+    assert parse_duration(text) == expected
+    assert parse_duration(duration(expected)) == expected
 
 
 @pytest.mark.parametrize("text", ["", "s", "-1s", "1d", "1e3s", True, None, -1, math.inf, math.nan, "9" * 20 + "s"])
 def test_what_is_no_duration(text: Any) -> None:
     with pytest.raises(ValueError, match="must be a duration"):
-        seconds(text)
+        parse_duration(text)
 
 
 def test_one_fault_does_not_hide_another() -> None:

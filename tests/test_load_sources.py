@@ -19,7 +19,7 @@ from holdfast.design.explain import as_json
 from holdfast.design.load import LINK_MODE, explain, load, source_digest, source_files
 from holdfast.design.parse import parse
 from holdfast.design.schema import DIALECT, keys_at, schema
-from holdfast.design.yamltext import plain, read
+from holdfast.design.yamltext import read, to_plain_data
 from holdfast.model.spec import Spec
 
 ROOT = Path(__file__).parents[1]
@@ -238,7 +238,7 @@ def _shuffled(data: Any, draw: Callable[[Any], Any]) -> Any:
 def test_the_order_of_keys_has_no_meaning(data: st.DataObject) -> None:
     root, _ = read(EXAMPLE, "")
     assert root is not None
-    shuffled = _shuffled(plain(root), data.draw)
+    shuffled = _shuffled(to_plain_data(root), data.draw)
     assert _outcome(json.dumps(shuffled)) == parse(EXAMPLE, "", _digest)
 
 
@@ -263,7 +263,7 @@ _VALUES = st.recursive(
 def test_any_value_anywhere_gives_a_spec_or_an_error_in_words(data: st.DataObject) -> None:
     root, _ = read(EXAMPLE, "")
     assert root is not None
-    document = plain(root)
+    document = to_plain_data(root)
     place, depth = document, data.draw(st.integers(0, 3))
     for _ in range(depth):
         inner = [each for each in place.values() if each and isinstance(each, dict)]

@@ -9,9 +9,15 @@ from typing import cast
 import pytest
 
 from fake_wire import FakeWire
-from holdfast.cli.logs import _moment, units_of
-from holdfast.components.victorialogs.search import condition, read_lines
-from holdfast.components.victorialogs.service.upkeep import Server, archive, missing, span, timestamp
+from holdfast.cli.logs import _parse_time_or_age, units_of
+from holdfast.components.victorialogs.search import read_lines, to_logsql
+from holdfast.components.victorialogs.service.upkeep import (
+    Server,
+    archive_hours,
+    find_missing,
+    parse_timestamp,
+    span_condition,
+)
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.errors import KnownError, UsageError
@@ -56,7 +62,7 @@ def design() -> Design:
     ],
 )
 def test_a_query_in_the_words_of_the_server(query: LogQuery, expected: str) -> None:
-    assert condition(query) == expected
+    assert to_logsql(query) == expected
 
 
 def test_an_answer_is_read_to_the_microsecond() -> None:
@@ -106,21 +112,21 @@ def test_lines_are_found_by_layer_component_or_not_at_all() -> None:
     ("text", "expected"), [("", None), ("90s", NOW - timedelta(seconds=90)), ("2d", NOW - timedelta(days=2))]
 )
 def test_a_time_is_written_as_a_span_or_as_a_moment(text: str, expected: datetime | None) -> None:
-    assert _moment("--since", text, NOW) == expected
-    assert _moment("--since", "2026-12-18 13:00+00:00", NOW) == NOW - timedelta(minutes=63)
+    assert _parse_time_or_age("--since", text, NOW) == expected
+    assert _parse_time_or_age("--since", "2026-12-18 13:00+00:00", NOW) == NOW - timedelta(minutes=63)
 
 
 def test_a_server_gets_the_lines_that_the_other_one_has_more_often() -> None:
     own = [b'{"_time":"1","_msg":"a"}\n', b'{"_time":"2","_msg":"b"}\n']
     others = [b'{"_msg":"a","_time":"1"}\n', own[1], own[1], b'{"_time":"3"}\n']
-    assert list(missing(own, others)) == [b'{"_time":"2","_msg":"b"}\n', b'{"_time":"3"}\n']
+    assert list(find_missing(own, others)) == [b'{"_time":"2","_msg":"b"}\n', b'{"_time":"3"}\n']
 
 
 def test_a_span_has_its_begin_and_not_its_end() -> None:
-    begin_s = timestamp("2026-12-18T14:00:00Z")
-    assert timestamp("2026-12-18T14:00:00.25Z") == begin_s + 0.25
+    begin_s = parse_timestamp("2026-12-18T14:00:00Z")
+    assert parse_timestamp("2026-12-18T14:00:00.25Z") == begin_s + 0.25
     expected = '_time:[2026-12-18T14:00:00.000000Z, 2026-12-18T15:00:00.000000Z) host:="a" file:="http"'
-    assert span(("a", "http"), begin_s, begin_s + 3600) == expected
+    assert span_condition(("a", "http"), begin_s, begin_s + 3600) == expected
 
 
 class Silent:
@@ -168,5 +174,5 @@ def test_an_archived_hour_never_shrinks(tmp_path: Path, lines: int, kept: int) -
     (day := tmp_path / "1970-01-01").mkdir()
     (day / "00.10.jsonl.gz").touch()
     server = SimpleNamespace(counts=lambda *_: {(("a", ""), 0): lines}, lines=lambda _: ())
-    archive(cast(Server, server), tmp_path, 7200)
+    archive_hours(cast(Server, server), tmp_path, 7200)
     assert [each.name for each in day.iterdir()] == [f"00.{kept}.jsonl.gz"]

@@ -11,12 +11,12 @@ from typing import cast
 import pytest
 
 import house
-from holdfast.cli.mail import retried
+from holdfast.cli.mail import select_for_retry
 from holdfast.components.exim.readings import read_relay
 from holdfast.components.exim.service import queues
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
-from holdfast.design.lab_copy import rewritten
+from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import load, private_files
 from holdfast.design.parse import parse
 from holdfast.host import records
@@ -27,7 +27,7 @@ from holdfast.model.parts import Effect, File, readable
 from holdfast.model.probes import Output, State
 from holdfast.model.warnings import Code
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.mail import left_behind, stranded
+from holdfast.runner.mail import find_mail_left_behind, find_stranded_mail
 from holdfast.runner.plan import Change, Plan
 from holdfast.views.mail import readable_mail
 from holdfast.wire.base import Wire
@@ -162,7 +162,7 @@ def test_the_password_goes_into_no_release(tmp_path: Path) -> None:
 
 
 def test_a_copy_for_a_lab_catches_all_mail() -> None:
-    copy = rewritten(CLUSTER + SERVICE, PurePath("/shop/cluster.yaml"), IPv4Network("10.77.0.0/24"))
+    copy = rewrite_for_lab(CLUSTER + SERVICE, PurePath("/shop/cluster.yaml"), IPv4Network("10.77.0.0/24"))
     assert "smtp.example.org" not in copy.text
     assert copy.text.count("mail: catch") == 2
 
@@ -180,7 +180,7 @@ def test_the_spool_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     for name, text in {"input/ID-H": HEADER, "input/ID-D": "", "msglog/ID": LOG, "input/GONE-H": HEADER}.items():
         (tmp_path / "send.app" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "send.app" / name).write_text(text)
-    (mail,) = map(queues.described, queues.entries())
+    (mail,) = map(queues.describe_entry, queues.list_entries())
     assert (mail.id, mail.application, mail.state, mail.subject) == ("ID", "app", MailState.REFUSED, "Grüße")
     assert mail.to == ("nobody@bakery.example", "fine@b.example")
     assert mail.reason == "RCPT TO:<nobody@bakery.example>: 550 no such mailbox"
@@ -188,8 +188,8 @@ def test_the_spool_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_held_mail_is_sent_only_when_asked_for_and_caught_mail_never() -> None:
     found = [("a", QueuedMail(state, "app", state, 0.0, (), "", "")) for state in MailState]
-    assert [mail.id for _, mail in retried(found, named=False)] == ["waiting", "refused"]
-    assert [mail.id for _, mail in retried(found, named=True)] == ["waiting", "refused", "held"]
+    assert [mail.id for _, mail in select_for_retry(found, named=False)] == ["waiting", "refused"]
+    assert [mail.id for _, mail in select_for_retry(found, named=True)] == ["waiting", "refused", "held"]
 
 
 @pytest.mark.parametrize(
@@ -203,9 +203,9 @@ def test_a_host_does_not_leave_with_mail_to_send(state: MailState, exit_code: in
 
     fleet = Fleet(dict.fromkeys("abc", cast(Wire, Relay())), {})
     before, after = design(CLUSTER + SERVICE), design(CLUSTER.replace("[a, b]", "[b]") + SERVICE)
-    assert [each.split()[0] for each in asyncio.run(stranded(before, after, fleet))] == refused
+    assert [each.split()[0] for each in asyncio.run(find_stranded_mail(before, after, fleet))] == refused
     removal = Plan("shop", "", (Change(Member("exim", "a"), f"file:{PROGRAM}", "-", Effect.NONE, ""),))
-    assert [each.split()[0] for each in asyncio.run(left_behind(removal, fleet))] == refused
+    assert [each.split()[0] for each in asyncio.run(find_mail_left_behind(removal, fleet))] == refused
 
 
 def test_a_mail_is_shown_decoded_and_cannot_steer_the_terminal() -> None:
@@ -232,7 +232,7 @@ def test_the_log_of_a_mail_does_not_grow_with_its_attempts(tmp_path: Path, monke
     log = tmp_path / "send.app/msglog/ID"
     log.parent.mkdir(parents=True)
     log.write_text(LOG * 100)
-    queues.run()
+    queues.run_queues()
     assert (log.stat().st_size <= queues.LOG_MAX_BYTES, log.read_text().endswith(LOG)) == (True, True)
 
 

@@ -12,10 +12,10 @@ import pytest
 
 from holdfast.cli import drill_maintenance
 from holdfast.cli.common import open_design
-from holdfast.cli.drill_maintenance import NOTE, maintenance_of
+from holdfast.cli.drill_maintenance import MARKER_FILE, maintenance_of
 from holdfast.design.design import Design
 from holdfast.design.load import source_digest, source_files
-from holdfast.drills.maintenance import Maintenance, MaintenanceResult, MaintenanceRun, UnderWay
+from holdfast.drills.maintenance import ChangeCallback, Maintenance, MaintenanceResult, MaintenanceRun
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from holdfast.model.event import Event
 from holdfast.runner.errors import GateError, RunError
@@ -97,7 +97,7 @@ def test_a_release_of_a_drill_is_the_live_version_with_a_note_and_never_pinned(l
     (live.parent / "examples/shop/shop/unfinished.py").write_text("1 / 0")
     operation = maintenance_of(live, open_design(live))[RELEASE]
     asyncio.run(cast("Any", operation.do(print)))
-    assert cluster.applied == [("release", own_files() | {NOTE})]
+    assert cluster.applied == [("release", own_files() | {MARKER_FILE})]
     assert cluster.in_force != before
     assert operation.undo
     asyncio.run(cast("Any", operation.undo()))
@@ -111,7 +111,7 @@ def test_a_bad_release_is_refused_and_the_one_before_comes_back(live: Path, clus
     before = cluster.in_force
     words = asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].do(print)))
     assert "refused (app@a is not healthy)" in words
-    assert cluster.applied == [("release", frozenset({NOTE})), ("rollback", own_files())]
+    assert cluster.applied == [("release", frozenset({MARKER_FILE})), ("rollback", own_files())]
     assert cluster.in_force == before
 
 
@@ -129,14 +129,14 @@ def test_no_operation_begins_while_other_changes_wait(live: Path, cluster: Clust
     assert cluster.applied == []
 
 
-def run_of(do: Callable[[UnderWay], Any], undo: Callable[[], Any], changes: list[str]) -> MaintenanceRun:
+def run_of(do: Callable[[ChangeCallback], Any], undo: Callable[[], Any], changes: list[str]) -> MaintenanceRun:
     return MaintenanceRun(RELEASE, Maintenance(do, undo), lambda: changes.append("x"))
 
 
 def test_it_is_undone_once_whatever_became_of_it() -> None:
     undone: list[str] = []
 
-    async def fail(_under_way: UnderWay) -> None:
+    async def fail(_under_way: ChangeCallback) -> None:
         raise RunError("no answer")
 
     async def undo() -> None:
@@ -161,7 +161,7 @@ def test_it_is_undone_once_whatever_became_of_it() -> None:
 def test_a_fault_waits_until_it_changes_something() -> None:
     changes: list[str] = []
 
-    async def release(under_way: UnderWay) -> str:
+    async def release(under_way: ChangeCallback) -> str:
         await asyncio.sleep(0.05)
         under_way()
         under_way()
@@ -186,7 +186,7 @@ def test_a_fault_waits_until_it_changes_something() -> None:
 def test_one_that_was_cut_off_ends_before_it_is_undone_and_what_is_left_is_told() -> None:
     order: list[str] = []
 
-    async def hold(_under_way: UnderWay) -> None:
+    async def hold(_under_way: ChangeCallback) -> None:
         try:
             await asyncio.sleep(60)
         finally:

@@ -12,8 +12,8 @@ import pytest
 from holdfast.components.galera.service import sizing as galera
 from holdfast.components.postgres.service import sizing as postgres
 from holdfast.components.valkey.service import sizing as valkey
-from holdfast.components.valkey.service.cache import Cache, Facts
-from holdfast.components.valkey.service.server import remembered_size
+from holdfast.components.valkey.service.cache import Cache, CacheSettings
+from holdfast.components.valkey.service.server import read_saved_maxmemory
 from holdfast.design.design import make_design
 from holdfast.design.parse import parse
 from holdfast.host import memory, records
@@ -127,9 +127,9 @@ def test_the_binlog_of_a_large_disk_follows_its_free_space(free_mb: int, binlog_
     assert galera.compute_variables(256, 10**6, free_mb)["max_binlog_total_size"] == str(binlog_mb * MIB)
 
 
-def read_cache_facts(cache: str = "") -> Facts:
+def read_cache_facts(cache: str = "") -> CacheSettings:
     text = next(text for text in render_files("a", cache=cache).values() if '"sentinel_port"' in text)
-    return records.load(Facts, json.loads(text))
+    return records.load(CacheSettings, json.loads(text))
 
 
 def resize_cache(monkeypatch: pytest.MonkeyPatch, peers_mb: dict[str, int], primary_mb: int = 256) -> dict[str, str]:
@@ -179,4 +179,4 @@ def test_a_cache_server_starts_with_its_last_computed_size(tmp_path: Path, optio
     cache = Cache(read_cache_facts(option))
     cache.server_file = tmp_path / "valkey.conf"
     cache.server_file.write_text("include holdfast.conf\nmaxmemory 960mb\nmaxmemory-policy noeviction\n")
-    assert remembered_size(cache) == lines
+    assert read_saved_maxmemory(cache) == lines

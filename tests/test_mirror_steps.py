@@ -61,7 +61,7 @@ def test_the_oldest_replaced_files_give_way(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(quarantine, "limit_bytes", lambda _: limit_mib * 2**20 - 1)
     monkeypatch.setattr(disks, "UPLOADS_REFUSED_PERCENT", 0 if disk_is_full else 100)
-    hours = [copying.REPLACED / copying._hour(time.time() - age_h * 3600) for age_h in (70, 50, 5, 2)]
+    hours = [copying.REPLACED / copying._format_hour(time.time() - age_h * 3600) for age_h in (70, 50, 5, 2)]
     for folder in hours:
         folder.mkdir(parents=True)
         (folder / "upload").write_bytes(b"x" * 2**20)

@@ -12,18 +12,18 @@ import pytest
 
 from holdfast.components import postgres, valkey
 from holdfast.components.postgres.probes import read_leading
-from holdfast.components.valkey.probes import read_accepting
-from holdfast.design.cluster_status import Status, judge, unreachable
+from holdfast.components.valkey.probes import read_accepts_writes
+from holdfast.design.cluster_status import Status, judge, unreachable_readings
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.drills.monitoring import monitor
-from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of
-from holdfast.drills.monitoring.clocks import tick
-from holdfast.drills.monitoring.host_monitor import Log
-from holdfast.drills.monitoring.invariants import BRIDGE_S, violations
+from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_status
+from holdfast.drills.monitoring.clocks import make_clock_reading
+from holdfast.drills.monitoring.host_monitor import StreamLog
+from holdfast.drills.monitoring.invariants import MAX_SAMPLE_GAP_S, find_violations
 from holdfast.drills.monitoring.monitor import Monitor, Observations
-from holdfast.drills.monitoring.samples import Answers, error_of, samples_of
-from holdfast.lab.processes import arguments, process_table
+from holdfast.drills.monitoring.samples import SampleContext, extract_samples, max_clock_error_s
+from holdfast.lab.processes import read_cmdline, read_process_table
 from holdfast.model.contract import Drills
 from holdfast.model.member import Member
 from holdfast.model.probes import Held, Output, Probe, Reading, State, Watch
@@ -158,7 +158,7 @@ def test_two_leaders_are_seen(tmp_path: Path) -> None:
             machines.say("a", "replica")
             await until_it_follows(monitor, "a")
             times_s.append(time.monotonic())
-            return await monitor.gather(), times_s, max(map(error_of, monitor._logs().values()))
+            return await monitor.gather(), times_s, max(map(max_clock_error_s, monitor._logs().values()))
 
     seen, (begun_s, last_s, ended_s), error_s = asyncio.run(drill())
     # Where much else goes on, answers may be so late that nothing is known in between: then it is seen in parts.
@@ -173,8 +173,8 @@ async def until_two_led(monitor: Monitor, since_s: float) -> float:
     """Wait until two were seen to lead at once after a moment; return until when."""
     async with asyncio.timeout(LIMIT_S):
         while True:
-            errors_s = {place: error_of(logs) for place, logs in monitor._logs().items()}
-            found = violations(monitor._roles(), monitor._samples(), errors_s, PERIOD_S)
+            errors_s = {place: max_clock_error_s(logs) for place, logs in monitor._logs().items()}
+            found = find_violations(monitor._roles(), monitor._samples(), errors_s, PERIOD_S)
             if found and found[-1].until_s is not None and found[-1].until_s > since_s:
                 return found[-1].until_s
             await asyncio.sleep(0.05)
@@ -217,7 +217,7 @@ def test_an_unreadable_answer_is_no_answer(tmp_path: Path) -> None:
 
     async def drill() -> Observations:
         async with monitor_of(machines) as monitor:
-            await asyncio.sleep(2 * BRIDGE_S)
+            await asyncio.sleep(2 * MAX_SAMPLE_GAP_S)
             return await monitor.gather()
 
     seen = asyncio.run(drill())
@@ -245,7 +245,7 @@ def test_all_of_it_ends_when_the_block_fails(tmp_path: Path) -> None:
 def running(folder: Path) -> list[int]:
     """Return the processes whose arguments name a folder."""
     name = str(folder).encode()
-    return [pid for pid in process_table() if any(name in each for each in arguments(pid))]
+    return [pid for pid in read_process_table() if any(name in each for each in read_cmdline(pid))]
 
 
 # The helper's neighbours
@@ -261,26 +261,28 @@ def test_a_probe_asks_everybody_and_names_no_sender() -> None:
 
 def test_only_a_reply_to_us_for_the_address_counts() -> None:
     ours, other, address = b"\x02\0\0\0\0\x01", b"\x02\0\0\0\0\x02", bytes([10, 9, 0, 100])
-    reply = neighbours._FORM.pack(ours, other, 0x0806, 1, 0x0800, 6, 4, 2, other, address, ours, bytes(4))
-    assert neighbours.replier(reply, ours, address) == other
-    assert neighbours.replier(reply + bytes(18), ours, address) == other
-    assert neighbours.replier(reply, other, address) == b""
-    assert neighbours.replier(reply, ours, bytes([10, 9, 0, 101])) == b""
-    assert neighbours.replier(neighbours.probe(other, address), ours, address) == b""
-    assert neighbours.replier(reply[:20], ours, address) == b""
+    reply = neighbours._ARP_FRAME.pack(ours, other, 0x0806, 1, 0x0800, 6, 4, 2, other, address, ours, bytes(4))
+    assert neighbours.parse_reply_sender(reply, ours, address) == other
+    assert neighbours.parse_reply_sender(reply + bytes(18), ours, address) == other
+    assert neighbours.parse_reply_sender(reply, other, address) == b""
+    assert neighbours.parse_reply_sender(reply, ours, bytes([10, 9, 0, 101])) == b""
+    assert neighbours.parse_reply_sender(neighbours.probe(other, address), ours, address) == b""
+    assert neighbours.parse_reply_sender(reply[:20], ours, address) == b""
 
 
 def test_a_local_address_is_known_by_the_routing_table() -> None:
-    assert neighbours.is_here("127.0.0.1")
-    assert not neighbours.is_here("127.0.0.255")
-    assert not neighbours.is_here("198.51.100.7")
+    assert neighbours.is_local_address("127.0.0.1")
+    assert not neighbours.is_local_address("127.0.0.255")
+    assert not neighbours.is_local_address("198.51.100.7")
 
 
 # From what was told to what was seen
 
 
-def a_log(*events: dict[str, Any]) -> Log:
-    log = Log("a", ticks=[tick(10.0, 10.002, 1.001, 0.0), tick(20.0, 20.002, 11.001, 10.0)])
+def a_log(*events: dict[str, Any]) -> StreamLog:
+    log = StreamLog(
+        "a", ticks=[make_clock_reading(10.0, 10.002, 1.001, 0.0), make_clock_reading(20.0, 20.002, 11.001, 10.0)]
+    )
     log.seen += events
     return log
 
@@ -291,14 +293,14 @@ def heard(mono_s: float, *answers: list[object], arp: list[object] | None = None
 
 def test_answers_become_samples_on_the_clock_of_the_drill() -> None:
     watch = Watch("leader", "leads", (), "?", read_role)
-    answers = Answers({"w": watch}, "address", {"02:00:00:00:00:02": "b"})
+    answers = SampleContext({"w": watch}, "address", {"02:00:00:00:00:02": "b"})
     arp = [2.0, 2.1, ["02:00:00:00:00:02", "02:00:00:00:00:99"]]
     log = a_log(heard(2.25, ["w", 2.0, 2.1, "leader 4"], ["w", 2.2, 2.3, "mumble"], arp=arp))
-    first, second = samples_of(log, "a", answers)
+    first, second = extract_samples(log, "a", answers)
     assert (first.asked_s, first.answered_s) == pytest.approx((11.0, 11.1))
     assert (first.role, first.by, first.holders, first.mark) == ("leader", "a", ("a",), "4")
     assert second.holders == ("b", "02:00:00:00:00:99")
-    assert samples_of(Log("a", seen=log.seen), "a", answers) == ()
+    assert extract_samples(StreamLog("a", seen=log.seen), "a", answers) == ()
 
 
 # Findings
@@ -309,7 +311,7 @@ def found(at_s: float, **reasons: str) -> StatusSample:
     readings = {each: Reading(State.OK) for each in design.members}
     for host, reason in reasons.items():
         readings[Member("store", host)] = Reading(State.DEGRADED, reason=reason)
-    return sample_of(judge(design, readings), at_s)
+    return sample_status(judge(design, readings), at_s)
 
 
 def test_a_finding_has_a_begin_and_an_end_though_its_figures_change() -> None:
@@ -321,8 +323,10 @@ def test_a_finding_has_a_begin_and_an_end_though_its_figures_change() -> None:
 
 def test_a_host_that_does_not_answer_is_one_finding() -> None:
     design = make_design(spec(), TOYS)
-    readings = {each: Reading(State.OK) for each in design.members} | dict(unreachable(design.on("a"), "no answer"))
-    assert [each.text for each in sample_of(judge(design, readings), 1).alarms] == ["a does not answer"]
+    readings = {each: Reading(State.OK) for each in design.members} | dict(
+        unreachable_readings(design.on("a"), "no answer")
+    )
+    assert [each.text for each in sample_status(judge(design, readings), 1).alarms] == ["a does not answer"]
 
 
 # What engines answer
@@ -357,7 +361,7 @@ def test_a_database_says_whether_it_writes(answer: str, held: Held | None) -> No
     ],
 )
 def test_a_cache_says_whether_it_accepts_writes(answer: str, held: Held | None) -> None:
-    assert read_accepting(answer) == held
+    assert read_accepts_writes(answer) == held
 
 
 def test_a_question_is_one_line() -> None:

@@ -11,11 +11,11 @@ import pytest
 
 from clikit import Desk
 from holdfast.cli.common import open_design
-from holdfast.cli.import_ import Present, is_closed
+from holdfast.cli.import_ import ExistingData, is_closed
 from holdfast.components.app.spec import directory
 from holdfast.components.galera.dump_loading import DUMPS
 from holdfast.components.galera.dump_rules import Translation
-from holdfast.components.galera.dump_text import with_texts
+from holdfast.components.galera.dump_text import replace_strings
 from holdfast.model.errors import Exit
 from holdfast.model.parts import File
 from holdfast.moving import wordpress, wp_config
@@ -114,7 +114,7 @@ if (!defined('DB_PASSWORD'))
 defined('WP_HOME') || @define('WP_HOME', 'http://old.example');
 define('AUTH_KEY', 'define("DB_HOST", 1); // kept');
 """
-    head, _, rest = wp_config.rewritten(old).partition(wp_config.MARK)
+    head, _, rest = wp_config.rewrite_config(old).partition(wp_config.MARK)
     assert head == "<?php\ndeclare(strict_types=1);\n"
     assert rest.endswith("""
 /* define('DB_NAME', 'older'); it's over */
@@ -124,7 +124,7 @@ if (!defined('DB_PASSWORD'))
 defined('WP_HOME') || null;
 define('AUTH_KEY', 'define("DB_HOST", 1); // kept');
 """)
-    assert wp_config.constants(old)["DB_NAME"] == "old"
+    assert wp_config.read_constants(old)["DB_NAME"] == "old"
 
 
 @pytest.fixture
@@ -222,7 +222,7 @@ def test_what_cannot_be_moved_is_refused_before_anything_is_written(
 
 def test_feeds_keep_the_ids_of_their_posts(desk: Desk) -> None:
     origin = wordpress.Origin(("old.example",), ())
-    rewriting = wordpress.Rewriting(wordpress.old_site(desk.folder / "old"), origin, "new.example")
+    rewriting = wordpress.DumpRewriter(wordpress.read_old_site(desk.folder / "old"), origin, "new.example")
     assert rewriting("bk7_posts", b"http://old.example/?p=1", bool) == b"http://old.example/?p=1"
     assert rewriting("bk7_postmeta", b"http://old.example/?p=1", bool) == b"https://new.example/?p=1"
 
@@ -235,7 +235,9 @@ def test_feeds_keep_the_ids_of_their_posts(desk: Desk) -> None:
     ],
 )
 def test_a_value_that_would_be_cut_off_keeps_the_old_address(desk: Desk, rows: str) -> None:
-    rewriting = wordpress.Rewriting(wordpress.old_site(desk.folder / "old"), wordpress.Origin(("a.b",), ()), "c.d")
+    rewriting = wordpress.DumpRewriter(
+        wordpress.read_old_site(desk.folder / "old"), wordpress.Origin(("a.b",), ()), "c.d"
+    )
     table = "CREATE TABLE `t` (`id` decimal(9,2), `short` varchar(12), `long` text, KEY (`id`,`short` DESC));\n"
     dump = f"{table}INSERT INTO `t` {rows};\n-- Dump completed\n".replace("U'", "http://a.b'")
     _, insert = Translation(edit=rewriting).steps([dump.encode()])
@@ -298,8 +300,8 @@ def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
 
 def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz")
-    seen = [Present("", ()), Present("database app has 12 tables", ())]
-    desk.monkeypatch.setattr("holdfast.cli.import_._look", AsyncMock(side_effect=seen))
+    seen = [ExistingData("", ()), ExistingData("database app has 12 tables", ())]
+    desk.monkeypatch.setattr("holdfast.cli.import_._inspect_target", AsyncMock(side_effect=seen))
     assert "has got data meanwhile" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
 
 
@@ -307,10 +309,10 @@ def test_an_older_folder_imports_nothing(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz")
     desk.down.clear()
     newer = {"a": {"stamp": asdict(Stamp(9, "mark", "noon", "ann", "apply"))}}
-    desk.monkeypatch.setattr("holdfast.runner.state.listings", AsyncMock(return_value=newer))
+    desk.monkeypatch.setattr("holdfast.runner.state.list_server_states", AsyncMock(return_value=newer))
     assert "holdfast join" in desk.holdfast("import", "old.sql.gz", "--replace", "-y")[2]
 
 
 def test_a_double_quoted_string_is_not_rewritten_into_code() -> None:
     insert = rb"""INSERT INTO t VALUES ("a ' old \",(select 1),\" ' b", 'old')"""
-    assert with_texts(insert, lambda text, _: text.replace(b"old", b"new")) == insert.replace(b"'old'", b"'new'")
+    assert replace_strings(insert, lambda text, _: text.replace(b"old", b"new")) == insert.replace(b"'old'", b"'new'")

@@ -5,7 +5,7 @@ import pytest
 
 from holdfast.drills.clients.base import outcome_of
 from holdfast.drills.history import Outcome
-from holdfast.wire.mysql import translated
+from holdfast.wire.mysql import translate_error
 
 
 @pytest.mark.parametrize(
@@ -20,4 +20,4 @@ from holdfast.wire.mysql import translated
     ],
 )
 def test_a_write_has_failed_only_when_it_certainly_had_no_effect(error: Exception, outcome: Outcome) -> None:
-    assert outcome_of(translated(error)) is outcome
+    assert outcome_of(translate_error(error)) is outcome

@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.runner.onhost.names import lines_beside
+from holdfast.runner.onhost.names import merge_host_lines
 
 CLUSTER = "127.0.0.1 localhost\n::1 localhost ip6-localhost\n# The hosts\n10.0.0.11 a\n10.0.0.12 b\n@@host/names@@\n"
 
@@ -29,4 +29,4 @@ CLUSTER = "127.0.0.1 localhost\n::1 localhost ip6-localhost\n# The hosts\n10.0.0
     ],
 )
 def test_a_machine_keeps_its_own_names(former: str, own: str, wanted: list[str]) -> None:
-    assert lines_beside(CLUSTER, former, own) == wanted
+    assert merge_host_lines(CLUSTER, former, own) == wanted

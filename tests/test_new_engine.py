@@ -18,15 +18,15 @@ from holdfast.drills.clients.base import LoadPace
 from holdfast.drills.clients.endpoints import Server, Tunnels, sql_endpoints
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
-from holdfast.drills.clients.sql import SqlConnector, SqlLoad, set_up
+from holdfast.drills.clients.sql import SqlConnector, SqlLoad, create_tables
 from holdfast.drills.faults.catalogue import faults_of, scenarios
 from holdfast.drills.faults.targets import resolve
 from holdfast.drills.history import Outcome
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output, Reading, State
-from holdfast.runner.operation import back_up
-from holdfast.views.description.markdown import description
+from holdfast.runner.operation import plan_backup
+from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
 from holdfast.wire.base import RefusedError, Wire, WireError
 from holdfast.wire.sql import Rows, SqlSession
@@ -83,7 +83,7 @@ def test_the_application_finds_it_by_the_words_of_the_engine() -> None:
 
 def test_it_is_probed_judged_and_described() -> None:
     assert status().health == HEALTHY
-    assert "the database, in ink" in description(Subject(DESIGN, weaknesses(SPEC, KNOWN)), "2026-12-25")
+    assert "the database, in ink" in render_description(Subject(DESIGN, weaknesses(SPEC, KNOWN)), "2026-12-25")
     assert all(cost_of(DESIGN, failure) for failure in single_failures(DESIGN))
 
 
@@ -103,7 +103,7 @@ def test_its_dumps_are_backed_up() -> None:
         "standby": [],
         "has_outsiders": False,
     }
-    operation = back_up(DESIGN, datetime.now(UTC), frozenset())
+    operation = plan_backup(DESIGN, datetime.now(UTC), frozenset())
     assert [step.member for step in operation.steps if hasattr(step, "member")] == [
         Member("restic", host) for host in HOSTS
     ]
@@ -166,7 +166,7 @@ def test_the_clients_of_drills_speak_its_dialect(tmp_path: Path) -> None:
 
     async def play() -> tuple[Ledger, Registers, Bank]:
         pace, door = LoadPace(), Door(places, Tunnels(no_wire), tmp_path / "quill.db", "hush")
-        await set_up(door, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
+        await create_tables(door, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
         loads = (Ledger(door, pace, "run"), Registers(door, pace, "run"), Bank(door, pace, "run"))
         for load in loads:
             await played(load)

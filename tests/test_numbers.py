@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from holdfast.drills.history import Kind, Outcome, Request
-from holdfast.drills.statistics import kept_up, longest_gap, percentile, rounded_up, steady
+from holdfast.drills.statistics import is_keeping_up, is_steady, longest_gap, percentile, round_up
 
 MOMENTS = some.lists(some.floats(0, 100), max_size=30)
 KEYS = some.sampled_from("abcdef")
@@ -55,13 +55,13 @@ def test_no_percentile_without_values() -> None:
 
 @given(some.floats(0, 1e5))
 def test_rounding_never_makes_a_figure_better(value: float) -> None:
-    assert value - 1e-8 <= rounded_up(value) <= value + 0.1 + 1e-8
+    assert value - 1e-8 <= round_up(value) <= value + 0.1 + 1e-8
 
 
 def test_steady_means_no_longer_pause_than_allowed_until_now() -> None:
-    assert steady([1, 2, 3, 4], 4.5, 3.5, 1.0)
-    assert not steady([1, 2, 3], 4.5, 3.5, 1.0), "the pause that lasts counts"
-    assert not steady([2, 3, 4], 4.5, 3.5, 0.9)
+    assert is_steady([1, 2, 3, 4], 4.5, 3.5, 1.0)
+    assert not is_steady([1, 2, 3], 4.5, 3.5, 1.0), "the pause that lasts counts"
+    assert not is_steady([2, 3, 4], 4.5, 3.5, 0.9)
 
 
 def test_a_load_is_carried_when_what_was_to_begin_was_done_in_time() -> None:
@@ -75,8 +75,8 @@ def test_a_load_is_carried_when_what_was_to_begin_was_done_in_time() -> None:
             for number in range(until)
         ]
 
-    assert kept_up(told(late=[33, 40]), 6.0, 3.0, 1.0)
-    assert not kept_up(told(late=range(30, 41)), 6.0, 3.0, 1.0)
-    assert not kept_up(told(late=(), failed=range(30, 41)), 6.0, 3.0, 1.0)
-    assert not kept_up(told(late=(), until=35), 6.0, 3.0, 1.0), "what has not ended yet counts as late"
-    assert not kept_up([], 6.0, 3.0, 1.0)
+    assert is_keeping_up(told(late=[33, 40]), 6.0, 3.0, 1.0)
+    assert not is_keeping_up(told(late=range(30, 41)), 6.0, 3.0, 1.0)
+    assert not is_keeping_up(told(late=(), failed=range(30, 41)), 6.0, 3.0, 1.0)
+    assert not is_keeping_up(told(late=(), until=35), 6.0, 3.0, 1.0), "what has not ended yet counts as late"
+    assert not is_keeping_up([], 6.0, 3.0, 1.0)

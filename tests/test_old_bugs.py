@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.soak.plan import obstacle, plan
+from holdfast.soak.plan import plan_steps, unsupported_reason
 from holdfast.soak.till_source import write_code
 from lab.old_bugs import BUGS, OldBug
 
@@ -28,8 +28,8 @@ def test_it_can_be_put_back(bug: OldBug) -> None:
 
 @each_bug
 def test_its_seed_gives_its_steps(bug: OldBug) -> None:
-    assert not any(obstacle(kind, bug.file.spec) for kind in bug.steps)
-    planned = [(each.kind, each.disturbance) for each in plan(bug.seed, bug.steps, len(bug.steps))]
+    assert not any(unsupported_reason(kind, bug.file.spec) for kind in bug.steps)
+    planned = [(each.kind, each.disturbance) for each in plan_steps(bug.seed, bug.steps, len(bug.steps))]
     assert planned == [(kind, bug.disturbance) for kind in bug.steps]
 
 

@@ -13,7 +13,7 @@ from holdfast.model.component import Context
 from holdfast.model.contract import Releases
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Once, Part
-from holdfast.model.restore import Prepared
+from holdfast.model.restore import PreparedReleasesQuery
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import MatchRelease, Operation
 from holdfast.wire.base import WireError
@@ -111,7 +111,7 @@ def test_it_goes_on_without_its_operator_and_the_same_command_follows_it(lab: La
 def fitted(lab: Lab, known: tuple[str, ...], back_to: Callable[[str], Design | None]) -> None:
     """Have the store fit its data, which know some releases, the newest last."""
     at = {release: datetime(2026, 12, number, tzinfo=UTC) for number, release in enumerate(known, 1)}
-    ask = Prepared("store", ("list",), lambda _: at)
+    ask = PreparedReleasesQuery("store", ("list",), lambda _: at)
     lab.toys = lab.toys | {"store": replace(lab.toys["store"], releases=Releases(prepared=lambda _: ask))}
     step = MatchRelease("store", "second", back_to, "the store fits its data")
     asyncio.run(lab.cluster().carry_out(Operation("restore", (step,))))

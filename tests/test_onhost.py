@@ -32,7 +32,7 @@ def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", path)
     monkeypatch.setattr("holdfast.runner.onhost.turn.LOCK", tmp_path / "act.lock")
     monkeypatch.setattr(act, "FORMER", tmp_path / "former")
-    monkeypatch.setattr(act, "settle_units", lambda ledger, *_: write_ledger(ledger))  # Units are systemd's business.
+    monkeypatch.setattr(act, "apply_units", lambda ledger, *_: write_ledger(ledger))  # Units are systemd's business.
     return path
 
 
@@ -272,14 +272,14 @@ def test_a_step_that_comes_too_early_is_due_again_and_those_after_it_wait(
 
 def test_the_modules_run_by_themselves_on_a_bare_python() -> None:
     request = {"probes": [{"key": "k", "argv": ["sh", "-c", "echo out; echo err >&2; exit 3"], "timeout_s": 5}]}
-    done = subprocess.run(agent.ARGV, input=agent.payload("observe", request), capture_output=True, timeout=30)
+    done = subprocess.run(agent.ARGV, input=agent.encode_request("observe", request), capture_output=True, timeout=30)
     (event,) = [json.loads(line) for line in done.stdout.splitlines()]
     assert event["answer"] == {"k": {"exit_code": 3, "stdout": "out\n", "stderr": "err\n"}}
 
 
 def test_a_probe_that_hangs_is_ended() -> None:
     request = {"probes": [{"key": "k", "argv": ["sleep", "60"], "timeout_s": 0.2}]}
-    done = subprocess.run(agent.ARGV, input=agent.payload("observe", request), capture_output=True, timeout=30)
+    done = subprocess.run(agent.ARGV, input=agent.encode_request("observe", request), capture_output=True, timeout=30)
     assert json.loads(done.stdout)["answer"]["k"]["exit_code"] == 124
 
 
@@ -289,20 +289,20 @@ def test_looking_comes_after_what_the_server_is_there_for(leads: bool) -> None:
     probe = {"key": "k", "argv": ["sh", "-c", "ps -o ni= -p $$; cat /proc/self/autogroup"], "timeout_s": 5}
     done = subprocess.run(
         agent.ARGV,
-        input=agent.payload("observe", {"probes": [probe]}),
+        input=agent.encode_request("observe", {"probes": [probe]}),
         capture_output=True,
         timeout=30,
         start_new_session=leads,
     )
     niceness, *group = json.loads(done.stdout)["answer"]["k"]["stdout"].splitlines()
-    assert int(niceness) == max(os.getpriority(os.PRIO_PROCESS, 0), processes.LOOKING_NICE)
-    assert not group or group[0].endswith(f"nice {processes.LOOKING_NICE}")
-    assert not AUTOGROUP.exists() or not AUTOGROUP.read_text().endswith(f"nice {processes.LOOKING_NICE}\n")
+    assert int(niceness) == max(os.getpriority(os.PRIO_PROCESS, 0), processes.READ_ONLY_NICE)
+    assert not group or group[0].endswith(f"nice {processes.READ_ONLY_NICE}")
+    assert not AUTOGROUP.exists() or not AUTOGROUP.read_text().endswith(f"nice {processes.READ_ONLY_NICE}\n")
 
 
 def test_nothing_but_the_standard_library_is_sent() -> None:
     for ask in ("look", "act", "observe", "hold"):
-        for name, source in agent._modules(ask):
+        for name, source in agent._required_modules(ask):
             assert "import holdfast" not in source, name
             foreign = [line for line in source.splitlines() if line.startswith("from holdfast.")]
             assert all(line.startswith(("from holdfast.host", "from holdfast.runner.onhost")) for line in foreign), (
@@ -324,7 +324,7 @@ class Systemd:
         monkeypatch.setattr("holdfast.host.ledger.LEDGER", ledger)
         monkeypatch.setattr("holdfast.runner.onhost.turn.LOCK", ledger.with_name("act.lock"))
         monkeypatch.setattr(act, "unit_states", lambda names: dict.fromkeys(names, self.state))
-        monkeypatch.setattr(act, "must", self.remember)
+        monkeypatch.setattr(act, "run_checked", self.remember)
         monkeypatch.setattr(act, "run", self.remember)
 
     def remember(self, argv: list[str], _timeout_s: float = 0) -> Result:

@@ -321,26 +321,26 @@ def test_no_large_file_of_a_release_lies_outside_or_is_another_one(names: str, t
 def test_a_piece_is_what_its_name_says(tmp_path: Path) -> None:
     for name, text in ((PIECE, "another"), ("film", "large"), (PIECE, ">/etc/passwd")):
         with pytest.raises(Failed):
-            unpack.put(tmp_path / PIECES / name, packed((name, text)))
+            unpack.store_piece(tmp_path / PIECES / name, packed((name, text)))
     assert not list((tmp_path / PIECES).glob("*"))
 
 
 def test_a_build_that_leaves_our_own_list_ends_there(tmp_path: Path) -> None:
     """It was a way to root: the list was written into the directory, through whatever had that name."""
     (tmp_path / "film").write_bytes(b"x" * LARGE_BYTES)
-    assert list(build.take_pieces(tmp_path, tmp_path)) == ["film"]
+    assert list(build.split_into_pieces(tmp_path, tmp_path)) == ["film"]
     (tmp_path / PIECES).symlink_to(tmp_path / "taken")
     with pytest.raises(Failed, match=rf"left something called {PIECES} in .*rm -r {PIECES}"):
-        build.take_pieces(tmp_path, tmp_path)
+        build.split_into_pieces(tmp_path, tmp_path)
     (tmp_path / PIECES).unlink()
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(Failed, match="'pipe', which is no file"):
-        build.take_pieces(tmp_path, tmp_path)
+        build.split_into_pieces(tmp_path, tmp_path)
     (tmp_path / "pipe").unlink()
     with (tmp_path / "holes").open("wb") as file:
         file.truncate(2**43)
     with pytest.raises(Failed, match="the largest file is 'holes'"):
-        build.take_pieces(tmp_path, tmp_path)
+        build.split_into_pieces(tmp_path, tmp_path)
 
 
 def let_everybody_in(folder: Path) -> None:
@@ -358,10 +358,10 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
 
     def built(script: str) -> bytes:
         def shell(root: Path, folder: str, *_: object) -> None:
-            own, nobody = build.inside(root, folder), archives.NOBODY
+            own, nobody = build.path_in_root(root, folder), archives.NOBODY
             subprocess.run(["sh", "-ec", script], cwd=own, check=True, user=nobody, group=nobody, extra_groups=())
 
-        monkeypatch.setattr(build, "shell", shell)
+        monkeypatch.setattr(build, "run_build_commands", shell)
         request = {
             "own": "/releases/1",
             "needed": "",
@@ -394,6 +394,6 @@ def test_a_folder_that_its_service_made_a_link_is_no_way_to_another(tmp_path: Pa
     part = {"kind": "directory", "key": "directory:u", "path": str(tmp_path / "uploads"), "mode": 0o750}
     part |= {"owner": "nobody", "group": "nogroup"}
     with untouched(victim):
-        assert "uploads is a link to" in look.looked(part, {})["why"]
+        assert "uploads is a link to" in look.look_part(part, {})["why"]
         with pytest.raises(Failed, match=r"uploads is a link to .* \(made by "):
             act.make_directory(part)

@@ -19,12 +19,12 @@ def lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("module", [act, retire])
 def test_it_does_not_begin_beside_another(module: ModuleType) -> None:
-    with turn.in_turn(), pytest.raises(Busy):
+    with turn.exclusive_change(), pytest.raises(Busy):
         module.answer({})
 
 
 def test_it_goes_on_when_the_other_has_ended(monkeypatch: pytest.MonkeyPatch) -> None:
     with ExitStack() as other:
-        other.enter_context(turn.in_turn())
-        monkeypatch.setattr(turn, "say", lambda **_: other.close())
+        other.enter_context(turn.exclusive_change())
+        monkeypatch.setattr(turn, "emit_event", lambda **_: other.close())
         assert retire.answer({}) == {"left": []}

@@ -32,11 +32,13 @@ class Server:
         self.proc.mkdir()
         self.facts: dict[str, Data] = {}
         self.listeners = self.sockets = ""
-        monkeypatch.setattr(units, "PACKAGES", self.packages)
+        monkeypatch.setattr(units, "DPKG_INFO", self.packages)
         monkeypatch.setattr(units, "PROC", self.proc)
-        monkeypatch.setattr(units, "unit_facts", lambda names, _: {name: self.facts.get(name, {}) for name in names})
+        monkeypatch.setattr(
+            units, "read_unit_properties", lambda names, _: {name: self.facts.get(name, {}) for name in names}
+        )
         monkeypatch.setattr(units, "ask", self.run)
-        monkeypatch.setattr(units, "must", lambda _argv: self.sockets)
+        monkeypatch.setattr(units, "run_checked", lambda _argv: self.sockets)
 
     def run(self, _argv: list[str], _timeout_s: float = 0) -> Result:
         return Result("ss", 0, self.listeners)
@@ -81,12 +83,14 @@ def test_services_that_came_with_the_application_are_loose_unless_they_are_someb
         "mine.service": on | {"FragmentPath": "/etc/systemd/system/mine.service"},
     }
     ledger = ledger_with(masked=["flux", "httpd"], units={})
-    assert units.loose_units(ledger) == {
+    assert units.find_autostart_units(ledger) == {
         "flux": ["flux-clean.timer", "flux.service", "old.service"],
         "httpd": ["httpd.service"],
     }
-    assert units.loose_units(ledger_with(masked=ledger["masked"], units={"httpd.service": {}})).keys() == {"flux"}
-    assert units.loose_units(ledger_with(masked=[], units={})) == {}
+    assert units.find_autostart_units(ledger_with(masked=ledger["masked"], units={"httpd.service": {}})).keys() == {
+        "flux"
+    }
+    assert units.find_autostart_units(ledger_with(masked=[], units={})) == {}
 
 
 GONE = "7f00-7f10 r-xp 00000000 00:1f 77 /usr/lib/x86_64-linux-gnu/libssl.so.3 (deleted)\n"
@@ -105,7 +109,7 @@ def test_a_unit_is_outdated_when_a_program_a_library_or_a_package_that_it_reads_
     server.package("python3-django", at=2000)
     server.package("python3-old", at=900)
     asked = {"web.service": [], "lock.service": [], "app.service": ["python3-old", "python3-django"]}
-    found = units.outdated(asked | {"fresh.service": ["python3-old"]}, server.facts)
+    found = units.find_outdated_units(asked | {"fresh.service": ["python3-old"]}, server.facts)
     assert found == {"web.service": "libssl.so.3", "app.service": "python3-django"}
 
 
@@ -132,7 +136,7 @@ def test_services_in_the_way_are_found_by_their_unit_and_by_their_port(server: S
     }
     found = {
         each["unit"]: each
-        for each in units.foreign(**wanted, ledger=ledger_with(units={"cache.service": {}}, files={}))
+        for each in units.find_foreign_services(**wanted, ledger=ledger_with(units={"cache.service": {}}, files={}))
     }
     assert found.keys() == {"sql@main.service", "books.service"}
     assert found["sql@main.service"] == {
@@ -153,7 +157,7 @@ def test_a_port_that_systemd_listens_on_for_a_unit_is_that_units(server: Server)
     )
     server.listeners = listening.format(80) + listening.format(81)
     ledger = ledger_with(units={}, files={"/etc/systemd/system/own.socket": {}})
-    found = units.foreign({}, {"80": "edge@a", "81": "own@a"}, ledger)
+    found = units.find_foreign_services({}, {"80": "edge@a", "81": "own@a"}, ledger)
     assert [(each["unit"], each["ports"]) for each in found] == [("web.socket", ["80"])]
 
 
@@ -176,7 +180,7 @@ def test_apts_locks_are_waited_for_and_their_holder_is_named(
     monkeypatch.setattr(packages, "LOCK_POLL_S", 0.02)
     with held(tmp_path / "lists", 0.5) as holder:
         assert packages.run_apt(["echo", "done"], 5) == "done\n"
-        assert holder.poll() is not None or packages.held_by(str(tmp_path / "lists")) == ""
+        assert holder.poll() is not None or packages.find_lock_holder(str(tmp_path / "lists")) == ""
     told = capsys.readouterr().out
     assert told.count("waiting for apt") == 1
     assert f"(pid {holder.pid})" in told

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.switchover import due_switchover
+from holdfast.cli.switchover import plan_switchover
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
-from holdfast.runner.lock import LockedError, measuring
+from holdfast.runner.lock import LockedError, measurement_lock
 from holdfast.runner.operation import Operation
 from holdfast.runner.runs import past_runs
 from holdfast.wire.base import WireError
@@ -26,7 +26,7 @@ def lab(tmp_path: Path) -> Lab:
 def switchover(lab: Lab, to_host: str = "") -> Operation:
     """The switchover as it would be shown now."""
     cluster = lab.cluster()
-    return asyncio.run(due_switchover(cluster, cluster.design.of("store"), to_host))
+    return asyncio.run(plan_switchover(cluster, cluster.design.of("store"), to_host))
 
 
 def carry_out(lab: Lab, operation: Operation) -> None:
@@ -97,10 +97,10 @@ def test_a_task_that_failed_says_why(lab: Lab) -> None:
 def test_one_drill_or_load_test_comes_after_the_other(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     with (
-        measuring(file, "prove"),
+        measurement_lock(file, "prove"),
         pytest.raises(LockedError, match="runs 'holdfast prove' since"),
-        measuring(file, "load"),
+        measurement_lock(file, "load"),
     ):
         pass
-    with measuring(file, "load"):
+    with measurement_lock(file, "load"):
         pass

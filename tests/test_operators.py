@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.audit.access import unlisted_keys
+from holdfast.audit.access import find_unlisted_keys
 from holdfast.components.base.service import operators
-from holdfast.model.fields import WordError
+from holdfast.model.fields import FieldError
 from holdfast.model.ssh import Ssh
-from holdfast.model.ssh_keys import public_key
-from holdfast.runner.onhost.audit import key_of
+from holdfast.model.ssh_keys import parse_public_key
+from holdfast.runner.onhost.audit import parse_authorized_key
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
@@ -29,9 +29,9 @@ ANN, BOB = (
     "wrong", ["", ANN[:-4], f"{ANN}\n{BOB}", PRIVATE.export_private_key().decode()], ids=range(4)
 )
 def test_only_one_whole_public_key_is_taken(wrong: str) -> None:
-    assert public_key(f"{ANN} ann@laptop") == ANN
-    with pytest.raises(WordError):
-        public_key(wrong)
+    assert parse_public_key(f"{ANN} ann@laptop") == ANN
+    with pytest.raises(FieldError):
+        parse_public_key(wrong)
 
 
 def test_other_keys_are_taken_out_of_both_files_and_put_aside(tmp_path: Path) -> None:
@@ -45,10 +45,12 @@ def test_other_keys_are_taken_out_of_both_files_and_put_aside(tmp_path: Path) ->
 
 
 def test_an_audit_finds_keys_that_are_not_listed() -> None:
-    keys = [key_of(f"{ANN} ann"), key_of(f"{BOB} bob")]
+    keys = [parse_authorized_key(f"{ANN} ann"), parse_authorized_key(f"{BOB} bob")]
     told = facts(accounts=[{"user": "root", "uid": 0, "password": False, "no_password": False, "keys": keys}])
-    assert [each.evidence[-3:] for each in unlisted_keys("a", told, Ssh("root", 22, "", {"ann": ANN}))] == ["bob"]
-    assert list(unlisted_keys("a", told, Ssh("root", 22, ""))) == []
+    assert [each.evidence[-3:] for each in find_unlisted_keys("a", told, Ssh("root", 22, "", {"ann": ANN}))] == [
+        "bob"
+    ]
+    assert list(find_unlisted_keys("a", told, Ssh("root", 22, ""))) == []
 
 
 async def log_in(folder: Path, key: Path | None) -> None:

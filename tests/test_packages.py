@@ -143,7 +143,7 @@ LOGIN = bytes(32) + b"me\0secret"
 # The handshake; the server's first words, how much it hears in the clear, and its answer; the client's login.
 PROTOCOLS = {
     "postgres": (postgres.handshake, b"", 8, b"S", (4 + len(LOGIN)).to_bytes(4, "big") + LOGIN),
-    "mariadb": (mariadb.handshake, mariadb.packet(0, b"\x0a"), 36, b"", mariadb.packet(1, LOGIN)),
+    "mariadb": (mariadb.handshake, mariadb.encode_packet(0, b"\x0a"), 36, b"", mariadb.encode_packet(1, LOGIN)),
 }
 
 
@@ -221,7 +221,7 @@ def test_a_relay_keeps_no_huge_login_in_its_memory() -> None:
         client = asyncio.StreamReader()
         client.feed_data(b"\xff\xff\xff\x01")
         client.feed_eof()
-        await mariadb.read(client)
+        await mariadb.read_packet(client)
 
     with pytest.raises(Failed, match="too long"):
         asyncio.run(read())

@@ -5,8 +5,8 @@ from difflib import unified_diff
 import pytest
 
 from holdfast.components import postgres
-from holdfast.components.postgres.defaults import _PARAMETERS, dynamic
-from holdfast.components.postgres.parameter_checks import amount, catalogue, fault_of, needs_restart
+from holdfast.components.postgres.defaults import _PARAMETERS, dynamic_configuration
+from holdfast.components.postgres.parameter_checks import catalogue, check_parameter, needs_restart, numeric_value
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
@@ -52,7 +52,7 @@ def problems(parameters: dict[str, Scalar], hosts: str = "abc") -> tuple[Problem
     ],
 )
 def test_what_postgresql_takes_is_taken(name: str, value: Scalar) -> None:
-    assert fault_of(name, value) is None
+    assert check_parameter(name, value) is None
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_what_postgresql_takes_is_taken(name: str, value: Scalar) -> None:
     ],
 )
 def test_what_it_refuses_is_told_with_the_remedy(name: str, value: Scalar, message: str, hint: str) -> None:
-    wrong = fault_of(name, value)
+    wrong = check_parameter(name, value)
     assert wrong is not None
     assert message in wrong.message
     assert hint in wrong.hint
@@ -109,14 +109,17 @@ def test_what_would_break_the_cluster_is_refused_with_the_reason(parameters: dic
 
 
 def test_every_default_of_ours_is_in_the_catalogue_and_right() -> None:
-    assert not {name: wrong for name, value in _PARAMETERS.items() if (wrong := fault_of(name, value))}
+    assert not {name: wrong for name, value in _PARAMETERS.items() if (wrong := check_parameter(name, value))}
 
 
 def test_there_is_a_log_stream_for_every_replica() -> None:
     hosts = "abcdefghijklmnopqrst"
     for name in ("max_wal_senders", "max_replication_slots"):
-        assert dynamic(Durability.AVAILABILITY, PostgresOptions(), 3)["postgresql"]["parameters"][name] == "16"
-        shared = dynamic(Durability.AVAILABILITY, PostgresOptions(), len(hosts))
+        assert (
+            dynamic_configuration(Durability.AVAILABILITY, PostgresOptions(), 3)["postgresql"]["parameters"][name]
+            == "16"
+        )
+        shared = dynamic_configuration(Durability.AVAILABILITY, PostgresOptions(), len(hosts))
         assert int(shared["postgresql"]["parameters"][name]) > len(hosts)
         (problem,) = problems({name: 16}, hosts)
         assert "20 or more for 20 hosts" in problem.message
@@ -127,7 +130,7 @@ def test_the_catalogue_knows_what_needs_a_restart() -> None:
     assert needs_restart("Shared_Buffers")
     assert not needs_restart("work_mem")
     assert not needs_restart("pg_stat_statements.track")
-    assert amount("shared_buffers", "1GB") == 131072
+    assert numeric_value("shared_buffers", "1GB") == 131072
     assert len(catalogue()) > 350
 
 

@@ -10,7 +10,7 @@ from holdfast.components.galera.service.binlog_files import LOADING
 from holdfast.components.postgres.service import partial_restore as postgres
 from holdfast.host.errors import Failed
 
-COPY, LIVE = Path("/copy"), mariadb.LIVE
+COPY, LIVE = Path("/copy"), mariadb.LIVE_SOCKET
 
 
 def fail(*_: object) -> None:
@@ -39,9 +39,9 @@ def postgres_has(monkeypatch: pytest.MonkeyPatch, sent: list[str], *names: str) 
         return ""
 
     monkeypatch.setattr(postgres, "sql", sql)
-    monkeypatch.setattr(postgres, "databases", lambda data: ["app"] if data == COPY else list(names))
-    monkeypatch.setattr(postgres, "owner_of", lambda *_: "app")
-    monkeypatch.setattr(postgres, "dump", lambda _copy, *words: words)
+    monkeypatch.setattr(postgres, "list_databases", lambda data: ["app"] if data == COPY else list(names))
+    monkeypatch.setattr(postgres, "query_database_owner", lambda *_: "app")
+    monkeypatch.setattr(postgres, "build_dump_command", lambda _copy, *words: words)
     monkeypatch.setattr(postgres, "load", lambda *words: sent.append(f"load {words[-1][-1][-1]}"))
 
 
@@ -93,18 +93,20 @@ def test_a_postgres_database_gets_its_name_last_and_is_dropped_if_it_fails(
 
 def test_postgres_names_the_tables_of_extensions_that_stay_behind(monkeypatch: pytest.MonkeyPatch) -> None:
     postgres_has(monkeypatch, [])
-    monkeypatch.setattr(postgres, "sql", lambda *words, **_: "cron.job" if postgres.LEFT_OUT in words else "")
+    monkeypatch.setattr(
+        postgres, "sql", lambda *words, **_: "cron.job" if postgres.EXCLUDED_TABLES_SQL in words else ""
+    )
     assert "cron.job, they are only in the backup" in postgres.restore_database(COPY, LIVE, "app")
 
 
 def test_postgres_does_not_guess_the_database_of_a_table(monkeypatch: pytest.MonkeyPatch, sent: list[str]) -> None:
     postgres_has(monkeypatch, sent)
-    assert postgres.only_one_with(COPY, "orders") == "app"
+    assert postgres.find_database_with_table(COPY, "orders") == "app"
     with pytest.raises(Failed, match="in any database"):
-        postgres.only_one_with(COPY, "others")
-    monkeypatch.setattr(postgres, "databases", lambda _: ["app", "shop"])
+        postgres.find_database_with_table(COPY, "others")
+    monkeypatch.setattr(postgres, "list_databases", lambda _: ["app", "shop"])
     with pytest.raises(Failed, match="app and shop each have"):
-        postgres.only_one_with(COPY, "orders")
+        postgres.find_database_with_table(COPY, "orders")
 
 
 # MariaDB
@@ -118,7 +120,7 @@ def mariadb_has(monkeypatch: pytest.MonkeyPatch, sent: list[str], *tables: str) 
             sent.append(text if socket == LIVE else "no key")
         return "customer" if "REFERENTIAL_CONSTRAINTS" in text else ""
 
-    monkeypatch.setattr(mariadb, "sql", sql)
+    monkeypatch.setattr(mariadb, "run_sql", sql)
     monkeypatch.setattr(mariadb, "has_tables", lambda _, table="": table in tables if table else bool(tables))
     monkeypatch.setattr(mariadb, "load", lambda *_: sent.append("load"))
 
@@ -140,7 +142,7 @@ def test_a_mariadb_table_gets_a_free_name_when_it_is_complete(
     [
         (("orders", "restored_orders"), "orders", "restored_orders already"),
         (("orders",), "", "with tables: nothing was changed"),
-        (("orders", mariadb.HALF), "", "a restore that was cut off"),
+        (("orders", mariadb.INCOMPLETE_MARKER), "", "a restore that was cut off"),
     ],
 )
 def test_mariadb_refuses_before_it_changes_anything(
@@ -156,15 +158,15 @@ def test_mariadb_refuses_before_it_changes_anything(
 def test_a_mariadb_database_is_marked_until_it_is_complete(monkeypatch: pytest.MonkeyPatch, sent: list[str]) -> None:
     mariadb_has(monkeypatch, sent)
     mariadb.restore_database(COPY, "app")
-    assert sent[-2:] == ["load", f"DROP TABLE `app`.`{mariadb.HALF}`"]
+    assert sent[-2:] == ["load", f"DROP TABLE `app`.`{mariadb.INCOMPLETE_MARKER}`"]
     monkeypatch.setattr(mariadb, "load", fail)
     with pytest.raises(Failed, match="full"):
         mariadb.restore_database(COPY, "app")
-    assert sent[-1].startswith(f"CREATE TABLE `app`.`{mariadb.HALF}`")
+    assert sent[-1].startswith(f"CREATE TABLE `app`.`{mariadb.INCOMPLETE_MARKER}`")
 
 
 def test_mariadb_looks_for_a_table_in_the_users_databases_only(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mariadb, "sql", lambda *_: "mysql\tuser\napp\tuser\nshop\tuser\nshop\torders")
+    monkeypatch.setattr(mariadb, "run_sql", lambda *_: "mysql\tuser\napp\tuser\nshop\tuser\nshop\torders")
     assert mariadb.databases_with(COPY, "", "user") == ["app", "shop"]
     assert mariadb.databases_with(COPY, "", "orders") == mariadb.databases_with(COPY, "shop", "") == ["shop"]
     assert mariadb.databases_with(COPY, "app", "orders") == []

@@ -10,8 +10,8 @@ from holdfast.components.patcher.readings import DAY_S, read_patching
 from holdfast.components.patcher.service import gate
 from holdfast.components.patcher.service.apt import Installed
 from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth
-from holdfast.components.patcher.service.patch_steps import merged
-from holdfast.components.patcher.service.pending import still_open
+from holdfast.components.patcher.service.patch_steps import merge_updates
+from holdfast.components.patcher.service.pending import filter_unfixed
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.host import records
@@ -19,7 +19,7 @@ from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.updates import Order, Pending, Phase, Turn, Update, read_updates
-from holdfast.runner.patching import steps, to_roll_back
+from holdfast.runner.patching import find_hosts_to_roll_back, plan_patch_steps
 
 TLS, ZONES = Update("libssl3t64", "1", "2"), Update("tzdata", "1", "2")
 WELL = ClusterHealth("a", [MemberHealth("sql", host, True, "ok", standby=host != "a") for host in "abc"])
@@ -61,7 +61,7 @@ def test_an_unfinished_host_goes_first_and_the_leader_last() -> None:
         "c": Pending(last=Turn("first", 1, Phase.FAILED)),
         "d": Pending(),
     }
-    found = steps(made, pending, readings, Order("second"))
+    found = plan_patch_steps(made, pending, readings, Order("second"))
     assert [(each.host, bool(each.interrupts)) for each in found] == [("c", False), ("b", False), ("a", True)]
     assert found[-1].order == Order("first", ("libssl3t64=2",))
 
@@ -87,35 +87,35 @@ def test_a_rollback_covers_the_latest_run_and_no_earlier_one() -> None:
         "back already": Turn("again", 4, updates=(TLS,), back=True),
         "never": Turn(),
     }
-    assert to_roll_back({host: Pending(last=turn) for host, turn in turns.items()}) == [
+    assert find_hosts_to_roll_back({host: Pending(last=turn) for host, turn in turns.items()}) == [
         "before the cut",
         "after the cut",
     ]
 
 
 def test_a_second_try_keeps_the_way_back_to_before_the_first() -> None:
-    assert merged([TLS], [Update(TLS.name, "2", "3"), ZONES]) == (Update(TLS.name, "1", "3"), ZONES)
+    assert merge_updates([TLS], [Update(TLS.name, "2", "3"), ZONES]) == (Update(TLS.name, "1", "3"), ZONES)
 
 
 def test_a_turn_begins_only_in_a_healthy_cluster_where_nobody_else_works() -> None:
     locked = replace(WELL, locked=["b"])
-    assert not gate.against_beginning(WELL, scheduled=True)
-    assert not gate.against_beginning(locked, scheduled=False)
+    assert not gate.objections_to_begin(WELL, scheduled=True)
+    assert not gate.objections_to_begin(locked, scheduled=False)
     others = (replace(WELL, silent=["b is silent"]), replace(WELL, patching=["b"]), replace(WELL, failed=["b"]))
-    assert all(gate.against_beginning(view, scheduled=True) for view in (locked, down("b"), *others))
+    assert all(gate.objections_to_begin(view, scheduled=True) for view in (locked, down("b"), *others))
 
 
 def test_a_broken_host_may_leave_but_not_one_that_stands_in_for_another() -> None:
-    assert not gate.against_leaving(down("a"))
-    assert not gate.against_leaving(down("a", "b"))
-    assert gate.against_leaving(down("b")) == ["sql@b: down"]
+    assert not gate.objections_to_leave(down("a"))
+    assert not gate.objections_to_leave(down("a", "b"))
+    assert gate.objections_to_leave(down("b")) == ["sql@b: down"]
 
 
 def test_a_turn_ends_when_the_host_counts_again() -> None:
-    assert not gate.against_ending(WELL, Turn(standbys={"sql": 2}))
-    assert gate.against_ending(WELL, Turn(standbys={"sql": 3})) == ["sql has 2 of 3 standbys"]
-    rollback = Turn(excused=gate.excused(down("a", "b"), Turn()))
-    assert gate.against_ending(down("a", "b"), rollback) == ["sql@a: down"]
+    assert not gate.objections_to_finish(WELL, Turn(standbys={"sql": 2}))
+    assert gate.objections_to_finish(WELL, Turn(standbys={"sql": 3})) == ["sql has 2 of 3 standbys"]
+    rollback = Turn(excused=gate.find_excused(down("a", "b"), Turn()))
+    assert gate.objections_to_finish(down("a", "b"), rollback) == ["sql@a: down"]
 
 
 def wiki(states: str) -> ClusterHealth:
@@ -124,43 +124,49 @@ def wiki(states: str) -> ClusterHealth:
 
 
 def begun(view: ClusterHealth) -> Turn:
-    return Turn(updates=(TLS,), excused=gate.excused(view, Turn()), ailing=view.ailing)
+    return Turn(updates=(TLS,), excused=gate.find_excused(view, Turn()), ailing=view.ailing)
 
 
 @pytest.mark.parametrize("states", ["down down down", "unknown unknown unknown", "ok down ok", "degraded ok ok"])
 def test_an_application_that_was_sick_blocks_nothing(states: str) -> None:
     turn = begun(view := wiki(states))
-    assert not gate.against_beginning(view, True) + gate.against_leaving(view) + gate.against_ending(view, turn)
-    assert gate.excused(view, turn, back=True) == turn.excused
+    assert (
+        not gate.objections_to_begin(view, True)
+        + gate.objections_to_leave(view)
+        + gate.objections_to_finish(view, turn)
+    )
+    assert gate.find_excused(view, turn, back=True) == turn.excused
     assert gate.with_suspects(view.members, turn) == view.members
 
 
 def test_a_broken_worker_may_move() -> None:
-    assert not gate.against_ending(wiki("ok degraded ok"), begun(wiki("degraded ok ok")))
+    assert not gate.objections_to_finish(wiki("ok degraded ok"), begun(wiki("degraded ok ok")))
 
 
 @pytest.mark.parametrize("before", ["ok ok ok", "degraded ok ok", "ok down ok"])
 def test_only_the_operator_excuses_what_an_update_broke(before: str) -> None:
     turn, view = replace(begun(wiki(before)), phase=Phase.FAILED), wiki("down ok ok")
-    assert "--despite wiki" in gate.against_ending(view, replace(turn, excused=gate.excused(view, turn)))[0]
-    assert not gate.against_ending(view, replace(turn, excused=gate.excused(view, turn, despite=["wiki"])))
+    assert (
+        "--despite wiki" in gate.objections_to_finish(view, replace(turn, excused=gate.find_excused(view, turn)))[0]
+    )
+    assert not gate.objections_to_finish(view, replace(turn, excused=gate.find_excused(view, turn, despite=["wiki"])))
 
 
 def test_harm_that_shows_late_keeps_that_update_from_the_next_host() -> None:
     view = ClusterHealth("b", gate.with_suspects(wiki("down ok ok").members, begun(wiki("ok ok ok"))))
-    assert gate.against_beginning(view, True, versions=[TLS.pinned])
-    assert not gate.against_beginning(view, True, versions=[ZONES.pinned])
+    assert gate.objections_to_begin(view, True, versions=[TLS.pinned])
+    assert not gate.objections_to_begin(view, True, versions=[ZONES.pinned])
 
 
 def test_the_last_server_of_an_application_leaves_only_at_the_operators_word() -> None:
     view = wiki("ok down down")
-    assert gate.against_beginning(view, False) == gate.against_leaving(view) != []
-    assert not gate.against_beginning(view, False, ["wiki"]) + gate.against_leaving(view, ["wiki"])
+    assert gate.objections_to_begin(view, False) == gate.objections_to_leave(view) != []
+    assert not gate.objections_to_begin(view, False, ["wiki"]) + gate.objections_to_leave(view, ["wiki"])
 
 
 def test_a_vulnerability_of_the_kernel_is_open_until_the_reboot() -> None:
     holes = {"linux": {"version": "6.12.1-amd64"}, "openssl": {"version": "1"}}
-    assert list(still_open(holes, [Installed("openssl", "2", "libssl3t64", "2")], "6.12.1-amd64")) == ["linux"]
+    assert list(filter_unfixed(holes, [Installed("openssl", "2", "libssl3t64", "2")], "6.12.1-amd64")) == ["linux"]
 
 
 def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:
@@ -182,6 +188,6 @@ def test_only_the_units_that_had_failed_before_are_excused() -> None:
         return ClusterHealth("a", [MemberHealth("base", "a", not found.minor, found.state, minor=found.minor)])
 
     turn = begun(host("old.service older.service"))
-    assert not gate.against_ending(host("old.service"), turn)
-    assert gate.against_ending(host("old.service cron.service"), turn)
-    assert gate.against_ending(host("old.service", "/:100:1:0MB"), turn)
+    assert not gate.objections_to_finish(host("old.service"), turn)
+    assert gate.objections_to_finish(host("old.service cron.service"), turn)
+    assert gate.objections_to_finish(host("old.service", "/:100:1:0MB"), turn)

@@ -46,7 +46,7 @@ class Host:
 
     def patch(self) -> Outcome | None:
         patch_steps.work(self.facts, GivenOrder(Order("today", ("tzdata=2",)), 0.0))
-        return state.load(Outcome, "result")
+        return state.load_state(Outcome, "result")
 
 
 @pytest.fixture
@@ -75,11 +75,11 @@ def test_the_schedule_leaves_out_an_update_that_would_remove_a_package(
 ) -> None:
     said = {"ssl=2": "Inst ssl [1] (2 Debian [all])\n", "toy=2": "Remv other [1]\nInst toy [1] (2 Debian [all])\n"}
     monkeypatch.setattr(commands, "output", lambda argv, _: "".join(said.get(each, "") for each in argv))
-    assert [each.pinned for each in apt.feasible(apt.resolve(list(said)))] == ["ssl=2"]
+    assert [each.pinned for each in apt.filter_feasible(apt.resolve(list(said)))] == ["ssl=2"]
 
 
 def test_a_leader_switches_over_before_it_installs_and_restarts(host: Host) -> None:
-    assert host.patch() == Outcome("", patch_steps.UNTOUCHED, False)
+    assert host.patch() == Outcome("", patch_steps.REMEDY_WITHOUT_CHANGES, False)
     words = ("--download-only", "switchover", "INSTALL", "systemctl stop", "systemctl start")
     order = [next(number for number, line in enumerate(host.ran) if word in line) for word in words]
     assert order == sorted(order)
@@ -91,8 +91,8 @@ def test_a_drain_is_waited_for_once(host: Host, monkeypatch: pytest.MonkeyPatch,
     slept = list[float]()
     monkeypatch.setattr("time.sleep", slept.append)
     host.facts = replace(host.facts, members=(LocalMember("metrics", drain=Drain(("out",), ("back",), 15.0)),))
-    state.save("turn", Turn(phase=resumed))
-    assert host.patch() == Outcome("", patch_steps.UNTOUCHED, False)
+    state.save_state("turn", Turn(phase=resumed))
+    assert host.patch() == Outcome("", patch_steps.REMEDY_WITHOUT_CHANGES, False)
     assert slept.count(15.0) == 1
 
 
@@ -110,13 +110,14 @@ def test_after_a_failure_nothing_is_stopped_and_others_keep_off(host: Host, fail
 
 def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queries, "TLS", certified(tmp_path))
-    server = peers.Server(tmp_path, lambda link: queries._reply(host.facts, link), 30)
-    monkeypatch.setattr(queries, "ANSWERS", str(tmp_path / "s"))
-    local = socket.create_server(queries.ANSWERS, family=socket.AF_UNIX)
+    server = peers.Server(tmp_path, lambda link: queries._forward_question(host.facts, link), 30)
+    monkeypatch.setattr(queries, "ANSWERS_SOCKET", str(tmp_path / "s"))
+    local = socket.create_server(queries.ANSWERS_SOCKET, family=socket.AF_UNIX)
     with local, socket.create_server(("127.0.0.1", 0)) as listener:
         threads = [Thread(target=lambda: server.answer(listener.accept()[0]), daemon=True) for _ in range(2)]
         threads += [
-            Thread(target=lambda: queries.look_up(host.facts, local.accept()[0]), daemon=True) for _ in range(2)
+            Thread(target=lambda: queries.answer_forwarded(host.facts, local.accept()[0]), daemon=True)
+            for _ in range(2)
         ]
         for thread in threads:
             thread.start()

@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.drills.history import Kind, Outcome, Request
-from holdfast.drills.statistics import path_numbers, recovered_s
+from holdfast.drills.statistics import path_numbers, recovery_time_s
 
 
 def write(
@@ -54,18 +54,18 @@ def test_a_path_that_never_answered_has_one_gap_and_no_latency() -> None:
 
 
 def test_recovery_ends_with_the_first_success_after_the_longest_gap() -> None:
-    assert recovered_s((4.0, 4.5, 4.9, 5.2, 9.0, 9.1), 3.9, 5.0, 9.2) == 4.0
+    assert recovery_time_s((4.0, 4.5, 4.9, 5.2, 9.0, 9.1), 3.9, 5.0, 9.2) == 4.0
 
 
 def test_a_gap_before_the_fault_does_not_count_as_its_outage() -> None:
-    assert recovered_s((0.0, 4.9, 5.1, 5.3, 5.5), 0.0, 5.0, 5.6) == 0.0
+    assert recovery_time_s((0.0, 4.9, 5.1, 5.3, 5.5), 0.0, 5.0, 5.6) == 0.0
 
 
 def test_a_path_with_few_operations_is_not_interrupted_by_its_usual_gaps() -> None:
-    assert recovered_s((0.0, 1.0, 2.0, 3.0, 4.1, 5.0), 0.0, 2.5, 5.5) == 0.0
+    assert recovery_time_s((0.0, 1.0, 2.0, 3.0, 4.1, 5.0), 0.0, 2.5, 5.5) == 0.0
 
 
 def test_no_recovery_is_claimed_without_a_fault_or_a_success_after_it() -> None:
-    assert recovered_s((1.0, 2.0), 0.5, None, 3.0) is None
-    assert recovered_s((1.0, 2.0), 0.5, 2.5, 9.0) is None
-    assert recovered_s((), 0.5, 2.5, 9.0) is None
+    assert recovery_time_s((1.0, 2.0), 0.5, None, 3.0) is None
+    assert recovery_time_s((1.0, 2.0), 0.5, 2.5, 9.0) is None
+    assert recovery_time_s((), 0.5, 2.5, 9.0) is None

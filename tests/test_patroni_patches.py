@@ -12,7 +12,7 @@ import pytest
 import house
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.probes import Output, State
-from holdfast.model.templates import program
+from holdfast.model.templates import program_source
 from holdfast.model.warnings import Code
 
 # What the patches touch, with the names and signatures of Patroni 4.0.7 and 4.1.4.
@@ -119,7 +119,7 @@ LEADER = '{"state": "running", "role": "primary"}\n{}\n'
 def start(folder: Path, old: str = "", new: str = "", main: str = PATRONI) -> tuple[set[str], str]:
     """Start a Patroni in which a text is replaced; return the patches in effect, and what the probe would read."""
     texts = {
-        "lib/sitecustomize.py": program("holdfast.components.postgres", "sitecustomize"),
+        "lib/sitecustomize.py": program_source("holdfast.components.postgres", "sitecustomize"),
         "lib/patroni/api.py": API.replace(old, new),
         "lib/patroni/dcs/store.py": DCS.replace(old, new),
         "lib/patroni/ha.py": HA.replace(old, new),

@@ -14,7 +14,7 @@ from holdfast.design.load import load
 from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.reading import understood
+from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.software import LAYOUTS, SOFTWARE
 from holdfast.model.errors import Exit
 from house import ROOT
@@ -62,7 +62,7 @@ def test_an_assumed_goal_does_not_sell_a_cluster(desk: Desk) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("hosting", "outage_s"), [("rented", 15), ("own", 8), ("hetzner", 18), ("vps", 180)])
 def test_the_written_file_is_judged_as_it_was_proposed(hosting: str, outage_s: float) -> None:
-    answers = understood({"software": "wordpress", "hosting": hosting})
+    answers = interpret_answers({"software": "wordpress", "hosting": hosting})
     found, text = propose(answers, PRICES, "blog")
     assert assess(answers, PRICES, make_design(spec_of(text))) == found
     assert found.cluster
@@ -245,8 +245,8 @@ def test_a_file_that_was_edited_or_applied_is_judged_and_left_alone(desk: Desk, 
 
 @pytest.mark.slow
 def test_sizes_follow_the_hosts_of_the_file() -> None:
-    design = make_design(spec_of(propose(understood({"servers": "5"}), PRICES, "five")[1]))
-    found = assess(understood({"servers": "30"}), PRICES, design).cluster
+    design = make_design(spec_of(propose(interpret_answers({"servers": "5"}), PRICES, "five")[1]))
+    found = assess(interpret_answers({"servers": "30"}), PRICES, design).cluster
     assert found
     assert [each.count for each in found.sizes] == [5]
 

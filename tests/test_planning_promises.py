@@ -8,7 +8,7 @@ from clikit import Desk
 from holdfast.design.planning.first_file import first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import propose
-from holdfast.design.planning.reading import understood
+from holdfast.design.planning.reading import interpret_answers
 from holdfast.model.storage import repositories
 from test_planning import Keyboard
 
@@ -35,7 +35,7 @@ def test_one_engine_for_all_is_not_taken_for_one_database(desk: Desk) -> None:
 @pytest.mark.parametrize("database", ["Postgres", "none"])
 @pytest.mark.parametrize("count", [1, 3, 4, 5, 7])
 def test_the_suggested_bucket_moves_no_repository(count: int, database: str) -> None:
-    text = first_file("plan", lab_servers(count, 0), understood({"database": database, "uploads": "5 GB"}))
+    text = first_file("plan", lab_servers(count, 0), interpret_answers({"database": database, "uploads": "5 GB"}))
     spec = spec_of(text)
     hosts = ", ".join(each.host for each in repositories(spec, spec.layers["backup"]))
     assert f"# backup: {{to: [{{hosts: [{hosts}]}}, {{s3" in text
@@ -43,8 +43,8 @@ def test_the_suggested_bucket_moves_no_repository(count: int, database: str) -> 
 
 @pytest.mark.slow
 def test_giving_the_assumed_processor_time_changes_nothing() -> None:
-    assumed = understood({"traffic": "80 requests a second"})
-    given = understood({**assumed.given, "page_ms": f"{assumed.page_ms:g}"})
+    assumed = interpret_answers({"traffic": "80 requests a second"})
+    given = interpret_answers({**assumed.given, "page_ms": f"{assumed.page_ms:g}"})
     assert propose(given, PRICES, "plan", None)[0].cluster == propose(assumed, PRICES, "plan", None)[0].cluster
 
 
@@ -85,4 +85,4 @@ def test_a_refusal_names_what_drives_the_price(desk: Desk) -> None:
 @pytest.mark.parametrize(("software", "size"), [("Java, static", 400), ("Java, Node", 400), ("4 WordPress", 100)])
 def test_staging_has_room_for_the_largest_application(software: str, size: int) -> None:
     given = {"software": software, "extras": "staging", "data": "400 GB", "data_growth": "none", "uploads": "none"}
-    assert f"{size} GB for a staging copy" in str(propose(understood(given), PRICES, "plan")[0].cluster)
+    assert f"{size} GB for a staging copy" in str(propose(interpret_answers(given), PRICES, "plan")[0].cluster)

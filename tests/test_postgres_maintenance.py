@@ -7,8 +7,14 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service.patroni_api import follows
-from holdfast.components.postgres.service.rebuild import Donor, is_stalled, set_aside, why_beyond_repair, why_not_now
+from holdfast.components.postgres.service.patroni_api import is_leading_or_streaming
+from holdfast.components.postgres.service.rebuild import (
+    Donor,
+    find_rebuild_obstacle,
+    find_rebuild_reason,
+    is_stalled,
+    quarantine_data,
+)
 from holdfast.components.postgres.service.sizing import slot_limit_mb, temp_limit_mb
 from holdfast.components.postgres.service.start import find_written_lsn
 from holdfast.components.postgres.service.wal import Control
@@ -66,15 +72,15 @@ def test_replay_is_stalled_only_if_it_stays_idle_in_one_segment(samples: str, st
     ],
 )
 def test_data_are_given_up_only_while_another_member_leads(seen: dict[str, Any], against: str) -> None:
-    assert against in why_not_now(seen, "b")
-    assert bool(against) == bool(why_not_now(seen, "b"))
+    assert against in find_rebuild_obstacle(seen, "b")
+    assert bool(against) == bool(find_rebuild_obstacle(seen, "b"))
 
 
 def test_a_leader_and_who_streams_from_it_are_left_alone() -> None:
-    assert follows({"role": "primary"})
-    assert follows({"role": "replica", "replication_state": "streaming"})
-    assert not follows({"role": "replica", "replication_state": "in archive recovery"})
-    assert not follows({"role": "replica"})
+    assert is_leading_or_streaming({"role": "primary"})
+    assert is_leading_or_streaming({"role": "replica", "replication_state": "streaming"})
+    assert not is_leading_or_streaming({"role": "replica", "replication_state": "in archive recovery"})
+    assert not is_leading_or_streaming({"role": "replica"})
 
 
 @pytest.mark.parametrize(
@@ -91,7 +97,7 @@ def test_a_missing_control_file_counts_only_for_a_member_known_to_be_idle(
 ) -> None:
     (tmp_path / "PG_VERSION").write_text("17")
     api: Any = SimpleNamespace(try_to_ask=lambda _path: status)
-    assert bool(why_beyond_repair(facts(data=str(tmp_path)), api, Donor("7", (1, 100)), 0.0)) is is_rebuilt
+    assert bool(find_rebuild_reason(facts(data=str(tmp_path)), api, Donor("7", (1, 100)), 0.0)) is is_rebuilt
 
 
 def test_data_that_cannot_be_kept_is_deleted_only_on_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -100,9 +106,9 @@ def test_data_that_cannot_be_kept_is_deleted_only_on_request(tmp_path: Path, mon
     (data / "PG_VERSION").write_text("17")
     monkeypatch.setattr(disks, "UPLOADS_REFUSED_PERCENT", 0)
     with pytest.raises(quarantine.NoSpaceError):
-        set_aside(facts(data=str(data)), "it is stuck")
+        quarantine_data(facts(data=str(data)), "it is stuck")
     assert (data / "PG_VERSION").exists()
-    set_aside(facts(data=str(data)), "an operator asked for it", may_delete=True)
+    quarantine_data(facts(data=str(data)), "an operator asked for it", may_delete=True)
     assert not list(tmp_path.rglob("PG_VERSION"))
 
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from holdfast.cli.restore import doubts
+from holdfast.cli.restore import restore_warnings
 from holdfast.components.pgbackrest.service import restoring
 from holdfast.components.postgres.service import recovery, replay, restored_copy
-from holdfast.components.postgres.service.replay import ArchiveEnd, missing_wal, stop_at_last_record
+from holdfast.components.postgres.service.replay import ArchiveEnd, describe_missing_wal, stop_at_last_record
 from holdfast.model.backup import Backup, Backups
 
 NINTH, TENTH = "000000010000000000000009", "00000001000000000000000A"
@@ -36,7 +36,7 @@ TO = "LOG:  starting point-in-time recovery to "
     ],
 )
 def test_a_gap_is_not_the_end_of_the_wal(log: str, newest: str, is_complete: bool) -> None:
-    said = missing_wal(log, ArchiveEnd(newest))
+    said = describe_missing_wal(log, ArchiveEnd(newest))
     assert not said if is_complete else "--to '2026-12-18 14:00:00.949590+00:00'" in said
 
 
@@ -46,7 +46,7 @@ def test_a_second_replay_ends_where_the_first_did() -> None:
     assert [text for _, text in others] == [""] * 4, "a backup of a replica sets every kind of target"
 
 
-@pytest.mark.parametrize("settings", [recovery.UNREACHABLE, restored_copy.ISOLATED])
+@pytest.mark.parametrize("settings", [recovery.ISOLATED_SETTINGS, restored_copy.ISOLATED])
 def test_no_parameter_of_the_user_hides_the_log_of_a_replay(settings: dict[str, str]) -> None:
     names = ("logging_collector", "log_destination", "log_min_messages", "log_error_verbosity", "lc_messages")
     assert [settings.get(name) for name in names] == ["off", "stderr", "warning", "default", "C"]
@@ -105,7 +105,9 @@ def repository(*ends_s: int) -> dict[str, Any]:
 )
 def test_the_newest_backup_before_the_target_comes_first(target: Any, order: list[tuple[int, int]]) -> None:
     what, at, timeline = target
-    found = restoring.candidates({1: repository(10), 2: repository(20, 40), 3: repository()}, what, at, timeline, {})
+    found = restoring.candidate_backups(
+        {1: repository(10), 2: repository(20, 40), 3: repository()}, what, at, timeline, {}
+    )
     assert [(number, each["label"]) for number, each in found.items()] == order
 
 
@@ -114,15 +116,15 @@ def test_the_operator_is_told_of_gaps_and_dead_repositories() -> None:
     made = (Backup("x", "full", hours[0], hours[0], 1, 1),)
     holed = Backups("database", "b", made, hours[4], ((hours[1], hours[3]),))
     cut = Backups("database", "c", made, hours[1], is_cut=True)
-    assert "every repository has a gap" in doubts(hours[2], [holed, cut])[0]
-    assert "every repository has a gap" in doubts(None, [cut])[0]
-    assert not doubts(hours[1], [holed, cut])
-    assert not doubts(None, [holed, cut])
-    assert "s3 cannot be used" in doubts(None, [holed, Backups("database", "s3", problem="no answer")])[0]
+    assert "every repository has a gap" in restore_warnings(hours[2], [holed, cut])[0]
+    assert "every repository has a gap" in restore_warnings(None, [cut])[0]
+    assert not restore_warnings(hours[1], [holed, cut])
+    assert not restore_warnings(None, [holed, cut])
+    assert "s3 cannot be used" in restore_warnings(None, [holed, Backups("database", "s3", problem="no answer")])[0]
 
 
 @pytest.mark.parametrize(("ends_s", "chosen"), [((10, 15, 20), 10), ((10, 30), 30), ((10, 29), 29)])
 def test_no_backup_is_taken_that_an_earlier_restore_has_abandoned(ends_s: tuple[int, ...], chosen: int) -> None:
     histories = {1: restoring.History(), 2: restoring.History(3, "1\t0/C\tbefore 2026-12-18\n", until=25)}
-    found = restoring.candidates({1: repository(*ends_s), 2: repository()}, "latest", "", None, histories)
+    found = restoring.candidate_backups({1: repository(*ends_s), 2: repository()}, "latest", "", None, histories)
     assert found[1]["label"] == chosen

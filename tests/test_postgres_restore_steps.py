@@ -15,8 +15,8 @@ from holdfast.components.postgres.readings import read_postgres
 from holdfast.components.postgres.service import former_data, maintenance, partial_restore, restore, sessions, start
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.service.recovery import Recovery, recovery_limits
-from holdfast.components.postgres.service.recovery_target import new_note
-from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY, room_for_prepared
+from holdfast.components.postgres.service.recovery_target import plan_restore
+from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY, increase_prepared_limit
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.host import commands, files, records
 from holdfast.host.dcs import DcsError
@@ -133,7 +133,7 @@ def test_a_restore_of_a_database_that_was_down_can_be_undone(own: Facts, monkeyp
     for name in ("set_passwords", "wait_for_replica"):
         monkeypatch.setattr(restore, name, lambda *_: None)
     restore.restore(own, dcs, note)
-    assert new_note(own, "undo", dcs.past_restores()).timeline == 4
+    assert plan_restore(own, "undo", dcs.past_restores()).timeline == 4
     assert restore.is_accepted(dcs, note)
     assert not restore.is_accepted(dcs, replace(note, since="2027-01-01T00:00:00+00:00"))
 
@@ -189,8 +189,8 @@ def test_after_a_crash_the_restored_data_counts_only_if_it_was_accepted(
     data = Path(own.data)
     former_data.set_aside(data, ALONE)
     (data / "restored").mkdir(parents=True)
-    former_data.settle(data, Keys({"restores": json.dumps([each.as_data() for each in past])}))
-    assert ([each.name for each in data.iterdir()], former_data.kept(data)) == ([left], [])
+    former_data.settle_former_data(data, Keys({"restores": json.dumps([each.as_data() for each in past])}))
+    assert ([each.name for each in data.iterdir()], former_data.list_former_data(data)) == ([left], [])
 
 
 def test_without_room_the_only_data_is_overwritten_only_on_request(
@@ -211,7 +211,7 @@ def test_a_leader_whose_last_wal_is_not_archived_leads_again(own: Facts, monkeyp
         return commands.Result("systemctl", 0)
 
     monkeypatch.setattr(commands, "systemctl", stop_and_hold)
-    monkeypatch.setattr(restore, "recovery", fail)
+    monkeypatch.setattr(restore, "prepare_recovery", fail)
     with pytest.raises(Failed, match="add --without-undo; the cluster is as it was before"):
         restore.hold(own, Cluster({}), ALONE)
     restore.hold(own, Cluster({}), replace(ALONE, without_undo=True))
@@ -248,7 +248,9 @@ def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
     dcs = Keys({})
     monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", start.may_start(own, dcs)))
     monkeypatch.setattr(restore, "stop_server", lambda _: None)
-    monkeypatch.setattr(restore, "recovery", lambda _: Recovery(f"{tmp_path}/bin", Path(own.data), tmp_path, ""))
+    monkeypatch.setattr(
+        restore, "prepare_recovery", lambda _: Recovery(f"{tmp_path}/bin", Path(own.data), tmp_path, "")
+    )
     monkeypatch.setattr(Recovery, "_server", lambda _: nullcontext(True))
     restore.hold(own, dcs, NOTE)
     assert not start.may_start(own, dcs)
@@ -308,7 +310,10 @@ def test_a_recovery_gets_todays_limits_but_keeps_room_for_prepared_transactions(
 @pytest.mark.parametrize(("had", "gets"), [(0, "1"), (10, "20")])
 def test_a_replay_without_room_for_a_prepared_transaction_gets_more(had: int, gets: str) -> None:
     log = f'HINT:  Increase "max_prepared_transactions" (currently {had}).'
-    assert (room_for_prepared(log), room_for_prepared(RESTORED)) == ({"max_prepared_transactions": gets}, {})
+    assert (increase_prepared_limit(log), increase_prepared_limit(RESTORED)) == (
+        {"max_prepared_transactions": gets},
+        {},
+    )
 
 
 def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -338,8 +343,8 @@ def test_a_recovery_fails_rather_than_reuse_a_timeline_of_the_other_site(tmp_pat
 
 
 def test_the_data_that_were_set_aside_tell_which_timelines_are_used(tmp_path: Path) -> None:
-    files.replace(former_data.folder_of(tmp_path / "data", NOTE) / "pg_wal/0000000A.history", "")
-    assert restore.timeline_on_disk(tmp_path / "data") == 10
+    files.replace(former_data.former_data_path(tmp_path / "data", NOTE) / "pg_wal/0000000A.history", "")
+    assert restore.read_timeline_on_disk(tmp_path / "data") == 10
 
 
 # A partial restore
@@ -352,7 +357,7 @@ def test_a_table_is_committed_only_if_all_of_its_dump_has_arrived(
     got.touch()
     command(tmp_path / "psql", f"exec cat > {got}")
     (tmp_path / "postmaster.pid").write_text("1\n2\n3\n5432\n/run\n")
-    monkeypatch.setattr(partial_restore, "binaries", lambda _: str(tmp_path))
+    monkeypatch.setattr(partial_restore, "find_bin_dir", lambda _: str(tmp_path))
     partial_restore.load(tmp_path, "app", "app", [("echo", "one"), ("echo", "two")])
     assert got.read_text() == "BEGIN;\none\ntwo\nCOMMIT;\n"
     got.write_text("")
@@ -365,4 +370,4 @@ def test_a_database_is_dumped_in_its_own_encoding(tmp_path: Path, monkeypatch: p
     (tmp_path / "postmaster.pid").write_text("1\n2\n3\n5432\n/run\n")
     (tmp_path / "PG_VERSION").write_text("17")
     monkeypatch.setattr(sessions, "sql", lambda *_: "SQL_ASCII")
-    assert "--encoding=SQL_ASCII" in partial_restore.dump(tmp_path, "old")
+    assert "--encoding=SQL_ASCII" in partial_restore.build_dump_command(tmp_path, "old")

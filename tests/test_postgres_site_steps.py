@@ -28,19 +28,19 @@ class North:
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         own = facts(name="a", port=5432, data=str(folder / "data"))
-        self.member = site.Member(own, "database", "north", ["a"], {"z": "10.6.0.1"}, [], "", "")
+        self.member = site.SiteMember(own, "database", "north", ["a"], {"z": "10.6.0.1"}, [], "", "")
         self.dcs = Keys({})
         self.deeds: list[str] = []
         monkeypatch.setattr(site, "Dcs", lambda _: self.dcs)
         monkeypatch.setattr(site, "stop_cleanly", lambda _: self.deeds.append("stop"))
         monkeypatch.setattr(site, "stop_for_rewind", lambda _: self.deeds.append("rewind"))
-        monkeypatch.setattr(site, "set_aside", lambda *_: self.deeds.append("quarantine"))
+        monkeypatch.setattr(site, "quarantine_data", lambda *_: self.deeds.append("quarantine"))
 
     def has(self, config: dict[str, Any], leader: str = "b") -> None:
         self.dcs.keys = {"config": json.dumps(config), "leader": leader}
 
     def step(self, term: Term, own: Report | None, far: Report | None = None, waited_s: float = 0.0) -> bool:
-        return site.step(self.member, view(term, far), own, waited_s)
+        return site.reconcile_step(self.member, view(term, far), own, waited_s)
 
     @property
     def follows(self) -> str:
@@ -131,7 +131,7 @@ def test_data_is_never_given_up_for_a_different_database(north: North) -> None:
 
 def test_a_configuration_that_has_changed_meanwhile_is_not_overwritten(north: North) -> None:
     north.has(STANDBY | {"pause": True})
-    site.configure(north.member, json.dumps(STANDBY), None)
+    site.set_standby_cluster(north.member, json.dumps(STANDBY), None)
     assert north.follows == "nobody"
 
 
@@ -139,7 +139,7 @@ def test_a_fenced_member_reports_a_position_from_behind_the_fence(
     north: North, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     beats, reports = iter((REPLICA, replace(REPLICA, position=[1, 600]), REPLICA)), []
-    monkeypatch.setattr(site, "beat", lambda *_: next(beats))
+    monkeypatch.setattr(site, "beat_and_report", lambda *_: next(beats))
     monkeypatch.setattr(sites, "report", lambda _, own: reports.append(own))
     north.has(STANDBY)
     site.reconcile(north.member, view(THEIRS, None), 0.0)

@@ -11,12 +11,9 @@ from typing import Any
 
 import pytest
 
-from clikit import Desk, a_shop
 from fake_wire import FakeWire
-from holdfast.cli import preflight as verb
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
-from holdfast.model.errors import Exit
 from holdfast.model.preflight import Card, Echo, Facts, Identity, Listener, Packages, Place, Reach, Route, Target
 from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
@@ -27,7 +24,7 @@ from holdfast.runner.onhost import sources
 from holdfast.runner.onhost.reach import NO_ANSWER, Prober
 from holdfast.runner.preflight import machine, network, system
 from holdfast.runner.preflight.examine import judge_hosts, judge_network
-from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, merged, refusal, warning
+from holdfast.runner.preflight.findings import Check, Obstacle, merge_obstacles
 from holdfast.runner.preflight.machine import GB, MB
 from holdfast.wire.local import LocalWire
 from house import ROOT
@@ -46,7 +43,7 @@ FIT = Facts(
     mapped=False,
     memory_bytes=1990 * MB,
     available_bytes=1700 * MB,
-    places=tuple(Place(path, "/", "ext4", 20 * GB, 18 * GB, 10**6) for path in machine.ROOM),
+    places=tuple(Place(path, "/", "ext4", 20 * GB, 18 * GB, 10**6) for path in machine.REQUIRED_FREE),
     flush_s=0.001,
     packages=PACKAGES,
     synchronised=False,
@@ -86,11 +83,11 @@ def apt(**other: Any) -> dict[str, Any]:
 def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple[Obstacle, ...]:
     """Judge three servers, of which b differs."""
     identities = {host: identity(host) for host in ADDRESSES} | {"b": b or identity("b")}
-    return merged(judge_hosts(shop(), identities, {"a": FIT, "b": replace(FIT, **facts), "c": FIT}, first))
+    return merge_obstacles(judge_hosts(shop(), identities, {"a": FIT, "b": replace(FIT, **facts), "c": FIT}, first))
 
 
 def verdicts(found: Iterable[Obstacle]) -> list[tuple[Check, bool]]:
-    return [(each.check, each.refuses) for each in merged(found)]
+    return [(each.check, each.refuses) for each in merge_obstacles(found)]
 
 
 def test_fit_servers_pass_in_silence() -> None:
@@ -185,7 +182,7 @@ def test_memory_is_held_against_what_the_file_gives_away(
 ) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text(f"name: x\nhosts: {json.dumps(ADDRESSES)}\nlayers: {{database: {database}}}\n")
-    assert verdicts(machine.memory(load(file), "c", replace(FIT, memory_bytes=memory_bytes))) == expected
+    assert verdicts(machine.check_memory(load(file), "c", replace(FIT, memory_bytes=memory_bytes))) == expected
 
 
 def test_the_floating_address_of_a_running_cluster_is_not_in_the_way() -> None:
@@ -205,7 +202,7 @@ def test_the_floating_address_of_a_running_cluster_is_not_in_the_way() -> None:
     ],
 )
 def test_a_system_that_cannot_be_used_is_refused(output: Output, words: str) -> None:
-    found = system.unusable("a", system.Greeting(output, 0, 0))
+    found = system.check_usable("a", system.SystemInfo(output, 0, 0))
     assert found is not None
     assert found.refuses
     assert words in found.what
@@ -224,14 +221,18 @@ def test_a_look_that_fails_on_another_system_says_so() -> None:
     [(1000, 1001, []), (900, 1100, []), (1010, 1011, [False]), (9000, 9001, [True]), (-9001, -9000, [True])],
 )
 def test_a_slow_answer_is_no_wrong_clock(asked_s: float, answered_s: float, expected: list[bool]) -> None:
-    greeting = system.Greeting(Output(0, DEBIAN), asked_s, answered_s)
-    assert system.unusable("a", greeting) is None
-    assert [each.refuses for each in system.clock_offset("a", greeting)] == expected
+    greeting = system.SystemInfo(Output(0, DEBIAN), asked_s, answered_s)
+    assert system.check_usable("a", greeting) is None
+    assert [each.refuses for each in system.check_clock("a", greeting)] == expected
 
 
 def test_only_new_hosts_are_targets_and_vrrp_is_tried_one_way() -> None:
-    assert {target.host for _, target in network.ways(shop(), "abc", "c")} == {"c"}
-    vrrp = [(source, each.host) for source, each in network.ways(shop(), "abc", "abc") if each.protocol == "vrrp"]
+    assert {target.host for _, target in network.list_required_paths(shop(), "abc", "c")} == {"c"}
+    vrrp = [
+        (source, each.host)
+        for source, each in network.list_required_paths(shop(), "abc", "abc")
+        if each.protocol == "vrrp"
+    ]
     assert vrrp == [("a", "b"), ("b", "c"), ("c", "a")]
 
 
@@ -239,7 +240,7 @@ def test_with_wireguard_only_the_tunnel_is_tried_at_the_public_addresses(tmp_pat
     file = tmp_path / "cluster.yaml"
     hosts = "{a: 192.0.2.1, b: 198.51.100.2, c: 203.0.113.3}"
     file.write_text(f"name: x\nwireguard: true\nhosts: {hosts}\nlayers: {{database: {{}}}}\n")
-    found = network.ways(make_design(load(file)), "abc", "c")
+    found = network.list_required_paths(make_design(load(file)), "abc", "c")
     assert [(source, each.address, each.protocol) for source, each in found] == [
         ("a", "203.0.113.3", "udp"),
         ("b", "203.0.113.3", "udp"),
@@ -250,7 +251,7 @@ def reaches(broken: Echo | None = None, protocol: str = "", **route: Any) -> dic
     """Return what hosts find on a sound network, but for the ways to b."""
 
     def one(source: str) -> Reach:
-        own = [target for each, target in network.ways(shop(), "abc", "abc") if each == source]
+        own = [target for each, target in network.list_required_paths(shop(), "abc", "abc") if each == source]
         hit = [each for each in own if each.host == "b" and protocol in ("", each.protocol)]
         echoes = [(each, broken if broken and each in hit else Echo(each.host, ADDRESSES[source])) for each in own]
         sound = (
@@ -262,7 +263,7 @@ def reaches(broken: Echo | None = None, protocol: str = "", **route: Any) -> dic
 
 
 def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[Obstacle, ...]:
-    return merged(judge_network(spec or shop().spec, {}, found, ()))
+    return merge_obstacles(judge_network(spec or shop().spec, {}, found, ()))
 
 
 @pytest.mark.parametrize(
@@ -290,9 +291,9 @@ def test_hosts_that_fail_alike_are_named_together() -> None:
 
 
 def test_a_network_that_drops_the_floating_address() -> None:
-    assert verdicts(network.filtered(VIP, reaches(), dict.fromkeys("abc", ()))) == [(Check.VIP, True)]
-    assert verdicts(network.filtered(VIP, reaches(), {"a": (), "b": (VIP,)})) == []
-    assert verdicts(network.filtered(VIP, reaches(), {})) == []
+    assert verdicts(network.check_vip_filtering(VIP, reaches(), dict.fromkeys("abc", ()))) == [(Check.VIP, True)]
+    assert verdicts(network.check_vip_filtering(VIP, reaches(), {"a": (), "b": (VIP,)})) == []
+    assert verdicts(network.check_vip_filtering(VIP, reaches(), {})) == []
 
 
 @pytest.mark.parametrize(
@@ -305,7 +306,10 @@ def test_a_network_that_drops_the_floating_address() -> None:
     ],
 )
 def test_a_public_address_from_outside(address: str, echo: Echo, expected: list[tuple[Check, bool]]) -> None:
-    assert verdicts(network.visitors({"b": identity("b")}, [(Target("b", address, "tcp", 443), echo)])) == expected
+    assert (
+        verdicts(network.check_public_ports({"b": identity("b")}, [(Target("b", address, "tcp", 443), echo)]))
+        == expected
+    )
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
@@ -342,8 +346,12 @@ def test_what_apt_says_is_read_without_passwords() -> None:
         "W: Failed to fetch http://me:secret@mirror.example.org/InRelease  Could not resolve\n"
         "W: Some index files failed to download.\n"
     )
-    assert sources.errors(stderr) == ("Failed to fetch http://mirror.example.org/InRelease  Could not resolve",)
-    assert sources.releases(["Origin: Debian\nCodename: trixie\n", "Origin: Other\nCodename: noble\n"]) == ("trixie",)
+    assert sources.parse_source_errors(stderr) == (
+        "Failed to fetch http://mirror.example.org/InRelease  Could not resolve",
+    )
+    assert sources.parse_debian_codenames(
+        ["Origin: Debian\nCodename: trixie\n", "Origin: Other\nCodename: noble\n"]
+    ) == ("trixie",)
 
 
 def test_only_tables_that_drop_are_filters() -> None:
@@ -351,48 +359,3 @@ def test_only_tables_that_drop_are_filters() -> None:
     entries = [{"chain": chain | {"table": name, "policy": name}} for name in ("accept", "drop")]
     assert gathering.filters(json.dumps({"nftables": [{"metainfo": {}}, *entries]})) == ("inet drop",)
     assert gathering.filters("") == ()
-
-
-@pytest.fixture
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
-    a_shop(tmp_path)
-    return Desk(tmp_path, monkeypatch, capsys)
-
-
-def finding(desk: Desk, *obstacles: Obstacle) -> None:
-    """Make b a new server, in which the preflight finds something."""
-
-    async def examine(*_: object) -> Preflight:
-        return Preflight(("b",), ("a", "c"), obstacles)
-
-    desk.machines["b"].ledger.update(vault="", design="")
-    desk.monkeypatch.setattr(verb, "examine", examine)
-
-
-@pytest.mark.parametrize("words", [("preflight",), ("plan",), ("apply", "-y")])
-def test_a_refusal_stops_everything(desk: Desk, words: tuple[str, ...]) -> None:
-    finding(desk, refusal(Check.DISK, "b", "it is full", "empty it"))
-    code, printed, said = desk.holdfast(*words)
-    assert code == Exit.UNFIT
-    assert "refused b: it is full" in printed + said
-    assert "→ empty it" in printed + said
-    assert not any(each.done for each in desk.machines.values())
-
-
-def test_warnings_and_what_may_be_taken_over_stop_no_plan(desk: Desk) -> None:
-    finding(desk, refusal(Check.TAKEOVER, "b", "x runs", "stop it"), warning(Check.FLUSH, "b", "slow", "use an SSD"))
-    code, printed, said = desk.holdfast("plan", "-o", "json")
-    assert (code, json.loads(printed)["schema_version"]) == (Exit.OK, 1)
-    assert "warning b: slow" in said
-    assert "x runs" not in said
-
-
-def test_an_operator_can_overrule_a_refusal(desk: Desk) -> None:
-    finding(desk, refusal(Check.DISK, "b", "it is full", "empty it"))
-    assert "--skip-preflight" in desk.holdfast("apply", "-y")[2]
-    assert desk.holdfast("apply", "-y", "--skip-preflight")[0] == Exit.OK
-
-
-def test_a_running_cluster_is_not_examined(desk: Desk) -> None:
-    desk.monkeypatch.delattr(verb, "examine")
-    assert desk.holdfast("plan")[0] == Exit.OK

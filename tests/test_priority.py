@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.drills.priority import NICE, go_first, going_first
+from holdfast.drills.priority import NICE, raise_priority, raised_priority
 
 
 def test_the_calling_thread_goes_first_and_nothing_else(tmp_path: Path) -> None:
@@ -16,7 +16,7 @@ def test_the_calling_thread_goes_first_and_nothing_else(tmp_path: Path) -> None:
     before = os.getpriority(os.PRIO_PROCESS, 0)
 
     def client() -> None:
-        seen["allowed"] = go_first(group)
+        seen["allowed"] = raise_priority(group)
         seen["own"] = os.getpriority(os.PRIO_PROCESS, 0)
         asked = (sys.executable, "-c", "import os; print(os.getpriority(os.PRIO_PROCESS, 0))")
         seen["child"] = int(subprocess.run(asked, capture_output=True, text=True, check=True).stdout)
@@ -32,7 +32,7 @@ def test_the_calling_thread_goes_first_and_nothing_else(tmp_path: Path) -> None:
 
 
 def test_a_kernel_without_session_groups_does_not_mind(tmp_path: Path) -> None:
-    thread = threading.Thread(target=lambda: go_first(tmp_path / "none" / "autogroup"))
+    thread = threading.Thread(target=lambda: raise_priority(tmp_path / "none" / "autogroup"))
     thread.start()
     thread.join()
     assert not (tmp_path / "none").exists()
@@ -43,7 +43,7 @@ def test_the_shell_is_as_before_when_the_clients_have_gone(tmp_path: Path) -> No
     group.write_text("/autogroup-25 nice 3\n")
 
     def drill() -> None:
-        with pytest.raises(RuntimeError), going_first(group):
+        with pytest.raises(RuntimeError), raised_priority(group):
             raise RuntimeError("it fails at once")
 
     thread = threading.Thread(target=drill)

@@ -8,10 +8,10 @@ from unittest.mock import Mock
 import pytest
 
 from holdfast.cli import terminal
-from holdfast.cli.lab import _refuse_misfit
-from holdfast.components.firewall.build import outgoing, rules
+from holdfast.cli.lab import _check_topology
+from holdfast.components.firewall.build import render_incoming_table, render_outgoing_table
 from holdfast.components.keepalived.build import PEER_PORT
-from holdfast.components.keepalived.service.peers import Lines
+from holdfast.components.keepalived.service.peers import PeerSockets
 from holdfast.design.design import make_design
 from holdfast.design.parse import parse
 from holdfast.lab import provider_rules, topology
@@ -28,14 +28,16 @@ KEYS = [base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2, 3)]
 
 def test_the_address_of_a_host_counts_only_on_the_interface_that_leads_there() -> None:
     text = "name: shop\nhosts: {a: 10.0.0.2, b: 10.0.0.3, c: 10.0.0.4}\nlayers: {database: {}}\n"
-    table = rules(make_design(parse(text, "f", lambda *_: "0" * 64)).contexts[Member("firewall", "a")])
+    table = render_incoming_table(
+        make_design(parse(text, "f", lambda *_: "0" * 64)).contexts[Member("firewall", "a")]
+    )
     assert "ip saddr { 10.0.0.3, 10.0.0.4 } fib saddr . iif oif missing counter drop" in table
 
 
 def outgoing_of(text: str) -> str:
     layers = "layers: {edge: {vip: 10.0.0.9}, app: {source: shop, command: run}, database: {}}\n"
     design = make_design(parse(f"name: shop\n{text}\n{layers}", "f", lambda *_: "0" * 64))
-    return outgoing(design.contexts[Member("firewall", "a")])
+    return render_outgoing_table(design.contexts[Member("firewall", "a")])
 
 
 def elements(table: str, name: str) -> list[str]:
@@ -60,7 +62,7 @@ def test_an_application_sends_no_datagram_to_an_engine_and_reads_no_metadata_ove
 def test_the_tunnel_s_own_packets_pass_the_rules_for_applications() -> None:
     text = "name: shop\nwireguard: true\nhosts: {a: 203.0.113.2, b: 203.0.113.3}\n"
     spec = parse(text + "layers: {edge: {}, app: {source: shop, command: run}}\n", "f", lambda *_: "0" * 64)
-    table = outgoing(make_design(spec).contexts[Member("firewall", "a")])
+    table = render_outgoing_table(make_design(spec).contexts[Member("firewall", "a")])
     assert elements(table, "members") == [host.address for host in spec.hosts]
     assert "51820" not in table
 
@@ -69,7 +71,7 @@ def test_an_advert_that_is_too_short_ends_no_watch() -> None:
     adverts = Mock(socket.socket)
     adverts.recvfrom.side_effect = [(b"\x45" + bytes(20), ("10.0.0.3", 0)), BlockingIOError]
     lines = Mock(adverts=adverts, pings=None, router=7, names={"10.0.0.3": "b"})
-    Lines.look(lines)
+    PeerSockets.look(lines)
     lines.peers.hear.assert_not_called()
 
 
@@ -83,7 +85,7 @@ def test_no_host_gives_the_others_keys_that_they_cannot_load(keys: list[str], tm
 
 
 def test_the_words_of_a_server_do_not_steer_the_terminal(capsys: pytest.CaptureFixture[str]) -> None:
-    for show in (terminal.complain, terminal.say):
+    for show in (terminal.print_error, terminal.say):
         show("a runs \x1b]52;c;AAAA\x07\x9b2J\nDebian")
         assert capsys.readouterr().err == "a runs ]52;c;AAAA2J\nDebian\n"
 
@@ -93,11 +95,11 @@ def test_a_lab_runs_no_command_that_moves_a_real_address() -> None:
     vip = parse(text, "f", lambda *_: "0" * 64).entry.vip or ""
     real = parse(text.replace(vip, "192.88.99.1"), "f", lambda *_: "0" * 64)
     with pytest.raises(UsageError, match="is a real address"):
-        _refuse_misfit(Path("f"), real, Topology.NAT)
+        _check_topology(Path("f"), real, Topology.NAT)
 
 
 def test_only_the_uplink_s_own_address_leaves_a_lab() -> None:
     plan = a_plan(Topology.ROUTED)
-    to, source = provider_rules.firewall(plan).partition("priority srcnat + 1;\n")[2].splitlines()[:2]
+    to, source = provider_rules.render_firewall(plan).partition("priority srcnat + 1;\n")[2].splitlines()[:2]
     assert VIP in to
-    assert f"ip saddr != {topology.uplink(plan).machines[0].address} drop" in source
+    assert f"ip saddr != {topology.plan_uplink(plan).machines[0].address} drop" in source

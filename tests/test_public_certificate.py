@@ -21,9 +21,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from holdfast.components.dehydrated.build import SETTINGS
 from holdfast.components.dehydrated.service import authority, dns01, exchange, renewal, store
-from holdfast.components.dehydrated.service.certificates import Bundle, Issued, best, examined
+from holdfast.components.dehydrated.service.certificates import (
+    Bundle,
+    IssuedCertificate,
+    choose_best_certificate,
+    parse_bundle,
+)
 from holdfast.components.dehydrated.service.exchange import Survey
-from holdfast.components.dehydrated.service.renewal import Turn, is_due, turn
+from holdfast.components.dehydrated.service.renewal import Turn, decide_turn, is_due
 from holdfast.components.dehydrated.service.settings import Dns, Edge, Settings
 from holdfast.design.design import make_design
 from holdfast.design.parse import parse
@@ -50,12 +55,14 @@ def bundle(*names: str, age_days: float = 0) -> Bundle:
     return Bundle("", made.sign(key, hashes.SHA256()).public_bytes(pem).decode(), private.decode())
 
 
-def issued(*names: str, age_days: float = 0, lifetime_days: float = 45) -> Issued:
+def issued(*names: str, age_days: float = 0, lifetime_days: float = 45) -> IssuedCertificate:
     """Return what is known at the time 0."""
-    return Issued(Bundle("", "", ""), frozenset(names), -age_days * DAY_S, (lifetime_days - age_days) * DAY_S)
+    return IssuedCertificate(
+        Bundle("", "", ""), frozenset(names), -age_days * DAY_S, (lifetime_days - age_days) * DAY_S
+    )
 
 
-def identity(folder: Path, signer: pki.Pair, address: str) -> Path:
+def identity(folder: Path, signer: pki.CertifiedKey, address: str) -> Path:
     made = pki.issue(signer, Certificate("acme", "host", ("host",), (address,)), pki.now())
     folder.mkdir(parents=True)
     for name, text in (("ca.crt", signer.certificate), ("host.crt", made.certificate), ("host.key", made.key)):
@@ -110,9 +117,9 @@ class Edges:
 @pytest.fixture
 def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
     made, signer, port, listeners = Edges(), pki.new_authority("test", pki.now()), 0, []
-    monkeypatch.setattr(authority, "_dehydrated", made.dehydrated)
+    monkeypatch.setattr(authority, "_run_dehydrated", made.dehydrated)
     monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", 0))
-    monkeypatch.setattr(renewal, "in_dns", lambda _: True)
+    monkeypatch.setattr(renewal, "exists_in_dns", lambda _: True)
     for name in ("SILENCE_S", "LOOK_S", "RETRY_S"):
         monkeypatch.setattr(renewal, name, 0.1)
     for host, address in ADDRESSES.items():
@@ -131,7 +138,7 @@ def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
 @pytest.mark.slow
 def test_hosts_that_begin_together_order_once(edges: Edges) -> None:
     for each in edges.hosts.values():
-        store.show_own(each)
+        store.link_internal_certificate(each)
     assert edges.renew("abc") == ["", "", ""]
     assert edges.agree("abc")
     assert edges.orders == [SHOP]
@@ -230,11 +237,11 @@ def test_a_stranger_gets_no_key(edges: Edges, tmp_path: Path, shows_one: bool) -
 
 def test_a_bundle_counts_only_when_it_is_whole() -> None:
     whole = bundle(SHOP, "*.Example.org")
-    found = examined(whole)
+    found = parse_bundle(whole)
     assert found
     assert found.names == {SHOP, "*.example.org"}
     assert found.end - found.begin == 45 * DAY_S
-    assert not any(map(examined, (replace(whole, key=bundle(SHOP).key), replace(whole, chain=whole.chain[:200]))))
+    assert not any(map(parse_bundle, (replace(whole, key=bundle(SHOP).key), replace(whole, chain=whole.chain[:200]))))
     assert "PRIVATE" not in repr(found)
 
 
@@ -246,8 +253,8 @@ def test_the_best_one_lasts_has_most_names_and_is_the_newest() -> None:
         issued("*.example.org", age_days=2),
     )
     ranked = (ending, fewer, older, newer)
-    assert tuple(best(ranked[:count], "", (SHOP, WWW), 0) for count in (1, 2, 3, 4)) == ranked
-    assert best(ranked, "https://another.example", (SHOP, WWW), 0) is None
+    assert tuple(choose_best_certificate(ranked[:count], "", (SHOP, WWW), 0) for count in (1, 2, 3, 4)) == ranked
+    assert choose_best_certificate(ranked, "https://another.example", (SHOP, WWW), 0) is None
 
 
 @pytest.mark.parametrize(
@@ -272,12 +279,12 @@ def test_it_is_due_by_its_lifetime_and_later_in_a_minority(
     ],
 )
 def test_a_host_orders_only_under_the_one_flag(ordering: str, silent: str, waited_s: int, wanted: Turn) -> None:
-    assert turn("b", Survey(None, frozenset(ordering), frozenset(silent)), waited_s) == wanted
+    assert decide_turn("b", Survey(None, frozenset(ordering), frozenset(silent)), waited_s) == wanted
 
 
 def test_a_refusal_is_told_in_the_words_of_the_authority() -> None:
     for said in ('["error","detail"]\t"no \\"x\\""\n', '{\n  "detail": "no \\"x\\"",\n}'):
-        assert authority.reason(commands.Result("dehydrated", 1, "Processing\n", said)) == 'no "x"'
+        assert authority.extract_failure_reason(commands.Result("dehydrated", 1, "Processing\n", said)) == 'no "x"'
 
 
 def test_a_command_is_told_each_record_and_its_failure_shows_no_token(

@@ -2,39 +2,41 @@
 
 import pytest
 
-from holdfast.components.dehydrated.service.names import Choice, in_dns, sorted_out
+from holdfast.components.dehydrated.service.names import NameSelection, classify_names, exists_in_dns
 
 SHOP, WWW, NEW = "shop.example.org", "www.example.org", "new.example.org"
 
 
 @pytest.mark.parametrize("lasts", [True, False])
 def test_a_name_that_has_a_certificate_keeps_it_while_no_resolver_answers(lasts: bool) -> None:
-    assert sorted_out((SHOP, WWW, NEW), {SHOP, WWW}, lasts, lambda _: None) == Choice((SHOP, WWW), (), (NEW,))
+    assert classify_names((SHOP, WWW, NEW), {SHOP, WWW}, lasts, lambda _: None) == NameSelection(
+        (SHOP, WWW), (), (NEW,)
+    )
 
 
 def test_a_new_name_waits_for_dns_and_one_that_left_the_file_is_gone() -> None:
-    assert sorted_out((SHOP, WWW, NEW), {SHOP, "old.example.org"}, True, {WWW: True, NEW: False}.get) == Choice(
-        (SHOP,), (WWW,), (NEW,)
-    )
+    assert classify_names(
+        (SHOP, WWW, NEW), {SHOP, "old.example.org"}, True, {WWW: True, NEW: False}.get
+    ) == NameSelection((SHOP,), (WWW,), (NEW,))
 
 
 def test_a_name_that_does_not_exist_any_more_is_given_up_only_before_it_costs_all_others_theirs() -> None:
     there = {SHOP: True, WWW: False}.get
-    assert sorted_out((SHOP, WWW), {SHOP, WWW}, True, there) == Choice((SHOP, WWW), (), ())
-    assert sorted_out((SHOP, WWW), {SHOP, WWW}, False, there) == Choice((SHOP,), (), (WWW,))
+    assert classify_names((SHOP, WWW), {SHOP, WWW}, True, there) == NameSelection((SHOP, WWW), (), ())
+    assert classify_names((SHOP, WWW), {SHOP, WWW}, False, there) == NameSelection((SHOP,), (), (WWW,))
 
 
 def test_only_a_new_name_or_the_calendar_leads_to_an_order() -> None:
-    assert Choice((SHOP,), (), (NEW,)).orders(is_due=False) == ()
-    assert Choice((SHOP,), (WWW,), ()).orders(is_due=False) == ((SHOP, WWW),)
-    assert Choice((SHOP,), (WWW,), ()).orders(is_due=True) == ((SHOP, WWW), (SHOP,))
+    assert NameSelection((SHOP,), (), (NEW,)).orders(is_due=False) == ()
+    assert NameSelection((SHOP,), (WWW,), ()).orders(is_due=False) == ((SHOP, WWW),)
+    assert NameSelection((SHOP,), (WWW,), ()).orders(is_due=True) == ((SHOP, WWW), (SHOP,))
 
 
 def test_a_name_is_not_ordered_beside_its_wildcard() -> None:
     others = ("example.org", "*.example.org", "a.b.example.org")
-    assert Choice((SHOP,), others, ()).orders(is_due=True) == (others, (SHOP,))
+    assert NameSelection((SHOP,), others, ()).orders(is_due=True) == (others, (SHOP,))
 
 
 def test_a_name_is_looked_up_as_every_program_here_does() -> None:
-    assert in_dns("localhost")
-    assert not in_dns("nobody.invalid")
+    assert exists_in_dns("localhost")
+    assert not exists_in_dns("nobody.invalid")

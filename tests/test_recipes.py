@@ -14,13 +14,13 @@ from holdfast.cli.common import store
 from holdfast.design.errors import SpecError
 from holdfast.design.load import load, recipe_of, release_of
 from holdfast.model.probes import Output
-from holdfast.model.recipe import MEANWHILE, Recipe, contents, places, release_name
+from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe, release_directories, release_name, split_release_name
 from holdfast.runner.builds import Build, build
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost import build as onhost_build
-from holdfast.runner.onhost.build import GIVEN
+from holdfast.runner.onhost.build import SECRETS_FILE
 from holdfast.runner.onhost.pieces import PIECES
-from holdfast.runner.releases import Releases, packed
+from holdfast.runner.releases import Releases, pack_to_bytes
 
 CLUSTER = """\
 name: shop
@@ -49,7 +49,7 @@ def recipe(file: Path) -> Recipe | None:
 def release(file: Path) -> tuple[str, str]:
     spec = load(file)
     assert spec.sources["app"].digest == release_of(file, spec, spec.sources["app"])
-    return contents(spec.sources["app"].digest)
+    return split_release_name(spec.sources["app"].digest)
 
 
 def test_a_folder_that_names_nothing_is_a_release_as_it_is(tmp_path: Path) -> None:
@@ -133,8 +133,8 @@ def test_an_image_is_built_fetched_or_taken_from_a_file(tmp_path: Path) -> None:
     found = recipe(tmp_path / "cluster.yaml")
     assert found
     # What podman writes down of the login is where the build leaves nothing.
-    assert found.environment == {"REGISTRY_AUTH_FILE": f"{MEANWHILE}/registry.json"}
-    assert Path(MEANWHILE) == GIVEN.parent
+    assert found.environment == {"REGISTRY_AUTH_FILE": f"{BUILD_RUNTIME_DIR}/registry.json"}
+    assert Path(BUILD_RUNTIME_DIR) == SECRETS_FILE.parent
     assert found.secrets == ("REGISTRY_PASSWORD",)
 
 
@@ -162,9 +162,12 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, name: str, text: st
 
 
 def test_the_same_files_with_other_dependencies_are_another_release() -> None:
-    one, other = places("/opt/app", "a" * 64 + "+" + "b" * 64), places("/opt/app", "a" * 64 + "+" + "c" * 64)
+    one, other = (
+        release_directories("/opt/app", "a" * 64 + "+" + "b" * 64),
+        release_directories("/opt/app", "a" * 64 + "+" + "c" * 64),
+    )
     assert one[0] != other[0]
-    assert places("/opt/app", "a" * 64) == ("/opt/app/releases/aaaaaaaaaaaa", "")
+    assert release_directories("/opt/app", "a" * 64) == ("/opt/app/releases/aaaaaaaaaaaa", "")
 
 
 def sent(folder: Path, *parts: tuple[str, bytes]) -> Releases:
@@ -188,10 +191,10 @@ def test_what_a_build_prints_shows_no_secret(tmp_path: Path) -> None:
 
 def test_a_long_line_of_a_build_shows_no_part_of_a_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     token, events, told = "s3cret" * 30, list[object](), list[object]()
-    monkeypatch.setattr(onhost_build, "SAID_S", -1)
-    monkeypatch.setattr(onhost_build, "say", lambda **event: events.append(event))
+    monkeypatch.setattr(onhost_build, "MIN_REPORT_INTERVAL_S", -1)
+    monkeypatch.setattr(onhost_build, "emit_event", lambda **event: events.append(event))
     with subprocess.Popen(("echo", token, "x" * 200), stdout=subprocess.PIPE) as process:
-        onhost_build.tell_last_lines(process)
+        onhost_build.report_progress(process)
     lines = "".join(json.dumps(each) + "\n" for each in (*events, {"event": "answer", "answer": {}}))
     what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {"TOKEN": token})
     asyncio.run(build("a", FakeWire("a", lambda *_: Output(0, lines)), what, Releases(tmp_path), told.append))
@@ -202,7 +205,7 @@ def test_a_long_line_of_a_build_shows_no_part_of_a_secret(tmp_path: Path, monkey
 
 def archive(folder: Path, name: str, text: str) -> bytes:
     (folder / "file").write_text(text)
-    return packed([(name, folder / "file", 0o644)])
+    return pack_to_bytes([(name, folder / "file", 0o644)])
 
 
 def test_a_server_that_builds_gets_nothing_past_the_operator(tmp_path: Path) -> None:
@@ -241,7 +244,7 @@ def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_p
         ("release", with_film),
         ("release", archive(tmp_path, PIECES, json.dumps({"code": inputs}))),
         (inputs, archive(tmp_path, inputs, "inputs")),
-        (coming, packed([(coming, tmp_path / "next", 0o644), ("index.php", tmp_path / "next", 0o644)])),
+        (coming, pack_to_bytes([(coming, tmp_path / "next", 0o644), ("index.php", tmp_path / "next", 0o644)])),
     ):
         with pytest.raises(RunError, match="the build was discarded"):
             sent(releases.folder, strange)

@@ -10,7 +10,7 @@ from holdfast.components.galera.readings import read_member
 from holdfast.components.gluster import component as gluster
 from holdfast.components.gluster.readings import read_folder
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.design.cluster_status import irreplaceable
+from holdfast.design.cluster_status import replacement_obstacles
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.model.errors import UsageError
@@ -45,25 +45,25 @@ def readings(design: Design, leads: str = "a", down: tuple[str, ...] = ("c",)) -
 
 
 def test_a_dead_server_is_replaced_while_the_others_are_well(design: Design) -> None:
-    assert irreplaceable(design, "c", readings(design)) == ()
+    assert replacement_obstacles(design, "c", readings(design)) == ()
 
 
 def test_no_server_is_replaced_while_a_quorum_would_be_lost(design: Design) -> None:
-    found = " ".join(irreplaceable(design, "c", readings(design, down=("b", "c"))))
+    found = " ".join(replacement_obstacles(design, "c", readings(design, down=("b", "c"))))
     assert "etcd@c: 2 other members must be well to let a new one in" in found
     assert "valkey@c: 2 other sentinels must agree" in found
     assert "postgres@c" not in found
 
 
 def test_the_last_copy_of_data_is_not_given_up(design: Design) -> None:
-    found = " ".join(irreplaceable(design, "c", readings(design, leads="c")))
+    found = " ".join(replacement_obstacles(design, "c", readings(design, leads="c")))
     assert "postgres@c: no other member leads" in found
     assert "valkey@c: no other member is the primary" in found
 
 
 def test_a_host_of_a_standby_site_is_replaced(design: Design) -> None:
     standby = readings(design) | {Member("postgres", "a"): Reading(State.OK, "standby leader")}
-    assert irreplaceable(design, "c", standby) == ()
+    assert replacement_obstacles(design, "c", standby) == ()
 
 
 @pytest.mark.parametrize(("reached", "is_refused"), [("abc", False), ("bc", True)])

@@ -19,7 +19,14 @@ from effort import tries
 from holdfast.drills.record import CheckResult, DrillRecord, Proof, Verdict
 from holdfast.drills.record_json import as_json
 from holdfast.views.report import html, junit, markdown, matrix, summary
-from holdfast.views.report.outcomes import amount, claim, duration, headline, loss, worst_promises
+from holdfast.views.report.outcomes import (
+    describe_loss,
+    format_duration,
+    headline,
+    parse_amount,
+    summarize_proof,
+    worst_promises,
+)
 from proofs import EMPTY, PROOFS, failed_vip, kept, nasty, power_off, proof, split, vacuous
 
 
@@ -77,21 +84,21 @@ def test_verdicts_and_counts() -> None:
     assert headline(kept()) == "Every promise was kept in 2 drills"
     assert headline(proof()) == "1 broken, 1 unknown, 2 kept, of 4 drills"
     assert headline(EMPTY) == "No drill was run"
-    assert claim(kept()) == "no violation in 2 drills, 67,210 acknowledged writes, 2 faults, seed 42"
+    assert summarize_proof(kept()) == "no violation in 2 drills, 67,210 acknowledged writes, 2 faults, seed 42"
     # A fault without evidence is none; broken promises, broken rules and violated invariants are all violations.
-    assert claim(proof()) == "5 violations in 4 drills, 134,420 acknowledged writes, 4 faults, seed 42"
+    assert summarize_proof(proof()) == "5 violations in 4 drills, 134,420 acknowledged writes, 4 faults, seed 42"
 
 
 def test_a_drill_that_broke_without_a_rule_is_not_called_free_of_violations() -> None:
     ill = replace(power_off(), verdict=Verdict.BROKEN, reason="not healthy after 300 s")
-    assert claim(replace(proof(), drills=(ill,))).startswith("1 broken drill in 1 drill, ")
+    assert summarize_proof(replace(proof(), drills=(ill,))).startswith("1 broken drill in 1 drill, ")
 
 
 def test_loss_is_told_with_its_path_and_never_guessed() -> None:
-    assert loss(power_off().paths) == "0"
-    assert loss(split().paths) == "3 (write order)"
-    assert loss(vacuous().paths) == "0 (write order not read back)"
-    assert loss(power_off().paths[:1]) == "–"
+    assert describe_loss(power_off().paths) == "0"
+    assert describe_loss(split().paths) == "3 (write order)"
+    assert describe_loss(vacuous().paths) == "0 (write order not read back)"
+    assert describe_loss(power_off().paths[:1]) == "–"
 
 
 def test_the_worst_of_each_promise() -> None:
@@ -106,14 +113,14 @@ def test_the_worst_of_each_promise() -> None:
     ("words", "value"), [("830 ms", 0.83), ("21.4 s", 21.4), ("2 min", 120), ("1,204 lost", 1204), ("none", -1)]
 )
 def test_amounts_in_words(words: str, value: float) -> None:
-    assert amount(words) == pytest.approx(value)
+    assert parse_amount(words) == pytest.approx(value)
 
 
 @pytest.mark.parametrize(
     ("value_s", "words"), [(None, "–"), (0.0123, "13 ms"), (21.36, "21.4 s"), (120, "2 min"), (725.1, "12 min 6 s")]
 )
 def test_durations_are_rounded_to_the_worse_side(value_s: float | None, words: str) -> None:
-    assert duration(value_s) == words
+    assert format_duration(value_s) == words
 
 
 @pytest.mark.parametrize("name", PROOFS)
@@ -129,8 +136,8 @@ def test_every_form_tells_the_figures_of_every_drill(form: str) -> None:
         assert drill.repeat in text
         assert drill.title[:40] in text
         assert drill.reason in text.replace("\\", "") or drill.reason.capitalize() in text
-        assert all(duration(path.longest_gap_s) in text for path in drill.paths)
-    assert claim(proof()) in text
+        assert all(format_duration(path.longest_gap_s) in text for path in drill.paths)
+    assert summarize_proof(proof()) in text
 
 
 @pytest.mark.parametrize("form", ["html", "markdown", "junit"])

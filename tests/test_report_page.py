@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from holdfast.drills.record import LatencyPoint, Moment
 from holdfast.views.report import html
-from holdfast.views.report.axes import LEFT, RIGHT, Time, nice
-from holdfast.views.report.latency import scale_for, slices, thinned
+from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, nice_step
+from holdfast.views.report.latency import downsample, scale_for, time_slices
 from holdfast.views.report.style import css
-from holdfast.views.report.timeline import gaps, notes
+from holdfast.views.report.timeline import find_visible_gaps, place_notes
 from proofs import PROOFS, failed_vip, many, nasty, points, power_off, proof, split, vacuous
 
 # Elements that have no closing tag.
@@ -138,16 +138,16 @@ def test_words_have_contrast_in_light_and_dark(dark: bool) -> None:
 
 
 def test_time_is_drawn_from_left_to_right_and_never_outside() -> None:
-    time = Time(120.0)
+    time = TimeScale(120.0)
     assert (time.x(0), time.x(120), time.x(60)) == (LEFT, RIGHT, (LEFT + RIGHT) / 2)
     assert (time.x(-5), time.x(500)) == (LEFT, RIGHT)
     assert list(time.ticks())[-1] == 120.0
-    assert Time(0.0).x(1.0) == LEFT
+    assert TimeScale(0.0).x(1.0) == LEFT
 
 
 @given(st.floats(1e-6, 1e9))
 def test_steps_of_an_axis_are_round_and_large_enough(least: float) -> None:
-    step = nice(least)
+    step = nice_step(least)
     assert least * 0.999 <= step <= least * 10
     assert f"{step:.0e}"[0] in "125"
 
@@ -155,20 +155,20 @@ def test_steps_of_an_axis_are_round_and_large_enough(least: float) -> None:
 def test_a_lane_shows_the_longest_gap_and_those_that_points_show() -> None:
     drill = replace(power_off(), points=points(7, 120.0, (30.2, 51.6)))
     write = drill.paths[1]
-    assert [round(each.length_s, 1) for each in gaps(drill, write)] == [21.4]
+    assert [round(each.length_s, 1) for each in find_visible_gaps(drill, write)] == [21.4]
     second = tuple(each for each in drill.points if not 70 < each.at_s < 80)
-    assert [round(each.length_s) for each in gaps(replace(drill, points=second), write)] == [21, 10]
-    assert len(gaps(replace(drill, points=()), write)) == 1
-    assert gaps(drill, drill.paths[3]) == ()
+    assert [round(each.length_s) for each in find_visible_gaps(replace(drill, points=second), write)] == [21, 10]
+    assert len(find_visible_gaps(replace(drill, points=()), write)) == 1
+    assert find_visible_gaps(drill, drill.paths[3]) == ()
 
 
 def test_words_of_moments_do_not_cover_each_other() -> None:
-    time = Time(100.0)
+    time = TimeScale(100.0)
     crowd = tuple(Moment(10 + index / 10, "role", "somebody takes the lead") for index in range(9))
-    placed = notes(crowd, time)
+    placed = place_notes(crowd, time)
     assert [each.row for each in placed[:6]] == [0, 1, 2, 3, 4, 5]
     assert [each.words == "" for each in placed] == [False] * 6 + [True] * 3
-    (late,) = notes((Moment(99, "role", "somebody takes the lead"),), time)
+    (late,) = place_notes((Moment(99, "role", "somebody takes the lead"),), time)
     assert late.before
 
 
@@ -183,7 +183,7 @@ POINTS = st.builds(
 
 @given(st.lists(POINTS, max_size=300), st.integers(24, 200))
 def test_thinning_keeps_the_extremes_of_every_outcome(found: list[LatencyPoint], most: int) -> None:
-    left = thinned(found, 100.0, most)
+    left = downsample(found, 100.0, most)
     assert len(left) <= most
     assert set(left) <= set(found)
     for outcome in {each.outcome for each in found}:
@@ -195,7 +195,7 @@ def test_thinning_keeps_the_extremes_of_every_outcome(found: list[LatencyPoint],
 @given(st.lists(POINTS, min_size=1, max_size=50))
 def test_the_table_behind_the_plot_counts_every_operation(found: list[LatencyPoint]) -> None:
     drill = replace(power_off(), points=tuple(found), length_s=100.0)
-    assert sum(sum(each.counts.values()) for each in slices(drill)) == len(found)
-    assert max(each.slowest_s for each in slices(drill)) == max(each.took_s for each in found)
+    assert sum(sum(each.counts.values()) for each in time_slices(drill)) == len(found)
+    assert max(each.slowest_s for each in time_slices(drill)) == max(each.took_s for each in found)
     scale = scale_for(found)
     assert all(scale.y(each.took_s) >= scale.y(10.0**scale.high) for each in found)

@@ -11,20 +11,20 @@ import pytest
 
 from holdfast.components.base.readings import read_host
 from holdfast.components.base.service.reserve import (
-    HOME,
+    MAIN_RESERVE,
     MIB,
-    due,
-    heaviest,
+    describe_usage,
+    due_action,
+    largest_leaves,
     mounted_below,
-    reserves,
+    reserve_paths,
     size_mib,
-    what_fills,
 )
 from holdfast.host.mounts import mount_points
 from holdfast.model.probes import Output, State
 from holdfast.runner.onhost import act
 from holdfast.runner.onhost.entry import main
-from holdfast.runner.onhost.reserve import make_room
+from holdfast.runner.onhost.reserve import release_reserve_if_full
 
 MOUNTS = """overlay / overlay rw 0 0
 /dev/sdb1 /var/lib/postgresql ext4 rw,relatime 0 0
@@ -36,7 +36,7 @@ overlay /var/lib/mysql ext4 rw,nosymfollow 0 0
 
 
 def test_each_disk_with_data_has_a_reserve() -> None:
-    assert reserves(MOUNTS) == [HOME, Path("/var/lib/postgresql/.holdfast-reserve")]
+    assert reserve_paths(MOUNTS) == [MAIN_RESERVE, Path("/var/lib/postgresql/.holdfast-reserve")]
 
 
 def test_a_folder_that_is_only_mounted_against_links_is_no_disk_for_a_preflight() -> None:
@@ -50,29 +50,29 @@ def test_a_folder_that_is_only_mounted_against_links_is_no_disk_for_a_preflight(
     [(0, True, "release"), (99, True, "release"), (150, True, ""), (390, False, ""), (1300, False, "make")],
 )
 def test_a_reserve_goes_when_the_disk_is_full_and_comes_back_with_room(free_mib: int, there: bool, what: str) -> None:
-    assert due(8000, free_mib, there) == what
+    assert due_action(8000, free_mib, there) == what
 
 
 @pytest.mark.parametrize("total_mib", [2_000, 8_000, 20_000, 4_000_000])
 def test_making_or_releasing_a_reserve_asks_for_nothing_more(total_mib: int) -> None:
     size = size_mib(total_mib)
     for free in range(0, 5 * size, max(size // 50, 1)):
-        if due(total_mib, free, there=False) == "make":
-            assert due(total_mib, free - size, there=True) == ""
-        if due(total_mib, free, there=True) == "release":
-            assert due(total_mib, free + size, there=False) == ""
+        if due_action(total_mib, free, there=False) == "make":
+            assert due_action(total_mib, free - size, there=True) == ""
+        if due_action(total_mib, free, there=True) == "release":
+            assert due_action(total_mib, free + size, there=False) == ""
 
 
 def test_who_fills_a_disk_is_named_as_deep_as_it_goes() -> None:
     sizes = [(7900, "/"), (6100, "/var"), (6000, "/var/lib/db"), (5000, "/var/lib/db/log"), (900, "/root/old.iso")]
-    assert heaviest(sizes) == [(5000, "/var/lib/db/log"), (900, "/root/old.iso")]
+    assert largest_leaves(sizes) == [(5000, "/var/lib/db/log"), (900, "/root/old.iso")]
 
 
 def test_what_fills_a_disk_is_found_on_it(tmp_path: Path) -> None:
     (tmp_path / "root").mkdir()
-    assert what_fills(tmp_path, 10) == "many small files"
+    assert describe_usage(tmp_path, 10) == "many small files"
     (tmp_path / "root/import.csv").write_bytes(b"x" * 3 * MIB)
-    assert what_fills(tmp_path, 10).startswith(f"{tmp_path}/root/import.csv (3")
+    assert describe_usage(tmp_path, 10).startswith(f"{tmp_path}/root/import.csv (3")
 
 
 def test_other_disks_are_not_looked_at() -> None:
@@ -100,9 +100,9 @@ def test_an_apply_makes_room_for_its_own_files(
 ) -> None:
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free_mib * MIB))
-    reserve = tmp_path / HOME.name
+    reserve = tmp_path / MAIN_RESERVE.name
     reserve.touch()
-    make_room()
+    release_reserve_if_full()
     assert reserve.exists() == kept
 
 
@@ -123,4 +123,4 @@ def test_a_deleted_file_that_is_still_open_is_named_with_its_process(tmp_path: P
     path.write_bytes(b"x" * 3 * MIB)
     with path.open():
         path.unlink()
-        assert what_fills(tmp_path, 10) == f"{path}, deleted but held open by process {os.getpid()} (3 MB)"
+        assert describe_usage(tmp_path, 10) == f"{path}, deleted but held open by process {os.getpid()} (3 MB)"

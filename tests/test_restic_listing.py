@@ -28,5 +28,5 @@ def test_a_listing_goes_on_while_snapshots_arrive(
 
     monkeypatch.setattr(repository, "CACHE", str(tmp_path))
     monkeypatch.setattr(repository, "restic", slow)
-    (listing,) = repository.listings([Repository("far", "")])
+    (listing,) = repository.list_repositories([Repository("far", "")])
     assert (not listing.error) == is_listed

@@ -10,9 +10,9 @@ import pytest
 
 from holdfast.cli.common import parse_time
 from holdfast.cli.restore import refuse_irreversible, refuse_unreachable
-from holdfast.components.postgres.operations import read_moments
+from holdfast.components.postgres.operations import read_recovery_targets
 from holdfast.components.postgres.service import recovery_target, start
-from holdfast.components.postgres.service.partial_restore import meant
+from holdfast.components.postgres.service.partial_restore import resolve_table_name
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
@@ -22,11 +22,17 @@ from holdfast.model.backup import Backup, Backups
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.model.site_state import Term
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
-from holdfast.runner.operation import Operation, open_copy, prove, refuse_moved_lead, restoration
+from holdfast.runner.operation import (
+    Operation,
+    plan_restore,
+    plan_restore_tests,
+    plan_restored_copy,
+    refuse_changed_leader,
+)
 from sqlkit import Keys, facts
 
 NOW = datetime(2026, 12, 18, 15, 0, tzinfo=timezone(timedelta(hours=1)))
@@ -102,7 +108,7 @@ def test_nobody_starts_before_the_restored_member_leads(
 
 
 def note_of(wanted: str, past: list[RestoreNote]) -> RestoreNote:
-    return recovery_target.new_note(facts(), wanted, past)
+    return recovery_target.plan_restore(facts(), wanted, past)
 
 
 @pytest.mark.parametrize("term", [1, 3])
@@ -166,7 +172,7 @@ BEFORE = readings(a=runs("leader", 4), b=runs("sync standby", 4), c=runs("replic
 
 
 def planned(now: dict[Member, Reading], *moments: RecoveryTarget) -> tuple[RecoveryTarget, Operation]:
-    return restoration(design(), "postgres", "restore", moments, now, frozenset())
+    return plan_restore(design(), "postgres", "restore", moments, now, frozenset())
 
 
 def test_the_leader_stops_last_and_keeps_the_former_data_until_the_end() -> None:
@@ -205,9 +211,9 @@ def test_a_failover_before_all_have_stopped_is_not_taken_for_the_restore() -> No
 
 @pytest.mark.parametrize("now", [{"a": runs("replica", 5), "b": runs("leader", 5)}, {"a": Reading(State.DOWN)}])
 def test_a_restore_is_refused_if_the_lead_has_moved_since_it_was_planned(now: dict[str, Reading]) -> None:
-    refuse_moved_lead(design(), "postgres", BEFORE, BEFORE | {member("c"): Reading(State.DOWN)})
+    refuse_changed_leader(design(), "postgres", BEFORE, BEFORE | {member("c"): Reading(State.DOWN)})
     with pytest.raises(RunError, match="nothing was changed"):
-        refuse_moved_lead(design(), "postgres", BEFORE, readings(**now))
+        refuse_changed_leader(design(), "postgres", BEFORE, readings(**now))
 
 
 def test_without_a_leader_every_member_must_have_tried_to_archive_its_wal() -> None:
@@ -247,13 +253,13 @@ def test_a_restore_that_has_not_ended_can_be_given_up() -> None:
 
 def test_a_search_without_success_says_why() -> None:
     with pytest.raises(NoRecoveryTargetError, match="nothing was restored here yet"):
-        read_moments(Output(1, stderr="nothing was restored here yet, so there is nothing to undo\n"))
+        read_recovery_targets(Output(1, stderr="nothing was restored here yet, so there is nothing to undo\n"))
 
 
 def test_a_search_on_a_host_with_older_programs_says_to_apply_first() -> None:
     older = Output(1, stderr="/usr/bin/python3: No module named postgres_tool.recovery_target\n")
     with pytest.raises(NoRecoveryTargetError, match="nothing was changed"):
-        Search((), read_moments).targets(older)
+        TargetSearch((), read_recovery_targets).targets(older)
 
 
 # A copy beside the database
@@ -266,7 +272,7 @@ def test_a_restore_test_runs_on_a_healthy_replica_whatever_else_the_hosts_lead()
     }
 
     def host(changes: dict[Member, Reading]) -> str:
-        (task,) = prove(whole, NOW, now | changes).steps
+        (task,) = plan_restore_tests(whole, NOW, now | changes).steps
         assert isinstance(task, Task)
         return task.member.host
 
@@ -276,7 +282,7 @@ def test_a_restore_test_runs_on_a_healthy_replica_whatever_else_the_hosts_lead()
 
 def test_a_copy_is_made_where_nobody_leads() -> None:
     wanted = RecoveryTarget(NOW, "", None, "", ("time", "2026-12-18 14:00:00+00"))
-    copy = open_copy(design(), "postgres", wanted, NOW, BEFORE, frozenset({"b"}))
+    copy = plan_restored_copy(design(), "postgres", wanted, NOW, BEFORE, frozenset({"b"}))
     assert copy.task.member == Member("pgbackrest", "c")
     assert copy.task.argv[1:] == ("open", "postgres", "time", "2026-12-18 14:00:00+00")
     assert copy.enter[-1] == "/var/run/postgresql/shop-copy"
@@ -295,7 +301,7 @@ def test_a_copy_is_made_where_nobody_leads() -> None:
 )
 def test_a_moment_tells_the_archive_what_to_give(more: dict[str, Any], target: tuple[str, ...]) -> None:
     note = {"at": None, "what": "", "to": ["time", "2026-12-18 14:00:00+00"], **more}
-    assert read_moments(Output(0, json.dumps([note])))[0].arguments == target
+    assert read_recovery_targets(Output(0, json.dumps([note])))[0].arguments == target
 
 
 # What comes back of it
@@ -322,4 +328,4 @@ def test_a_moment_tells_the_archive_what_to_give(more: dict[str, Any], target: t
 def test_a_table_is_known_by_every_name_that_people_write(text: str, found: str) -> None:
     names = ("OrderItem", "orders", "Order Item", "v1.2", 'a "quoted" one')
     tables = [("public", name, name if name == "orders" else '"' + name.replace('"', '""') + '"') for name in names]
-    assert meant(text, [*tables, ("stock", "orders", "stock.orders")]) == found
+    assert resolve_table_name(text, [*tables, ("stock", "orders", "stock.orders")]) == found

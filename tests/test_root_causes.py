@@ -22,8 +22,8 @@ from holdfast.runner.root_causes import (
     Cause,
     blocked_connections,
     causes_of,
-    in_words,
-    put_first,
+    describe_blocked_connections,
+    prepend_causes,
     unit_cause,
     units_of,
 )
@@ -161,34 +161,36 @@ def test_a_unit_that_was_started_again_was_not_stopped() -> None:
 
 def test_closed_ports_are_told_in_one_sentence() -> None:
     closed = [BlockedConnection(source, "b", port) for source in "ac" for port in (2379, 2380)]
-    assert in_words(closed) == ("b cannot be reached at 2379 and 2380 by a and c",)
-    assert in_words(BlockedConnection("a", target, 5432) for target in "bc") == ("a cannot reach b and c at 5432",)
-    assert in_words([]) == ()
+    assert describe_blocked_connections(closed) == ("b cannot be reached at 2379 and 2380 by a and c",)
+    assert describe_blocked_connections(BlockedConnection("a", target, 5432) for target in "bc") == (
+        "a cannot reach b and c at 5432",
+    )
+    assert describe_blocked_connections([]) == ()
 
 
 def test_the_cause_comes_first_and_what_was_noticed_after_it() -> None:
     noticed = Reading(State.DOWN, reason="does not answer", remedy="read the journal")
-    found = put_first(noticed, (Cause("the disk is full", "make room"),), "could not write: No space left")
+    found = prepend_causes(noticed, (Cause("the disk is full", "make room"),), "could not write: No space left")
     assert found.reason == "the disk is full; its log says: could not write: No space left (does not answer)"
     assert found.remedy == "make room"
-    assert put_first(noticed, (), "") == noticed
-    assert put_first(noticed, (), "no such user").reason == "does not answer; its log says: no such user"
+    assert prepend_causes(noticed, (), "") == noticed
+    assert prepend_causes(noticed, (), "no such user").reason == "does not answer; its log says: no such user"
 
 
 def test_a_server_tells_closed_ports_from_open_ones() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_server(("127.0.0.1", 0)) as gone:
         here, there = server.getsockname(), gone.getsockname()
         gone.close()
-        assert evidence.closed([here, there]) == [[*there, "refused"]]
+        assert evidence.find_closed_ports([here, there]) == [[*there, "refused"]]
 
 
 def test_a_server_tells_what_belongs_to_somebody_else(tmp_path: Path) -> None:
     me = users.user_name(os.getuid())
     (tmp_path / "deep").mkdir()
     (tmp_path / "deep" / "file").touch()
-    assert evidence.wrong_owner(tmp_path, me) == []
-    assert evidence.wrong_owner(tmp_path, "daemon") == [str(tmp_path), me, "daemon"]
-    assert evidence.ailing(tmp_path / "gone", me) == {"missing": "No such file or directory"}
+    assert evidence.find_wrong_owner(tmp_path, me) == []
+    assert evidence.find_wrong_owner(tmp_path, "daemon") == [str(tmp_path), me, "daemon"]
+    assert evidence.find_folder_problems(tmp_path / "gone", me) == {"missing": "No such file or directory"}
 
 
 SHOP = make_design(load(house.ROOT / "cluster.yaml"))

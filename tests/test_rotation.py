@@ -65,7 +65,7 @@ def test_an_application_logs_in_to_a_database_that_is_one_phase_ahead(phases: li
 def test_replicas_are_let_in_before_a_commit_waits_for_them(phases: list[Values]) -> None:
     wanted = [roles.Role(**each) for each in json.loads(phases[2]["/etc/patroni/roles.json"])["roles"]]
     found = roles.Catalogue(False, {each.name: "" for each in wanted}, {"app": "app"}, [])
-    made = [(text.split('"')[1], is_local) for text, is_local in roles.changes(wanted, found)]
+    made = [(text.split('"')[1], is_local) for text, is_local in roles.plan_changes(wanted, found)]
     assert [name for name, is_local in made if not is_local] == ["app", "app-rotation"]
     assert all(is_local for _, is_local in made[:4])
 
@@ -97,8 +97,8 @@ def test_only_browsers_get_time_to_learn_the_new_authority(phases: list[Values])
 def test_a_stand_in_is_removed_when_it_is_no_longer_wanted() -> None:
     found = roles.Catalogue(False, {"app": "", "app-rotation": "", "crop-rotation": ""}, {}, [])
     app, stand_in = (roles.Role(name, "", "LOGIN") for name in ("app", "app-rotation"))
-    assert roles.retired([app], found) == ["app"]
-    assert roles.retired([app, stand_in], found) == []
+    assert roles.list_obsolete_stand_in_owners([app], found) == ["app"]
+    assert roles.list_obsolete_stand_in_owners([app, stand_in], found) == []
 
 
 @pytest.fixture

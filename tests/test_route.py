@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.common import address_of, beyond_lab, stay_in_lab
+from holdfast.cli.common import address_of, addresses_outside_lab, stay_in_lab
 from holdfast.design.errors import SpecError
 from holdfast.design.lab_copy import HEADING
 from holdfast.design.load import load
@@ -16,7 +16,7 @@ from holdfast.wire import ssh
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
 from holdfast.wire.known_keys import KnownKeys
-from holdfast.wire.route import Route, route_to
+from holdfast.wire.route import Route, find_route
 
 KEY = asyncssh.generate_private_key("ssh-ed25519")
 RSA = asyncssh.generate_private_key("ssh-rsa")
@@ -67,7 +67,7 @@ def address(folder: Path, host: str = "", login: str = "", config: str = "", hea
 def test_the_way_follows_the_file_and_the_ssh_config(
     tmp_path: Path, host: str, login: str, config: str, wanted: Route
 ) -> None:
-    assert route_to(address(tmp_path, host, login, config)) == wanted
+    assert find_route(address(tmp_path, host, login, config)) == wanted
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_the_way_follows_the_file_and_the_ssh_config(
     [("", "-J one -W [10.0.0.2]:22 ssh://two"), ("jump: 'ops@own:23'", "no -W [10.0.0.2]:22 ssh://ops@own:23")],
 )
 def test_the_jump_host_of_the_file_comes_before_those_of_the_ssh_config(tmp_path: Path, login: str, end: str) -> None:
-    assert " ".join(route_to(address(tmp_path, "", login, "ProxyJump one,two")).proxy).endswith(end)
+    assert " ".join(find_route(address(tmp_path, "", login, "ProxyJump one,two")).proxy).endswith(end)
 
 
 @pytest.mark.parametrize(("host", "login"), [("ssh: -oProxyCommand=x", ""), ("ssh: 'a;b'", ""), ("", "jump: -Fx")])
@@ -93,8 +93,8 @@ def test_nothing_leads_from_a_lab_to_a_real_server(tmp_path: Path, heading: str)
     where = address(
         tmp_path, host, "jump: bastion, key: /production", "HostName 198.18.0.9\nProxyJump other\n", heading
     )
-    assert (route_to(where), where.host_key) == (Route("10.0.0.2", 22, "root"), "")
-    assert ssh.ssh_command(where, ()).startswith("ssh -t -F none ")
+    assert (find_route(where), where.host_key) == (Route("10.0.0.2", 22, "root"), "")
+    assert ssh.format_ssh_command(where, ()).startswith("ssh -t -F none ")
     assert where.key == tmp_path / ".holdfast/ssh/id_ed25519"
 
 
@@ -106,7 +106,7 @@ def test_nothing_leads_from_a_lab_to_a_real_server(tmp_path: Path, heading: str)
     ],
 )
 def test_the_line_for_a_person_goes_the_same_way(tmp_path: Path, host: str, login: str, line: str) -> None:
-    assert ssh.ssh_command(address(tmp_path, host, login, ALIAS), ("psql", "-h", "/a b")) == line
+    assert ssh.format_ssh_command(address(tmp_path, host, login, ALIAS), ("psql", "-h", "/a b")) == line
 
 
 async def log_in(folder: Path, config: str, host: str = "", login: str = "") -> Address:
@@ -136,7 +136,7 @@ async def log_in(folder: Path, config: str, host: str = "", login: str = "") -> 
         wire = await ssh.connect(where)
         assert (await wire.run(("true",))).exit_code == 0
         await wire.close()
-        assert (await ssh.shown_key(replace(where, host_key=""))).fingerprint == PIN
+        assert (await ssh.fetch_host_key(replace(where, host_key=""))).fingerprint == PIN
         return where
 
 
@@ -162,7 +162,7 @@ def test_an_identity_file_that_is_missing_is_skipped(tmp_path: Path, only: str) 
 def test_a_lab_sends_no_visitors_to_real_servers(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     address(tmp_path, "public: 203.0.113.2")
-    assert beyond_lab(file, load(file)) == ()
+    assert addresses_outside_lab(file, load(file)) == ()
     address(tmp_path, "public: 203.0.113.2", heading=HEADING)
     with pytest.raises(UsageError, match=r"203\.0\.113\.2 would lead to real servers"):
         stay_in_lab(file, load(file))

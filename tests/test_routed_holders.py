@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 
 from holdfast.design.parse import parse
-from holdfast.drills.monitoring.clocks import tick
-from holdfast.drills.monitoring.host_monitor import Log
-from holdfast.drills.monitoring.invariants import Sample, role_moments, violations
+from holdfast.drills.monitoring.clocks import make_clock_reading
+from holdfast.drills.monitoring.host_monitor import StreamLog
+from holdfast.drills.monitoring.invariants import Sample, find_violations, role_moments
 from holdfast.drills.monitoring.monitor import ADDRESS_ROLE, address_roles
-from holdfast.drills.monitoring.samples import Answers, samples_of
+from holdfast.drills.monitoring.samples import SampleContext, extract_samples
 from holdfast.lab.plan import Topology
 from holdfast.runner.onhost import watch
 from lab.providers import spec_on_page
@@ -17,17 +17,17 @@ from lab.providers import spec_on_page
 
 def said(host: str, from_s: float, to_s: float) -> tuple[Sample, ...]:
     """Return what a host says for 10 s, of which it holds the address for some."""
-    log = Log(host, ticks=[tick(0.0, 0.002, 0.001, 0.0)])
+    log = StreamLog(host, ticks=[make_clock_reading(0.0, 0.002, 0.001, 0.0)])
     moments = (number / 4 for number in range(41))
     log.seen += ({"answers": [], "arp": None, "holds": [at, at, from_s <= at <= to_s]} for at in moments)
-    return samples_of(log, host, Answers({}, ADDRESS_ROLE, {}))
+    return extract_samples(log, host, SampleContext({}, ADDRESS_ROLE, {}))
 
 
 @pytest.mark.parametrize(("address", "here"), [("127.0.0.1", True), ("198.51.100.100", False)])
 def test_a_host_speaks_for_itself(address: str, here: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     told: dict[str, Any] = {}
-    monkeypatch.setattr(watch, "say", told.update)
-    watch.Post({"period_s": 1, "watches": [], "address": address, "routed": True})._tell()
+    monkeypatch.setattr(watch, "emit_event", told.update)
+    watch.WatchSession({"period_s": 1, "watches": [], "address": address, "routed": True})._tell()
     assert (told["arp"], told["holds"][2]) == (None, here)
 
 
@@ -37,6 +37,6 @@ def test_holders_are_named_and_two_at_once_are_shown_but_break_nothing() -> None
     assert [each.text for each in role_moments(roles, samples, 0, 10)] == [
         f"{host} holds the floating address" for host in "ab"
     ]
-    (both,) = violations(roles, samples, {}, 0.25)
+    (both,) = find_violations(roles, samples, {}, 0.25)
     assert both.kind == "role"
     assert "a and b at once for 6.00 s" in both.text

@@ -60,10 +60,14 @@ def test_after_an_unclean_stop_only_recent_changes_are_compared(bricks: Mounts) 
     # As in an import.
     os.utime(folder / "torn", (0, 0))
     (folder / "lost").unlink()
-    assert sorted(map(str, scrubbing.suspects(bricks, scrubbing.UNCLEAN) or ())) == ["app", "app/lost", "app/torn"]
+    assert sorted(map(str, scrubbing.suspect_paths(bricks, scrubbing.UNCLEAN) or ())) == [
+        "app",
+        "app/lost",
+        "app/torn",
+    ]
     (bricks.bricks["b"] / "app/old").write_text("wrong")
-    assert comparison.scrub(bricks, scrubbing.suspects(bricks, scrubbing.UNCLEAN))[1] == ["app/lost", "app/torn"]
-    assert scrubbing.suspects(bricks, scrubbing.ROUTINE) is None
+    assert comparison.scrub(bricks, scrubbing.suspect_paths(bricks, scrubbing.UNCLEAN))[1] == ["app/lost", "app/torn"]
+    assert scrubbing.suspect_paths(bricks, scrubbing.ROUTINE) is None
 
 
 def test_a_partial_scrub_forgets_no_difference_and_postpones_no_full_one(bricks: Mounts) -> None:
@@ -71,7 +75,7 @@ def test_a_partial_scrub_forgets_no_difference_and_postpones_no_full_one(bricks:
     full = scrubbing.last_report()
     records.write(scrubbing.TORN_SINCE, time.time() + 1)
     for cause in (scrubbing.UNCLEAN, scrubbing.RETRY):
-        assert list(scrubbing.suspects(bricks, cause) or ()) == [Path("app/old")]
+        assert list(scrubbing.suspect_paths(bricks, cause) or ()) == [Path("app/old")]
     scrubbing.finish(scrubbing.RETRY, 1, [], is_full=False)
     partial = scrubbing.last_report()
     assert full
@@ -142,7 +146,7 @@ def test_a_backup_reads_the_local_copy_only_while_it_can_be_trusted(
     sources, receipts = list[str](), list[str]()
 
     def make_snapshot(_place: object, arguments: list[str], wrapper: tuple[str, ...], _: Path) -> tuple[object, str]:
-        assert {f"--exclude={tmp_path}/{name}" for name in (placing.LOADED, INCOMING)} <= set(arguments)
+        assert {f"--exclude={tmp_path}/{name}" for name in (placing.BULK_LOAD_FOLDER, INCOMING)} <= set(arguments)
         sources.append("copy" if "/copy" in wrapper else "mount")
         exit_code = {"incomplete": 3, "failed": 1}.get(outcome, 0)
         return commands.Result("restic", exit_code, stderr="error: read x: input/output error"), sources[-1]
@@ -151,11 +155,13 @@ def test_a_backup_reads_the_local_copy_only_while_it_can_be_trusted(
     copy = settings.LocalCopy("/copy", str(tmp_path), (is_current,))
     parent.touch()
     os.utime(parent, (0, time.time() - mount_age_s))
-    monkeypatch.setattr(backups, "settings", lambda: settings.Settings("a", 7, (place,), {}, local_copy=copy))
+    monkeypatch.setattr(
+        backups, "read_settings", lambda: settings.ResticSettings("a", 7, (place,), {}, local_copy=copy)
+    )
     monkeypatch.setattr(backups, "parent_file", lambda *_: parent)
     monkeypatch.setattr(backups, "make_snapshot", make_snapshot)
-    monkeypatch.setattr(backups, "sign", lambda *arguments: receipts.append(arguments[-1]))
-    monkeypatch.setattr(local_copy, "is_sound", lambda *_: outcome != "unsound")
+    monkeypatch.setattr(backups, "sign_snapshot", lambda *arguments: receipts.append(arguments[-1]))
+    monkeypatch.setattr(local_copy, "is_reliable", lambda *_: outcome != "unsound")
     folders = (str(tmp_path),)
     backups.back_up_one(settings.Application(folders, "app", folders), "a", place, "", ("app",))
     assert (sources, receipts) == (read, [signed])
@@ -167,7 +173,7 @@ def test_a_dry_run_is_read_from_a_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
         return commands.Result("restic", 1, stderr='{"message_type": "error", "item": "/b"}')
 
     monkeypatch.setattr(placing, "run", run)
-    found = placing.differences(settings.Repository("b", ""))
+    found = placing.list_differences(settings.Repository("b", ""))
     assert found == [placing.Difference("updated", "/a", 7)] * 5000 + [placing.Difference("restored", "/b")]
 
 
@@ -175,10 +181,12 @@ def test_an_empty_folder_is_restored_without_a_dry_run(tmp_path: Path, monkeypat
     calls = list[tuple[str, ...]]()
     monkeypatch.setattr(placing, "ROOT", tmp_path)
     monkeypatch.setattr(placing, "space_shortage", lambda *_: "")
-    monkeypatch.setattr(placing, "as_owner", lambda *_: None)
+    monkeypatch.setattr(placing, "run_as_owner", lambda *_: None)
     monkeypatch.setattr(placing, "restic", lambda _, *arguments: calls.append(arguments[:-1]))
-    monkeypatch.setattr(placing, "differences", lambda *_: pytest.fail("a dry run"))
-    placing.put_back(settings.Repository("b", ""), ("restore",), tmp_path / "new", (), tmp_path.stat(), (), 100)
+    monkeypatch.setattr(placing, "list_differences", lambda *_: pytest.fail("a dry run"))
+    placing.restore_via_staging(
+        settings.Repository("b", ""), ("restore",), tmp_path / "new", (), tmp_path.stat(), (), 100
+    )
     assert calls == [("restore", "--quiet", "--target")]
 
 

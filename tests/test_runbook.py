@@ -12,15 +12,15 @@ import house
 import pages_of_alerts
 from holdfast.cli import app
 from holdfast.cli.common import cluster_of
-from holdfast.cli.dispatch import command
+from holdfast.cli.dispatch import load_command
 from holdfast.cli.verbs import VERBS
-from holdfast.components.prometheus.alerts import OWN_ALERTS
+from holdfast.components.prometheus.alerts import DEDICATED_ALERTS
 from holdfast.design.cluster_status import judge
 from holdfast.model.parts import RUNBOOK
 from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
 from holdfast.views.runbook import DOCS, PAGES, runbook_page, sections
-from holdfast.views.status import what_is_wrong
+from holdfast.views.status import problem_report
 from test_alerts import TEXT, design, settings
 
 
@@ -41,7 +41,7 @@ def test_every_command_parses(page: str) -> None:
         length = max(each for each in (1, 2, 3) if " ".join(words[:each]) in VERBS)
         verb = " ".join(words[:length])
         assert VERBS[verb].examples, line
-        command(verb).make_context(line, words[length:])
+        load_command(verb).make_context(line, words[length:])
 
 
 def test_the_messages_that_readers_look_up_exist() -> None:
@@ -61,7 +61,7 @@ def test_every_warning_has_a_section_with_its_meaning_and_a_remedy() -> None:
     for code in Code:
         text = " ".join(sections()[code.name.lower()].split())
         assert f"{code.value}. ".lower() in text.lower()
-        assert OWN_ALERTS.get(code, "") in text
+        assert DEDICATED_ALERTS.get(code, "") in text
 
 
 def test_a_console_gets_the_web_page(tmp_path: Path) -> None:
@@ -119,5 +119,5 @@ def test_the_terminal_has_the_runbook_too(topic: str, exit_code: int, said: str)
 )
 def test_status_points_to_the_runbook_unless_the_cluster_is_healthy(reading: Reading, points: bool) -> None:
     made = design()
-    lines = what_is_wrong(judge(made, dict.fromkeys(made.members, reading)))
+    lines = problem_report(judge(made, dict.fromkeys(made.members, reading)))
     assert any("holdfast runbook" in each.text.plain for each in lines) == points

@@ -10,7 +10,14 @@ import pytest
 
 from holdfast.components.gluster.readings import read_folder
 from holdfast.components.gluster.service import comparison, handles, scrubbing
-from holdfast.components.gluster.service.comparison import MISSING, Mounts, Version, children, differences, outvoted
+from holdfast.components.gluster.service.comparison import (
+    MISSING,
+    Mounts,
+    Version,
+    children,
+    find_differences,
+    find_outvoted,
+)
 from holdfast.host import disks, quarantine
 from holdfast.model.probes import Output, State
 
@@ -27,7 +34,7 @@ def mounts(tmp_path: Path) -> Mounts:
 
 
 def differing(mounts: Mounts) -> list[str]:
-    return sorted(map(str, differences(mounts, children(mounts, Path()))))
+    return sorted(map(str, find_differences(mounts, children(mounts, Path()))))
 
 
 def test_equal_copies_do_not_differ_and_no_link_is_followed(mounts: Mounts) -> None:
@@ -88,7 +95,7 @@ WHOLE, CHANGED, OTHER, EMPTY = (Version("file", len(text), text) for text in ("w
     ],
 )
 def test_a_majority_outvotes_a_copy_unless_it_is_empty(versions: tuple[Version, ...], wrong: list[str]) -> None:
-    assert outvoted(dict(zip("abc", versions, strict=True))) == wrong
+    assert find_outvoted(dict(zip("abc", versions, strict=True))) == wrong
 
 
 def last(**found: object) -> dict[str, object]:

@@ -83,10 +83,10 @@ def test_forged_version_flags_are_gone_before_an_update_of_mariadb(own: Path) ->
 def test_the_reserve_of_a_disk_takes_no_place_of_a_file(own: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     before, place = secret(own), own / ".holdfast-reserve"
     place.symlink_to("../etc/new")
-    monkeypatch.setattr(reserve, "disk_of", lambda _: (own, 1000, 900))
+    monkeypatch.setattr(reserve, "measure_disk", lambda _: (own, 1000, 900))
     reserve.settle([place])
     assert secret(own) == before
-    monkeypatch.setattr(reserve, "disk_of", lambda _: (own, 1000, 1))
+    monkeypatch.setattr(reserve, "measure_disk", lambda _: (own, 1000, 1))
     reserve.settle([place])
     assert not os.path.lexists(place)
 
@@ -103,7 +103,7 @@ def test_a_certificate_is_given_away_by_no_name(own: Path, monkeypatch: pytest.M
         give(*words)
 
     monkeypatch.setattr(os, "fchown", exchanged)
-    renew.replace(own / "host.pem", "key", "nobody", "nogroup")
+    renew.write_file(own / "host.pem", "key", "nobody", "nogroup")
     assert (own / "host.pem").is_symlink()
     assert secret(own) == before
 
@@ -111,7 +111,7 @@ def test_a_certificate_is_given_away_by_no_name(own: Path, monkeypatch: pytest.M
 @AS_ROOT
 def test_a_copy_of_a_database_is_never_run_as_root(own: Path) -> None:
     with pytest.raises(SystemExit, match="belongs to root"):
-        restored_copy.become(own.parent / "etc")
+        restored_copy.become_data_owner(own.parent / "etc")
 
 
 @AS_ROOT
@@ -125,7 +125,9 @@ def test_files_come_back_by_the_hand_of_their_owner(own: Path, tmp_path: Path) -
     (own / "gone").write_text("newer")
     subprocess.run(["chown", "-hR", f"{NOBODY}:{NOBODY}", own, fresh], check=True)
     let_everybody_in(tmp_path)
-    placing.as_owner(own.lstat(), fresh, lambda: placing.move_in(own, [str(own / "gone")], missing=False))
+    placing.run_as_owner(
+        own.lstat(), fresh, lambda: placing.move_into_folder(own, [str(own / "gone")], missing=False)
+    )
     assert secret(own) == before
     assert (own / "sub/shadow").read_text() == "of the backup"
     assert (own / "link").readlink() == Path("sub")
@@ -133,19 +135,22 @@ def test_files_come_back_by_the_hand_of_their_owner(own: Path, tmp_path: Path) -
     # Only what is missing: what is there stays, whatever it is.
     (fresh / "sub").mkdir(exist_ok=True)
     (fresh / "sub/shadow").write_text("once more")
-    placing.as_owner(own.lstat(), fresh, lambda: placing.move_in(own, [], missing=True))
+    placing.run_as_owner(own.lstat(), fresh, lambda: placing.move_into_folder(own, [], missing=True))
     assert (own / "sub/shadow").read_text() == "of the backup"
     with pytest.raises(Failed, match="PermissionError"):
-        placing.as_owner(own.lstat(), fresh, lambda: placing.clear(tmp_path / "etc"))
+        placing.run_as_owner(own.lstat(), fresh, lambda: placing.remove_path(tmp_path / "etc"))
 
 
 def test_a_restore_brings_what_differs_and_no_more() -> None:
     found = [("/a", "restored"), ("/a/old", "unchanged"), ("/a/new [1]\n", "restored"), ("/empty", "restored")]
-    assert placing.wanted([placing.Difference(action, item) for item, action in found]) == ["/a/new??1??", "/empty"]
+    assert placing.include_patterns([placing.Difference(action, item) for item, action in found]) == [
+        "/a/new??1??",
+        "/empty",
+    ]
 
 
 @pytest.mark.parametrize(("unchanged", "patterns"), [([], ["/*"]), (["/2026/02/old"], ["/2026/01"])])
 def test_one_pattern_restores_a_whole_directory(unchanged: list[str], patterns: list[str]) -> None:
     found = [placing.Difference("unchanged", item) for item in unchanged]
     found += [placing.Difference("restored", f"/2026/01/{number}") for number in range(5)]
-    assert placing.wanted([*found, placing.Difference("restored", "/2026")]) == patterns
+    assert placing.include_patterns([*found, placing.Difference("restored", "/2026")]) == patterns

@@ -21,13 +21,13 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.host.errors import Failed
 from holdfast.model.errors import KnownError
-from holdfast.model.folders import owner, shared
+from holdfast.model.folders import application_uid, shared
 from holdfast.model.member import Member
 from holdfast.model.parts import File, User
 from holdfast.model.probes import Output, State
 from holdfast.model.spec import Spec
 from holdfast.model.terms import KeptFilesTerms
-from holdfast.moving.uploads import upload_folders
+from holdfast.moving.uploads import find_upload_folders
 
 TEXT = """\
 name: shop
@@ -96,7 +96,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
     found = {
         part for parts in design.parts.values() for part in parts if isinstance(part, User) if part.name == "app"
     }
-    assert [each.number for each in found] == [owner(design.spec.layers["app"])]
+    assert [each.number for each in found] == [application_uid(design.spec.layers["app"])]
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,11 @@ def test_what_cannot_be_shared_safely_is_refused(before: str, after: str, messag
 def test_two_applications_whose_users_would_be_one_are_refused(design: Design) -> None:
     """All that a folder knows of an owner is a number, and that follows from a name."""
     own = design.spec.layers["app"]
-    twin = next(name for name in map("news{}".format, count()) if owner(replace(own, name=name)) == owner(own))
+    twin = next(
+        name
+        for name in map("news{}".format, count())
+        if application_uid(replace(own, name=name)) == application_uid(own)
+    )
     news = f"  {twin}: {{kind: app, source: news, command: news, domains: [news.example.org], hosts: [a]}}\n"
     text = TEXT.replace("command: app,", "command: app, domains: [example.org],")
     with pytest.raises(SpecError, match=f"the system users of {twin} and app would have the same number"):
@@ -264,7 +268,7 @@ def test_write_behind_is_refused_with_php(how: str) -> None:
 
 
 def test_an_import_goes_into_the_only_shared_folder(design: Design) -> None:
-    assert {each.folder for each in upload_folders(design, "app", "")} == {"uploads"}
+    assert {each.folder for each in find_upload_folders(design, "app", "")} == {"uploads"}
 
 
 def test_a_backup_from_before_sharing_brings_missing_files_and_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -285,6 +289,6 @@ def test_a_backup_from_before_sharing_brings_missing_files_and_says_so(monkeypat
 
 def test_a_standby_site_puts_its_own_files_aside(tmp_path: Path) -> None:
     (tmp_path / "own/a").mkdir(parents=True)
-    sharing.hand_over(tmp_path / "own", Mock(stat=Mock(side_effect=PermissionError)))
+    sharing.copy_and_set_aside(tmp_path / "own", Mock(stat=Mock(side_effect=PermissionError)))
     assert (tmp_path / "own.before-sharing/a").exists()
     assert "is only in" in (tmp_path / "own.untold").read_text()

@@ -8,24 +8,24 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.pgbackrest.service.backups import Progress, Upkeep, in_term
+from holdfast.components.pgbackrest.service.backups import Progress, Upkeep, progress_in_term
 from holdfast.components.postgres.service.lineage import Heartbeat, check_lineage, lineage_options
-from holdfast.components.postgres.service.recovery_target import their_timelines, timeline_at
+from holdfast.components.postgres.service.recovery_target import find_other_site_timelines, find_timeline_at
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
-from holdfast.design.site_transition import removal_of, site_obstacles, survivor
-from holdfast.design.transition import phases_of
+from holdfast.design.site_transition import remaining_site_layout, removal_phase, site_obstacles
+from holdfast.design.transition import plan_phases
 from holdfast.host.errors import Failed
 from holdfast.host.restored_copies import OutdatedError, refuse_outdated
-from holdfast.model.backup import Backup, Backups, time_of
+from holdfast.model.backup import Backup, Backups, from_unix_time
 from holdfast.model.parts import File
 from holdfast.model.storage import repositories
 from holdfast.runner.errors import RunError
-from holdfast.runner.site_switch import backup_starts
+from holdfast.runner.site_switch import build_backup_start_commands
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import forget_layout, read_layout, write_layout
-from holdfast.soak.steps import not_backed_up
+from holdfast.soak.steps import find_missing_backups
 
 BOTH = "sites: {north: {}, south: {standby: true}}\nhosts: {a: 10.0.0.1, z: {address: 10.1.0.1, site: south}}"
 SOUTH = "site_number: 2\nhosts: {z: 10.1.0.1}"
@@ -58,7 +58,7 @@ def test_the_hosts_of_a_standby_keep_their_numbers_and_no_storage_gets_another_o
 
 @pytest.mark.parametrize(("at_s", "timeline"), [(500, 1), (990, 2), (1500, 2), (2500, 5), (2990, 5), (3001, 0)])
 def test_a_time_just_before_a_failover_is_on_the_next_timeline(at_s: float, timeline: int) -> None:
-    assert timeline_at(at_s, {1: 1000, 2: 2000, 5: 3000}) == timeline
+    assert find_timeline_at(at_s, {1: 1000, 2: 2000, 5: 3000}) == timeline
 
 
 def test_a_site_starts_from_its_backups_only_if_they_are_known_to_be_the_newest() -> None:
@@ -71,7 +71,7 @@ def test_a_site_starts_from_its_backups_only_if_they_are_known_to_be_the_newest(
 
 def test_a_removed_host_does_not_count_as_the_other_site() -> None:
     beats = [(1, "a", 10.0), (2, "z", 20.0), (3, "removed", 30.0)]
-    assert their_timelines(beats, ["z"], archived={1, 2}) == {1: 10.0}
+    assert find_other_site_timelines(beats, ["z"], archived={1, 2}) == {1: 10.0}
 
 
 @pytest.mark.parametrize("engine", ["postgres", "galera"])
@@ -84,8 +84,8 @@ def test_the_survivor_cannot_get_the_folder_of_the_removed_site(engine: str, num
     now = layout_of(both)
     assert f"`site_number: {number}`" in next(site_obstacles(now, wrong, frozenset()))
     assert not any(site_obstacles(now, right, frozenset()))
-    removal = removal_of(now, right)
-    assert not phases_of(survivor(removal), right, frozenset())
+    removal = removal_phase(now, right)
+    assert not plan_phases(remaining_site_layout(removal), right, frozenset())
     assert folders(both, "z") == folders(removal.before, "z") == folders(right, "z") == {f"shop.site{number}"}
     before, after = (repositories(each, each.layers["backup"]) for each in (both.spec.at("south"), right.spec))
     assert before == after
@@ -141,18 +141,18 @@ def test_a_recovery_along_abandoned_wal_is_refused(restored: list[Heartbeat], is
 @pytest.mark.parametrize("engine", ["postgres", "galera"])
 def test_a_switch_starts_a_unit_that_the_new_site_has(engine: str) -> None:
     south = design(BOTH, engine).at("south")
-    ((member, argv),) = backup_starts(south).items()
+    ((member, argv),) = build_backup_start_commands(south).items()
     assert f"/etc/systemd/system/{argv[-1]}" in [each.path for each in south.parts[member] if isinstance(each, File)]
 
 
 def test_a_failure_of_an_earlier_term_does_not_delay_the_first_backup() -> None:
     last = Upkeep(10, {"shop 1": Progress("cut off", newest=5, again=70)})
-    assert (in_term(last, 9), in_term(last, 11)) == (last.kept, {"shop 1": Progress(newest=5)})
+    assert (progress_in_term(last, 9), progress_in_term(last, 11)) == (last.kept, {"shop 1": Progress(newest=5)})
 
 
 def test_the_soak_waits_for_a_new_backup_in_every_repository() -> None:
-    old, new = (Backup("", "full", time_of(at), time_of(at), 1, 1) for at in (10, 30))
+    old, new = (Backup("", "full", from_unix_time(at), from_unix_time(at), 1, 1) for at in (10, 30))
     kept = (Backups("db", "a", (old, new)), Backups("db", "b", (old,)), Backups("db", "c"), Backups("files", "a"))
     listing = json.dumps({"backups": [each.as_json() for each in kept]})
-    assert not_backed_up(listing, {"db"}, 20) == ["db on b", "db on c"]
-    assert not_backed_up("", {"db"}, 20) == ["db"]
+    assert find_missing_backups(listing, {"db"}, 20) == ["db on b", "db on c"]
+    assert find_missing_backups("", {"db"}, 20) == ["db"]

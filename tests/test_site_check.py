@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.app.php_syntax import refused
-from holdfast.components.app.service.htaccess import found_in, ini, section
+from holdfast.components.app.php_syntax import find_obsolete_code
+from holdfast.components.app.service.htaccess import find_htaccess_files, ini, to_directory_section
 from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.weaknesses import weaknesses
 from holdfast.components.app.written import written_folders
@@ -45,9 +45,9 @@ def found(files: dict[str, str], cluster: Spec = PLAIN) -> list[str]:
 )
 def test_what_php_refuses_is_found_in_code_only(code: str) -> None:
     before = "it's <b><?php /* ' */ $x = \"\\\" ?>\"; // it's ?> ' <?php\n$y = <<<E\n it's\n E;\n"
-    assert [each[1] for each in refused({"a.php": before + code})] == [5]
+    assert [each[1] for each in find_obsolete_code({"a.php": before + code})] == [5]
     for text in (f"// {code}", f"/*\n{code} */", f'"{code}";', f"<<<'E'\n{code}\nE;", f"?> {code}"):
-        assert not list(refused({"a.php": f"<?php {text}"}))
+        assert not list(find_obsolete_code({"a.php": f"<?php {text}"}))
 
 
 @pytest.mark.parametrize(
@@ -58,17 +58,17 @@ def test_what_php_refuses_is_found_in_code_only(code: str) -> None:
     ],
 )
 def test_what_only_looks_like_it_is_not(code: str) -> None:
-    assert not list(refused({"a.php": f"<?php {code}"}))
+    assert not list(find_obsolete_code({"a.php": f"<?php {code}"}))
 
 
 def test_a_later_question_about_another_function_hides_nothing() -> None:
-    assert list(refused({"a.php": "<?php mysql_connect(); function_exists('iconv');"}))
-    assert not list(refused({"a.php": "<?php mysql_connect(); function_exists('mysql_connect');"}))
+    assert list(find_obsolete_code({"a.php": "<?php mysql_connect(); function_exists('iconv');"}))
+    assert not list(find_obsolete_code({"a.php": "<?php mysql_connect(); function_exists('mysql_connect');"}))
 
 
 def test_a_site_may_bring_a_function_that_is_gone() -> None:
     own = "<?php if (!function_exists('each')) { function each(&$a) {} }"
-    assert not list(refused({"a.php": "<?php each($a);", "b.php": own}))
+    assert not list(find_obsolete_code({"a.php": "<?php each($a);", "b.php": own}))
 
 
 def test_old_code_is_one_finding_for_each_thing_to_update() -> None:
@@ -161,7 +161,7 @@ php_value user_agent \\
 
 def test_a_rule_on_https_tests_how_the_visitor_came() -> None:
     text = "RewriteCond %{HTTPS} off\r\nphp_flag a on\n<Odd>\nRewriteCond a b\n</Odd>\n<Files a>\n</Files>"
-    kept = section(Path("/r"), text, ("rewritecond", "<files")).splitlines()[2:6]
+    kept = to_directory_section(Path("/r"), text, ("rewritecond", "<files")).splitlines()[2:6]
     assert kept == ["RewriteCond %{ENV:VISITOR_HTTPS} off", "<Files a>", "</Files>", "</Directory>"]
 
 
@@ -170,7 +170,7 @@ def test_no_file_is_read_that_a_visitor_may_have_brought(tmp_path: Path) -> None
         (tmp_path / folder).mkdir(exist_ok=True)
         (tmp_path / folder / ".htaccess").touch()
     (tmp_path / "link").symlink_to("up")
-    assert list(dict(found_in(tmp_path, {f"{tmp_path}/up"}))) == [tmp_path, tmp_path / "-first"]
+    assert list(dict(find_htaccess_files(tmp_path, {f"{tmp_path}/up"}))) == [tmp_path, tmp_path / "-first"]
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.lost_tail import without_tail
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.faults.catalogue import scenarios
-from holdfast.drills.judgement import loses_little
+from holdfast.drills.judgement import judge_recovery_point
 from holdfast.drills.record import Verdict
 from holdfast.model.spec import SitePromises
 from test_sites import FILE, design, spec_of
@@ -34,7 +34,7 @@ def broken(history: LedgerHistory) -> set[str]:
 )
 def test_the_oldest_lost_write_sets_the_recovery_point(final: str, measured: str, verdict: Verdict) -> None:
     history = ledger(*WRITES, read("abc", 9, 9.1), final=final)
-    (promise,) = loses_little([history], GONE_S, 5.0, Verdict.KEPT)
+    (promise,) = judge_recovery_point([history], GONE_S, 5.0, Verdict.KEPT)
     assert (promise.measured, promise.verdict, broken(history)) == (measured, verdict, set())
 
 

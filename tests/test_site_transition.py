@@ -11,10 +11,16 @@ import pytest
 
 from holdfast.components.galera.sites import domain_of
 from holdfast.design.design import Design, make_design
-from holdfast.design.layout import layout_of, saved_layout
-from holdfast.design.site_transition import during, removal_of, removal_sentences, site_obstacles, survivor
-from holdfast.design.transfers import under_way
-from holdfast.design.transition import obstacles, phases_of, sentences
+from holdfast.design.layout import layout_from_json, layout_of
+from holdfast.design.site_transition import (
+    describe_removal,
+    layout_during_removal,
+    remaining_site_layout,
+    removal_phase,
+    site_obstacles,
+)
+from holdfast.design.transfers import layout_during_transfers
+from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
 from holdfast.model.site_state import KEPT
 from holdfast.runner.context import RunContext
 from holdfast.runner.fleet import Fleet
@@ -49,17 +55,19 @@ def design(hosts: str, top: str = SITES, layers: str = "") -> Design:
     ],
 )
 def test_each_site_keeps_its_own_majority(old: str, new: str, without: str, groups: list[str]) -> None:
-    phases = phases_of(layout_of(design(old)), design(new), frozenset(without))
+    phases = plan_phases(layout_of(design(old)), design(new), frozenset(without))
     for name in ("etcd", "postgres"):
         assert ["".join(layout_of(each.after).copies[name]) for each in phases] == groups
     if phases:
-        assert obstacles(phases, frozenset(without)) == ()
-        assert "joins etcd" in sentences(phases, frozenset(without))[0]
+        assert transition_obstacles(phases, frozenset(without)) == ()
+        assert "joins etcd" in describe_transition(phases, frozenset(without))[0]
 
 
 def test_the_other_site_does_not_count_as_a_copy() -> None:
-    phases = phases_of(layout_of(design("az")), design("ay"), frozenset("z"))
-    assert "is on z only: new members would start empty. Remove their" in obstacles(phases, frozenset("z"))[0]
+    phases = plan_phases(layout_of(design("az")), design("ay"), frozenset("z"))
+    assert (
+        "is on z only: new members would start empty. Remove their" in transition_obstacles(phases, frozenset("z"))[0]
+    )
 
 
 @pytest.mark.parametrize(
@@ -84,10 +92,10 @@ def test_a_site_comes_or_goes_by_itself(old: tuple[str, ...], new: tuple[str, ..
 
 def test_a_removal_that_has_cleared_a_site_can_only_be_finished() -> None:
     now, south = layout_of(design("az", SITES, "backup: {}")), design("z", SECOND, "backup: {}")
-    assert {each.host for each in removal_of(now, south).leaving} == {"a"}
-    cut = saved_layout(json.loads(json.dumps(replace(now, removed_site="north").as_json())))
+    assert {each.host for each in removal_phase(now, south).leaving} == {"a"}
+    cut = layout_from_json(json.loads(json.dumps(replace(now, removed_site="north").as_json())))
     assert not any(site_obstacles(cut, south, frozenset()))
-    assert list(removal_sentences(removal_of(cut, south), frozenset())) == ["south becomes a cluster without sites"]
+    assert list(describe_removal(removal_phase(cut, south), frozenset())) == ["south becomes a cluster without sites"]
     for other in (design("az", SITES, "backup: {}"), design("a", "", "backup: {}")):
         assert any(site_obstacles(cut, other, frozenset()))
 
@@ -95,8 +103,8 @@ def test_a_removal_that_has_cleared_a_site_can_only_be_finished() -> None:
 def test_the_layout_of_an_earlier_version_allows_the_unchanged_file_only() -> None:
     data = layout_of(design("az")).as_json()
     del data["standby"]
-    assert not any(site_obstacles(saved_layout(data), design("az"), frozenset()))
-    assert "earlier version" in next(site_obstacles(saved_layout(data), design("a", ""), frozenset()))
+    assert not any(site_obstacles(layout_from_json(data), design("az"), frozenset()))
+    assert "earlier version" in next(site_obstacles(layout_from_json(data), design("a", ""), frozenset()))
 
 
 def test_the_second_site_keeps_its_tunnel_addresses_and_its_gtid_domain_alone() -> None:
@@ -108,16 +116,16 @@ def test_the_second_site_keeps_its_tunnel_addresses_and_its_gtid_domain_alone() 
 
 def test_history_moves_within_each_site() -> None:
     target = design("by", SITES, "backup: {}")
-    first, *_ = phases = phases_of(layout_of(design("az", SITES, "backup: {}")), target, frozenset())
-    assert obstacles(phases, frozenset()) == ()
+    first, *_ = phases = plan_phases(layout_of(design("az", SITES, "backup: {}")), target, frozenset())
+    assert transition_obstacles(phases, frozenset()) == ()
     end = layout_of(first.after)
-    cut = replace(under_way(first.start, end, first.transfers), transfers=first.transfers)
+    cut = replace(layout_during_transfers(first.start, end, first.transfers), transfers=first.transfers)
     for site, old, new in (("north", "a", "b"), ("south", "z", "y")):
         (transfer,) = first.at(site).transfers
         assert (transfer.source, transfer.target) == (old, new)
         assert cut.at(site).transfers == (transfer,)
         assert [each.at(site).archives[transfer.component] for each in (cut, end)] == [(old,), (new,)]
-    assert phases_of(cut, target, frozenset())[0].transfers == first.transfers
+    assert plan_phases(cut, target, frozenset())[0].transfers == first.transfers
 
 
 def test_a_half_added_site_is_not_just_forgotten() -> None:
@@ -162,7 +170,7 @@ def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path:
             discarded.extend(request.get("discard", ()))
             return super()._retire(request)
 
-    first, *_ = phases_of(layout_of(design("az")), design("by"), frozenset())
+    first, *_ = plan_phases(layout_of(design("az")), design("by"), frozenset())
     write_layout(tmp_path, replace(layout_of(first.after), unsettled=first.joining))
     removal = transition_to(design("y", SECOND), tmp_path, frozenset("ab"), nobody)
     ctx = RunContext(removal.phases[-1].before, Fleet({"z": Leaving("z").wire()}, {}), {}, "", Path, print, 1.0)
@@ -171,14 +179,16 @@ def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path:
 
 
 def test_a_site_that_is_lost_during_a_change_of_hosts_can_be_removed() -> None:
-    first, *_ = phases_of(layout_of(design("az")), design("by"), frozenset())
+    first, *_ = plan_phases(layout_of(design("az")), design("by"), frozenset())
     now, south, lost = replace(layout_of(first.after), unsettled=first.joining), design("y", SECOND), frozenset("ab")
     # The second time, the removal itself was cut off.
     for _attempt in range(2):
         assert not any(site_obstacles(now, south, lost))
-        removal = removal_of(now, south)
-        grow, shrink = phases = phases_of(survivor(removal), south, lost)
-        assert obstacles(phases, lost) == ()
+        removal = removal_phase(now, south)
+        grow, shrink = phases = plan_phases(remaining_site_layout(removal), south, lost)
+        assert transition_obstacles(phases, lost) == ()
         assert ({each.host for each in grow.joining}, [each.name for each in shrink.released]) == ({"y"}, ["z"])
-        now = during(removal, survivor(removal))
-    assert not phases_of(survivor(removal_of(during(removal, layout_of(south)), south)), south, lost)
+        now = layout_during_removal(removal, remaining_site_layout(removal))
+    assert not plan_phases(
+        remaining_site_layout(removal_phase(layout_during_removal(removal, layout_of(south)), south)), south, lost
+    )

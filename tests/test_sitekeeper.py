@@ -14,7 +14,7 @@ from holdfast.model.probes import Output
 from holdfast.model.site_state import FRESH_S, WRITING, Message, Report, SiteView, Term
 
 NEAR, FAR = dict.fromkeys("abc", ""), dict.fromkeys("xyz", "")
-SETTINGS = keeper.Settings("a", "north", ["north", "south"], NEAR, FAR, ["database"], 8470, "")
+SETTINGS = keeper.SitekeeperSettings("a", "north", ["north", "south"], NEAR, FAR, ["database"], 8470, "")
 NORTH, SOUTH, ALONE = Term(1, "north"), Term(2, "south"), Term(3, "north", lost=True)
 REPORT = Report(1, True, False, False, [1, 2], 0.0, {"system": "7"})
 
@@ -45,7 +45,7 @@ def test_an_open_gate_outlasts_silence_and_closes_at_one_word_of_a_newer_term() 
     keeper.reconcile(SETTINGS, NORTH, knowing(NORTH, "bxy"))
     assert keeper.reconcile(SETTINGS, NORTH, {}).in_charge
     assert keeper.reconcile(SETTINGS, NORTH, knowing(SOUTH, "z")) == Message(SOUTH, False, {})
-    assert (gate(), keeper.term_in(keeper.KEPT)) == ("STANDBY", SOUTH)
+    assert (gate(), keeper.read_term(keeper.KEPT)) == ("STANDBY", SOUTH)
 
 
 def test_a_disk_that_takes_no_term_does_not_keep_the_gate_open() -> None:
@@ -72,7 +72,7 @@ def test_a_term_of_an_unknown_site_is_ignored() -> None:
 def test_a_damaged_term_is_not_taken_for_the_first() -> None:
     keeper.KEPT.write_text('{"number": 2')
     with pytest.raises(records.Malformed):
-        keeper.term_in(keeper.KEPT)
+        keeper.read_term(keeper.KEPT)
 
 
 def test_a_report_is_passed_on_until_it_expires_or_is_withdrawn(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from holdfast.model.site_state import Message, Report, SiteView, Term
 from holdfast.model.spec import Spec
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
-from holdfast.runner.site_switch import against_removal, keepers, switch
+from holdfast.runner.site_switch import find_term_keepers, list_removal_obstacles, plan_site_switch
 
 FILE = """
 name: shop
@@ -102,8 +102,10 @@ def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count
 
 
 def to_south(readings: dict[Member, Reading], lost: bool = False) -> list[Task]:
-    silent = dict.fromkeys(keepers(design()), Reading(State.DOWN))
-    return [each for each in switch(design(), "south", lost, silent | readings).steps if isinstance(each, Task)]
+    silent = dict.fromkeys(find_term_keepers(design()), Reading(State.DOWN))
+    return [
+        each for each in plan_site_switch(design(), "south", lost, silent | readings).steps if isinstance(each, Task)
+    ]
 
 
 NORTH, SOUTH = Term(1, "north"), Term(2, "south")
@@ -125,7 +127,7 @@ def test_a_planned_switch_needs_everybody_and_a_standby_that_is_up_to_date() -> 
 
 def test_a_site_is_removed_only_once_the_other_one_writes() -> None:
     def said(readings: dict[Member, Reading]) -> str:
-        return "".join(against_removal(design(), "north", readings))
+        return "".join(list_removal_obstacles(design(), "north", readings))
 
     assert not said(seen(SOUTH, "z", "z"))
     assert "z cannot confirm" in said(seen(SOUTH, ""))
@@ -174,9 +176,9 @@ def test_health_is_that_of_the_site_in_charge() -> None:
 def test_histories_are_compared_by_where_timelines_began_and_who_wrote_them() -> None:
     details = {"forks": {"2": ["1", "0/100"], "4": ["2", "1/0"]}, "authors": {"2": "z"}}
     writer = Report(2, True, False, False, [4, 2**33], 0, details)
-    assert not standby.collision(writer, writer)
+    assert not standby.find_timeline_collision(writer, writer)
     for other in ({"forks": {"2": ["1", "0/200"]}}, {"authors": {"2": "b"}}):
-        assert standby.collision(replace(writer, details=details | other), writer) == "2"
+        assert standby.find_timeline_collision(replace(writer, details=details | other), writer) == "2"
     positions = ([1, 256], [1, 257], [2, 2**32], [3, 0], [4, 0])
     assert [each for each in positions if standby.has_diverged(replace(writer, position=each), writer)] == [
         [1, 257],

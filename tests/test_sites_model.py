@@ -76,7 +76,7 @@ def database(world: World, index: int) -> Iterator[World]:
 
 
 def follower(world: World, index: int) -> Iterator[World]:
-    """What `site.step` does: fence, report, lift the fence."""
+    """What `site.reconcile_step` does: fence, report, lift the fence."""
     host = world.hosts[index]
     ours = host.term.site == host.site
     fenced = not ours and host.site in world.fenced and not host.writes

@@ -7,9 +7,9 @@ import pytest
 
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import propose
-from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import load_of, sizes_of
-from holdfast.views.description.proposal import capacity
+from holdfast.design.planning.reading import interpret_answers
+from holdfast.design.planning.size import estimate_load, size_servers
+from holdfast.views.description.proposal import capacity_chapter
 
 PRICES = read_prices()
 EVERYTHING = frozenset({"app", "database", "files", "backup", "logs", "metrics"})
@@ -17,47 +17,55 @@ EVERYTHING = frozenset({"app", "database", "files", "backup", "logs", "metrics"}
 
 def test_the_load_follows_from_the_busiest_minutes_of_next_year() -> None:
     # 30 visits an order, 8 requests each, 3 times as many, 12 % of them in an hour, twice that at its peak.
-    found = load_of(understood({"business": "shop", "traffic": "1000 orders a day", "growth": "twice"}))
+    found = estimate_load(interpret_answers({"business": "shop", "traffic": "1000 orders a day", "growth": "twice"}))
     assert (found.today_per_s, found.planned_per_s) == pytest.approx((48, 96))
 
 
 @pytest.mark.parametrize("traffic", ["900 visits a month", "900 orders an hour", "900 rps"])
 def test_the_printed_factors_give_the_load(traffic: str) -> None:
-    found = load_of(understood({"traffic": traffic}))
+    found = estimate_load(interpret_answers({"traffic": traffic}))
     steps = (float(each[2:].replace(",", "")) ** {"×": 1, "÷": -1}[each[0]] for each, _ in found.factors[1:])
     assert 900 * prod(steps) == pytest.approx(found.planned_per_s)
 
 
 def test_more_servers_do_not_relieve_the_leader() -> None:
     # 39 processors with the cluster's quarter: a fifth for the leader, and the rest for the servers that are left.
-    answers = understood({"traffic": "273 rps", "peak": "1", "growth": "none", "page_ms": "80"})
+    answers = interpret_answers({"traffic": "273 rps", "peak": "1", "growth": "none", "page_ms": "80"})
     shapes = ((3, 1), (5, 1), (5, 2), (30, 1))
-    found = [sizes_of(answers, PRICES, [EVERYTHING] * count, dead)[0].server.processors for count, dead in shapes]
+    found = [size_servers(answers, PRICES, [EVERYTHING] * count, dead)[0].server.processors for count, dead in shapes]
     assert found == [32, 16, 32, 16]
 
 
 def test_a_disk_has_room_for_all_that_its_server_keeps() -> None:
-    answers = understood({"data": "70 GB", "data_growth": "30 GB", "uploads": "50 GB", "uploads_growth": "none"})
+    answers = interpret_answers(
+        {"data": "70 GB", "data_growth": "30 GB", "uploads": "50 GB", "uploads_growth": "none"}
+    )
     # System 20, database 150, trial restore 100, uploads 50, backups 150 + 60, logs 10, metrics 8: 548 of 685.
-    assert sizes_of(answers, PRICES, [EVERYTHING] * 3, 1)[0].need.disk_gb == 700
+    assert size_servers(answers, PRICES, [EVERYTHING] * 3, 1)[0].need.disk_gb == 700
 
 
 def test_logs_get_room_for_as_long_as_they_are_kept() -> None:
     # 744,000 lines a day, 50 bytes each.
     assert (
-        load_of(understood({"business": "shop", "traffic": "5000 visits a day", "logs": "10 years"})).logs_gb == 140
+        estimate_load(
+            interpret_answers({"business": "shop", "traffic": "5000 visits a day", "logs": "10 years"})
+        ).logs_gb
+        == 140
     )
 
 
 def test_only_disks_that_are_bought_are_planned_for_three_years() -> None:
     given = {"data": "10 GB", "data_growth": "doubling"}
-    assert [load_of(understood(given | {"hosting": each})).data_gb for each in ("Hetzner", "own")] == [20, 80]
+    assert [estimate_load(interpret_answers(given | {"hosting": each})).data_gb for each in ("Hetzner", "own")] == [
+        20,
+        80,
+    ]
 
 
 @pytest.mark.slow
 def test_every_disk_that_the_plan_asks_for_is_in_the_price() -> None:
     given = {"hosting": "own", "existing": "3 with 16 cores, 64 GB, 2 TB", "data": "500 GB", "data_growth": "none"}
-    found = propose(understood(given), PRICES, "own")[0].cluster
+    found = propose(interpret_answers(given), PRICES, "own")[0].cluster
     assert found
     assert dict(found.costs)["disks"] == pytest.approx(3 * found.sizes[0].need.disk_gb * PRICES.own_disk_gb, abs=1)
 
@@ -65,15 +73,15 @@ def test_every_disk_that_the_plan_asks_for_is_in_the_price() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("per_s", [10, 13, 28])
 def test_new_servers_last_for_the_year_that_was_planned(per_s: int) -> None:
-    found = propose(understood({"traffic": f"{per_s} rps", "peak": "1"}), PRICES, "new")[0]
-    months = re.search(r"about (\d+) months? away|more than 3 years", " ".join(capacity(found)))
+    found = propose(interpret_answers({"traffic": f"{per_s} rps", "peak": "1"}), PRICES, "new")[0]
+    months = re.search(r"about (\d+) months? away|more than 3 years", " ".join(capacity_chapter(found)))
     assert months
     assert int(months[1] or 36) >= 12
 
 
 def test_a_shorter_horizon_keeps_the_growth_rate() -> None:
     given = {"traffic": "10 rps", "peak": "1", "growth": "4x", "data": "10 GB", "data_growth": "4x"}
-    found = load_of(understood(given | {"horizon": "6 months"}))
+    found = estimate_load(interpret_answers(given | {"horizon": "6 months"}))
     assert (found.planned_per_s, found.data_gb) == pytest.approx((20, 20))
 
 
@@ -83,6 +91,6 @@ def test_a_shorter_horizon_keeps_the_growth_rate() -> None:
     [("5h", "200", "cluster of 3"), ("5h", "30", "single server"), ("8h", "200", "single server")],
 )
 def test_a_repair_by_hand_needs_a_margin_if_failover_is_affordable(outage: str, budget: str, chosen: str) -> None:
-    found = propose(understood({"software": "Python", "outage": outage, "budget": budget}), PRICES, "shop")[0]
+    found = propose(interpret_answers({"software": "Python", "outage": outage, "budget": budget}), PRICES, "shop")[0]
     assert found.cluster
     assert (found.cluster.name, found.refusals) == (chosen, ())

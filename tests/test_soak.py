@@ -10,14 +10,14 @@ import pytest
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_copy, lab_of
 from holdfast.cli.soak import soak
-from holdfast.design.lab_copy import rewritten
+from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.planning.first_file import spec_of
 from holdfast.model.errors import UsageError
 from holdfast.soak import cluster_file
-from holdfast.soak.growth import Usage, leaks
+from holdfast.soak.growth import Usage, find_leaks
 from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Kind, plan
-from holdfast.soak.steps import ACTS
+from holdfast.soak.plan import Kind, plan_steps
+from holdfast.soak.steps import STEP_ACTIONS
 
 ROOT = Path(__file__).parents[1]
 TWO_SITES = """name: shop
@@ -29,20 +29,22 @@ TURNS = (Kind.ADD_HOST, Kind.REMOVE_HOST)
 
 
 def test_a_seed_repeats_its_steps_however_many_are_asked_for() -> None:
-    assert plan(7, list(Kind), 5) == plan(7, list(Kind), 20)[:5] != plan(8, list(Kind), 5)
+    assert plan_steps(7, list(Kind), 5) == plan_steps(7, list(Kind), 20)[:5] != plan_steps(8, list(Kind), 5)
 
 
 def test_forty_seeds_put_every_step_after_every_other_one() -> None:
     pairs: set[tuple[str, str]] = set()
     for seed in range(40):
-        pairs.update(pairwise(each.kind for each in plan(seed, list(Kind), 20, pairs)))
-    assert {(one, other) for one in ACTS for other in ACTS} ^ pairs == {(each, each) for each in TURNS}
+        pairs.update(pairwise(each.kind for each in plan_steps(seed, list(Kind), 20, pairs)))
+    assert {(one, other) for one in STEP_ACTIONS for other in STEP_ACTIONS} ^ pairs == {
+        (each, each) for each in TURNS
+    }
 
 
 def test_only_a_host_that_was_added_is_removed() -> None:
-    assert [each.kind for each in plan(1, TURNS, 4)] == [*TURNS, *TURNS]
+    assert [each.kind for each in plan_steps(1, TURNS, 4)] == [*TURNS, *TURNS]
     with pytest.raises(UsageError, match="choose both"):
-        plan(1, [Kind.REMOVE_HOST], 1)
+        plan_steps(1, [Kind.REMOVE_HOST], 1)
 
 
 def test_a_file_that_may_be_production_is_refused() -> None:
@@ -55,7 +57,7 @@ def test_the_edits_of_an_example_can_be_designed(example: str, tmp_path: Path) -
     lab_copy(tmp_path, IPv4Network("10.99.0.0/24"), ROOT / example / "cluster.yaml")
     file = tmp_path / "cluster.yaml"
     operator = Operator(file, tmp_path / "log", lambda: lab_of(file, open_design(file)))
-    (tmp_path / cluster_file.SOURCE).symlink_to(ROOT / "src/holdfast/soak/till")
+    (tmp_path / cluster_file.TILL_SOURCE).symlink_to(ROOT / "src/holdfast/soak/till")
     spec = operator.spec
     operator.edit(lambda document: cluster_file.with_host(cluster_file.with_tills(document, spec), spec, 3))
     assert len(operator.lab().plan.machines) == len(spec.hosts) + 1
@@ -64,18 +66,18 @@ def test_the_edits_of_an_example_can_be_designed(example: str, tmp_path: Path) -
 
 
 def test_a_copy_of_two_sites_has_two_networks_of_its_own() -> None:
-    copy = spec_of(rewritten(TWO_SITES, Path("/cluster.yaml"), IPv4Network("10.99.0.0/24")).text)
+    copy = spec_of(rewrite_for_lab(TWO_SITES, Path("/cluster.yaml"), IPv4Network("10.99.0.0/24")).text)
     assert [each.address for each in copy.hosts] == ["10.99.0.11", "10.99.1.11"]
     assert [str(each.network) for each in copy.sites] == ["10.99.0.0/24", "10.99.1.0/24"]
     with pytest.raises(UsageError, match=r"would hide the servers in 10\.1\.1\.0"):
-        rewritten(TWO_SITES, Path("/cluster.yaml"), IPv4Network("10.1.0.0/24"))
+        rewrite_for_lab(TWO_SITES, Path("/cluster.yaml"), IPv4Network("10.1.0.0/24"))
 
 
 def test_growth_is_a_leak_only_beyond_what_the_steps_explain() -> None:
     before = Usage(500, 400, frozenset({"lab.service"}), frozenset())
-    assert not list(leaks(before, replace(before, disk_mib=1500, memory_mib=600), steps=10))
+    assert not list(find_leaks(before, replace(before, disk_mib=1500, memory_mib=600), steps=10))
     grown = Usage(1501, 601, before.units | {"staging.service"}, frozenset({"d", "soak_4"}))
-    assert list(leaks(before, grown, steps=10)) == [
+    assert list(find_leaks(before, grown, steps=10)) == [
         "disk usage has grown from 500 to 1501 MiB",
         "memory usage has grown from 400 to 601 MiB",
         "the unit staging.service is left over",

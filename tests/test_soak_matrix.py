@@ -19,11 +19,11 @@ from holdfast.lab import topology
 from holdfast.lab.plan import LabError
 from holdfast.model.errors import Exit
 from holdfast.soak import record
-from holdfast.soak.cluster_file import SOURCE, tills, with_host, with_tills, without_added_hosts
-from holdfast.soak.features import Runtime, features_of, pairs_of, runtime_of
+from holdfast.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
+from holdfast.soak.features import Runtime, feature_pairs, features_of, runtime_of
 from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Kind, obstacle, plan
-from holdfast.soak.record import PAGE, Bug, Record, SoakRun, read_record
+from holdfast.soak.plan import Kind, plan_steps, unsupported_reason
+from holdfast.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
 from holdfast.soak.till_source import write_code
 from house import ROOT
 from lab.soak_files import CONTAINER, FILES, IMPOSSIBLE, NOWHERE, PLAIN, PROGRAM, ROUTED, SoakFile, file_of
@@ -40,7 +40,7 @@ def exit_code(verb: str, file: Path) -> int:
 
 
 def test_the_page_is_fresh() -> None:
-    must_be_fresh(ROOT / PAGE, page(read_record()))
+    must_be_fresh(ROOT / MATRIX_PAGE, page(read_record()))
 
 
 def test_the_files_cover_every_pair() -> None:
@@ -49,8 +49,8 @@ def test_the_files_cover_every_pair() -> None:
         assert set(every[kind]) == {name for name, each in registry().items() if each.kind == kind}
     assert set(every["application"]) == set(Runtime)
     assert [len(every[factor]) for factor in ("network", "backups", "size", "monitoring")] == [3, 3, 3, 2]
-    covered = {pair for each in FILES for pair in pairs_of(features_of(each.spec))}
-    assert set(pairs_of(every)) - covered == set(IMPOSSIBLE)
+    covered = {pair for each in FILES for pair in feature_pairs(features_of(each.spec))}
+    assert set(feature_pairs(every)) - covered == set(IMPOSSIBLE)
 
 
 def test_the_pairs_that_are_left_out_are_still_impossible(tmp_path: Path) -> None:
@@ -68,17 +68,17 @@ def test_the_pairs_that_are_left_out_are_still_impossible(tmp_path: Path) -> Non
 def test_a_file_fits_a_lab_with_tills_and_one_more_host(seed: int, tmp_path: Path) -> None:
     file, path = file_of(seed), tmp_path / "cluster.yaml"
     path.write_text(file.text(NOWHERE.get(file.storage, "")))
-    for name in ("app", SOURCE):
+    for name in ("app", TILL_SOURCE):
         write_code(tmp_path / name, file.runtime)
     for name in ("a", "provider.token"):
         (tmp_path / name).write_text("secret")
     operator = Operator(path, tmp_path / "log", lambda: lab_of(path, open_design(path), topology=file.network))
     operator.edit(lambda document: with_tills(document, operator.spec))
     before = operator.spec
-    assert {runtime_of(before.layers[each]) for each in tills(before)} == {file.runtime}
+    assert {runtime_of(before.layers[each]) for each in till_databases(before)} == {file.runtime}
     assert exit_code("check", path) == Exit.OK
     refuse_exits(path, before)
-    if not obstacle(Kind.ADD_HOST, before):
+    if not unsupported_reason(Kind.ADD_HOST, before):
         operator.edit(lambda document: with_host(document, before, 2))
         assert exit_code("check", path) == Exit.OK
         assert "soak-2" in operator.spec.by_site[0].hosts_of("database")
@@ -94,7 +94,7 @@ def test_the_till_in_php_knows_the_verbs_of_its_twin() -> None:
 
 
 def test_a_run_is_recorded_with_the_hosts_that_it_began_with(tmp_path: Path) -> None:
-    file, path, steps = file_of(1), tmp_path / "cluster.yaml", plan(11, list(Kind), 120)
+    file, path, steps = file_of(1), tmp_path / "cluster.yaml", plan_steps(11, list(Kind), 120)
     path.write_text(json.dumps(with_host(YAML(typ="safe").load(file.text()), file.spec, 1)))
     output = "\n".join(map(str, ("seed 11", *steps, *(f"{each}: 9 orders are there" for each in steps))))
     with pytest.raises(ValueError, match="has passed"):
@@ -122,10 +122,10 @@ def test_the_page_counts_steps_in_their_order() -> None:
 def test_check_and_init_warn_on_stderr_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(record, "RECORD", tmp_path / "record.toml")
+    monkeypatch.setattr(record, "RECORD_FILE", tmp_path / "record.toml")
 
     def warnings(verb: str, *runs: set[str]) -> list[str]:
-        record.RECORD.write_text("".join(as_toml(replace(RUN, features=tuple(each))) for each in runs))
+        record.RECORD_FILE.write_text("".join(as_toml(replace(RUN, features=tuple(each))) for each in runs))
         assert exit_code(verb, tmp_path / "cluster.yaml") == Exit.OK
         printed, said = capsys.readouterr()
         assert "soak" not in printed

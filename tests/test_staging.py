@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.run import print_lines
-from holdfast.components.staging.build import obstacle
+from holdfast.components.staging.build import find_obstacle
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.host import disks, files
@@ -26,7 +26,7 @@ from holdfast.model.staging import Staging
 from holdfast.moving import promotion
 from holdfast.moving.promotion import Change, Listing
 from holdfast.runner.errors import RunError
-from holdfast.runner.operation import dumps
+from holdfast.runner.operation import build_dump_commands
 from holdfast.views.staging import change_lines
 
 FILE = """
@@ -85,13 +85,13 @@ def test_production_is_at_most_reloaded_for_a_copy(engine: str) -> None:
 @ENGINES
 def test_every_host_of_the_database_can_dump_it_from_the_backups(engine: str) -> None:
     target = RecoveryTarget(None, "", None, "", ("latest",))
-    assert set(dumps(designs(engine)[0], engine, target, "app")) == {"a", "b", "c"}
+    assert set(build_dump_commands(designs(engine)[0], engine, target, "app")) == {"a", "b", "c"}
 
 
 def test_an_application_may_still_be_called_staging() -> None:
     own = "  staging: {kind: app, source: site, php: ., domains: [try.example.org]}\n"
     spec = spec_of(FILE.replace("ENGINE", "postgres") + own)
-    assert obstacle(spec, spec.layers["app"]) == "the copy would be called staging, as a layer is"
+    assert find_obstacle(spec, spec.layers["app"]) == "the copy would be called staging, as a layer is"
 
 
 def test_a_copy_leaves_a_fifth_of_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -125,25 +125,25 @@ async def lines_of(*texts: str) -> AsyncIterator[str]:
     ],
 )
 def test_a_dangerous_name_is_left_out(name: str) -> None:
-    (found,) = promotion.changes(Listing({}, {name: (digest("x"), 1)}))
+    (found,) = promotion.list_changes(Listing({}, {name: (digest("x"), 1)}))
     assert found.left_out
     assert change_lines([found])[0].isprintable()
 
 
 @pytest.mark.parametrize("entry", [("link to /etc/passwd", 0), ("other", 0), ("../x", 1), (digest("x"), 2**40)])
 def test_only_a_plain_file_of_a_sane_size_is_taken(entry: tuple[str, int]) -> None:
-    assert promotion.changes(Listing({}, {"a.php": entry}))[0].left_out
+    assert promotion.list_changes(Listing({}, {"a.php": entry}))[0].left_out
 
 
 def test_changes_are_told_by_plugin_and_litter_is_not() -> None:
     one, two, plugin = (digest("1"), 1), (digest("2"), 1), "wp-content/plugins/shop/"
     before = {f"{plugin}a.php": one, f"{plugin}b.php": one, "index.php": one}
     now = {f"{plugin}a.php": two, "index.php": one, ".htaccess": one, "wp-content/debug.log": one}
-    assert change_lines(promotion.changes(Listing(before, now))) == [
+    assert change_lines(promotion.list_changes(Listing(before, now))) == [
         ".htaccess  new",
         f"{plugin}  1 changed, 1 removed",
     ]
-    assert len(promotion.changes(Listing(before, now), [plugin])) == 2
+    assert len(promotion.list_changes(Listing(before, now), [plugin])) == 2
 
 
 def test_nothing_of_the_user_is_overwritten(tmp_path: Path) -> None:
@@ -156,7 +156,8 @@ def test_nothing_of_the_user_is_overwritten(tmp_path: Path) -> None:
 
     def named(is_built: bool) -> list[str]:
         return [
-            each.partition(":")[0] for each in promotion.conflicts(tmp_path, [*bad, *good, built], private, is_built)
+            each.partition(":")[0]
+            for each in promotion.find_conflicts(tmp_path, [*bad, *good, built], private, is_built)
         ]
 
     assert named(is_built=True) == [each.name for each in bad]
@@ -174,11 +175,11 @@ def test_a_folder_may_become_a_file_and_a_second_run_changes_nothing(tmp_path: P
     (source / "old").mkdir(parents=True)
     (source / "old/a.php").write_text("1")
     wanted = [change("new/b.php", "", "3"), change("old", "", "2"), change("old/a.php", "1", "")]
-    assert not [*promotion.conflicts(source, wanted, frozenset(), is_built=False)]
+    assert not [*promotion.find_conflicts(source, wanted, frozenset(), is_built=False)]
     asyncio.run(promotion.receive(lines_of("3", "2"), wanted[:2], tmp_path))
     for _ in range(2):
-        promotion.put(source, wanted, tmp_path)
-        assert not [*promotion.conflicts(source, wanted, frozenset(), is_built=False)]
+        promotion.apply_changes(source, wanted, tmp_path)
+        assert not [*promotion.find_conflicts(source, wanted, frozenset(), is_built=False)]
     assert {each.name: each.read_text() for each in source.rglob("*") if each.is_file()} == {"b.php": "3", "old": "2"}
 
 
@@ -231,7 +232,9 @@ def test_the_server_of_a_copy_reads_statements_as_production_does(engine: str, w
 def test_nothing_is_promoted_into_a_python_environment(tmp_path: Path) -> None:
     (tmp_path / "env").mkdir()
     (tmp_path / "env/pyvenv.cfg").touch()
-    (conflict,) = promotion.conflicts(tmp_path, [change("env/lib/site-packages/z.pth", "", "1")], frozenset(), False)
+    (conflict,) = promotion.find_conflicts(
+        tmp_path, [change("env/lib/site-packages/z.pth", "", "1")], frozenset(), False
+    )
     assert "Python environment" in conflict
 
 
@@ -240,5 +243,5 @@ def test_a_local_edit_is_seen_on_a_computer_without_proc(tmp_path: Path, monkeyp
     digest = files.digest_of(edited)
     monkeypatch.setattr(files, "Path", lambda name: Path(name.replace("/proc/", "/no-proc/")))
     assert files.digest_of(edited) == digest
-    conflicts = promotion.conflicts(tmp_path, [change("a.php", "1", "2")], frozenset(), is_built=True)
+    conflicts = promotion.find_conflicts(tmp_path, [change("a.php", "1", "2")], frozenset(), is_built=True)
     assert list(conflicts) == ["a.php: you have changed it, too"]

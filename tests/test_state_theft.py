@@ -13,7 +13,7 @@ from clikit import Desk, Settled, a_shop, released
 from holdfast.cli import common
 from holdfast.design.load import load
 from holdfast.model.errors import Exit
-from holdfast.runner.releases import Releases, packed
+from holdfast.runner.releases import Releases, pack_to_bytes
 from holdfast.wire.base import Address, Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
 from machine import Data
@@ -57,7 +57,7 @@ def unbound(data: bytes) -> str:
 
 def unbound_state(desk: Desk) -> dict[str, str]:
     folder = desk.folder / ".holdfast"
-    current = packed((name, folder / name, 0o600) for name in ("vault.json", "state.json", "release"))
+    current = pack_to_bytes((name, folder / name, 0o600) for name in ("vault.json", "state.json", "release"))
     return {"current": unbound(current)} | {name + suffix(): unbound(data) for name, data in archives(desk).items()}
 
 
@@ -135,7 +135,7 @@ def test_a_release_does_not_pass_for_the_state(either: Desk, tmp_path: Path) -> 
     forged = {"vault.json": {"vault/recovery": "the thief's"}, "state.json": {"number": 1000}}
     for name, content in forged.items():
         (tmp_path / name).write_text(json.dumps(content))
-    stolen(either).kept["current"] = unbound(packed((name, tmp_path / name, 0o644) for name in forged))
+    stolen(either).kept["current"] = unbound(pack_to_bytes((name, tmp_path / name, 0o644) for name in forged))
     bob, said = joined(either)
     assert vault(bob) == vault(either)
     assert "does not open the state on a" in said
@@ -227,7 +227,7 @@ def test_the_former_key_is_refused_though_it_opens_the_copy_of_a_server_that_mis
 def test_a_release_that_changed_in_the_folder_reaches_no_server(desk: Desk) -> None:
     path = Releases.beside(desk.folder / "cluster.yaml").packed(desk.line()[-1])
     whole = path.read_bytes()
-    path.write_bytes(packed([("vault.json", desk.folder / ".holdfast/vault.json", 0o600)]))
+    path.write_bytes(pack_to_bytes([("vault.json", desk.folder / ".holdfast/vault.json", 0o600)]))
     desk.machines["a"].kept = {}
     code, _, said = desk.holdfast("restart", "-y")
     assert (code, "has changed since it was stored" in said) == (Exit.ERROR, True)

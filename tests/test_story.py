@@ -12,7 +12,7 @@ from holdfast.drills.drill import DrillError, DrillRun
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.drills.record import InjectedFault
 from holdfast.drills.scenario import PlannedFault, Scenario
-from holdfast.views.report.story import DemoResult, result_of, story, verdict
+from holdfast.views.report.story import DemoResult, describe_demo, describe_verdict, measure_demo
 
 CUT_S, OFF_S, END_S = 10.0, 20.0, 45.0
 
@@ -50,7 +50,7 @@ def drill(back_s: float = 3.0, *, lost: int = 0, whole_after_s: float | None = 4
 
 
 def told(**what: Any) -> DemoResult:
-    return result_of(drill(**what), "b", promised_rto_s=30.0)
+    return measure_demo(drill(**what), "b", promised_rto_s=30.0)
 
 
 def test_the_story_of_a_good_failover() -> None:
@@ -61,7 +61,7 @@ def test_the_story_of_a_good_failover() -> None:
     assert result.broken == ()
     assert result.kept is True
     assert json.loads(json.dumps(result.as_json()))["schema_version"] == 1
-    text = "\n".join(story(result))
+    text = "\n".join(describe_demo(result))
     assert "a, the machine that led the database, lost its power; b leads now." in text
     assert f"0 of {result.writes.acknowledged} acknowledged orders lost" in text
     assert "kept (1 power cut" in text
@@ -72,16 +72,16 @@ def test_a_lost_order_breaks_the_promise_and_is_named() -> None:
     assert result.writes.lost == 1
     assert result.kept is False
     assert f"lost: 1 of {result.writes.acknowledged} acknowledged writes are gone in the end. {WRITE}-1" in "\n".join(
-        story(result)
+        describe_demo(result)
     )
-    assert "BROKEN" in verdict(result)
+    assert "BROKEN" in describe_verdict(result)
 
 
 def test_a_machine_that_does_not_come_back_breaks_the_promise() -> None:
     result = told(whole_after_s=None)
     assert result.healthy_after_s is None
     assert result.kept is False
-    assert "did not become a healthy member" in "\n".join(story(result))
+    assert "did not become a healthy member" in "\n".join(describe_demo(result))
 
 
 def test_orders_that_come_back_with_the_machine_only_are_no_failover() -> None:
@@ -95,7 +95,7 @@ def test_nothing_shown_is_unknown_not_kept() -> None:
     result = told(back_s=END_S)
     nothing = DemoResult(**{name: getattr(result, name) for name in result.__slots__} | {"history": ()})
     assert nothing.kept is None
-    assert "unknown" in verdict(nothing)
+    assert "unknown" in describe_verdict(nothing)
 
 
 def test_orders_that_cannot_be_read_back_are_not_called_lost() -> None:

@@ -10,11 +10,11 @@ import pytest
 
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import guard, run, stuck
-from holdfast.components.galera.service.roles import role_of, server_status, should_claim
-from holdfast.components.galera.service.state import MemberState, sparse
-from holdfast.components.galera.service.stuck import Act, Signs, is_spare, pausing, remedy
-from holdfast.components.galera.service.survey import long_change
-from holdfast.components.postgres.service.guard import obstacle
+from holdfast.components.galera.service.roles import parse_server_status, role_of, should_claim
+from holdfast.components.galera.service.state import MemberState, dump_without_none
+from holdfast.components.galera.service.stuck import Act, Signs, choose_remedy, is_spare, update_pausing
+from holdfast.components.galera.service.survey import describe_long_change
+from holdfast.components.postgres.service.guard import find_failover_obstacle
 from holdfast.components.postgres.service.start import remove_temporary_files
 from holdfast.host import disks
 from holdfast.host.waiting import holds_within
@@ -69,14 +69,14 @@ def test_a_backup_is_cut_off_as_soon_as_there_is_no_room() -> None:
     ],
 )
 def test_the_mildest_remedy_comes_first(signs: Signs, act: Act) -> None:
-    assert remedy(signs)[0] is act
+    assert choose_remedy(signs)[0] is act
 
 
 @pytest.mark.parametrize(("of_ten", "acts"), [(10, True), (9, True), (7, False), (1, False)])
 def test_flow_control_counts_when_it_lasts_most_of_the_time(of_ten: int, acts: bool) -> None:
     levels = [0.0]
     for step in range(300):
-        levels.append(pausing(levels[-1], step % 10 < of_ten, 0.2))
+        levels.append(update_pausing(levels[-1], step % 10 < of_ten, 0.2))
     assert (max(levels) >= stuck.PAUSING_S) is acts
 
 
@@ -93,17 +93,17 @@ def test_only_who_leaves_a_healthy_quorum_stands_aside() -> None:
 
 def test_a_member_that_stands_aside_neither_serves_nor_becomes_the_writer() -> None:
     status = {"wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "2"}
-    donor, lagging = (server_status(status | {"stands_aside": each}, "bc", "a") for each in ("OFF", "ON"))
+    donor, lagging = (parse_server_status(status | {"stands_aside": each}, "bc", "a") for each in ("OFF", "ON"))
     assert (role_of("b", donor), should_claim(donor)) == ("replica", True)
     assert (role_of("b", lagging), should_claim(lagging)) == ("", False)
 
 
 def test_status_says_what_all_wait_for_and_no_value() -> None:
-    assert long_change(["8 ALTER TABLE `app`.big ADD x CHAR(9) DEFAULT 'secret'"]) == "ALTER TABLE `app`.big"
-    assert long_change(["8 ALTER USER app IDENTIFIED BY 'secret'"]) == "a large change"
-    assert long_change([]) == ""
-    applying = long_change(["8 delete from visits where token = 'secret'"])
-    reading = read_member(Output(0, json.dumps(sparse(replace(WELL, applying=applying))), ""))
+    assert describe_long_change(["8 ALTER TABLE `app`.big ADD x CHAR(9) DEFAULT 'secret'"]) == "ALTER TABLE `app`.big"
+    assert describe_long_change(["8 ALTER USER app IDENTIFIED BY 'secret'"]) == "a large change"
+    assert describe_long_change([]) == ""
+    applying = describe_long_change(["8 delete from visits where token = 'secret'"])
+    reading = read_member(Output(0, json.dumps(dump_without_none(replace(WELL, applying=applying))), ""))
     assert (reading.state, reading.role) == (State.DEGRADED, "replica")
     assert reading.reason == "all writes wait while it applies delete from visits"
 
@@ -115,7 +115,7 @@ def test_a_backlog_that_would_fill_the_disk_is_dropped(tmp_path: Path, monkeypat
     assert guard.backlog_fault() == ""
     (tmp_path / "gcache.page.000000").touch()
     assert "no room" in guard.backlog_fault()
-    run.wait_for_room(member_a(tmp_path))
+    run.wait_for_free_space(member_a(tmp_path))
     assert guard.backlog_fault() == ""
 
 
@@ -133,13 +133,15 @@ def test_a_leader_of_postgres_steps_down_only_if_others_can_commit_without_it() 
     leader = {"name": "a", "role": "leader", "state": "running"}
     b, c = ({"name": name, "role": "quorum_standby", "state": "streaming", "lag": 0} for name in "bc")
     usual = {"synchronous_mode_strict": False}
-    assert obstacle({"members": [leader, b]}, {}, ()), "Patroni has not answered"
+    assert find_failover_obstacle({"members": [leader, b]}, {}, ()), "Patroni has not answered"
     strict = {"synchronous_mode_strict": True, "synchronous_node_count": 1}
-    assert obstacle({"members": [leader, b]}, usual, ()) == ""
-    assert obstacle({"members": [leader, b, c]}, strict, ()) == ""
-    assert "paused" in obstacle({"members": [leader, b], "pause": True}, usual, ())
-    assert obstacle({"members": [leader, b, c]}, usual, ("b", "c")), "their disks are full, too"
-    assert obstacle({"members": [leader, b, c | {"state": "stopped"}]}, strict, ()), "b would wait for a standby"
-    assert obstacle({"members": [leader, b | {"role": "replica", "lag": 2**21}]}, usual, ()), (
+    assert find_failover_obstacle({"members": [leader, b]}, usual, ()) == ""
+    assert find_failover_obstacle({"members": [leader, b, c]}, strict, ()) == ""
+    assert "paused" in find_failover_obstacle({"members": [leader, b], "pause": True}, usual, ())
+    assert find_failover_obstacle({"members": [leader, b, c]}, usual, ("b", "c")), "their disks are full, too"
+    assert find_failover_obstacle({"members": [leader, b, c | {"state": "stopped"}]}, strict, ()), (
+        "b would wait for a standby"
+    )
+    assert find_failover_obstacle({"members": [leader, b | {"role": "replica", "lag": 2**21}]}, usual, ()), (
         "it would not be promoted"
     )

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.firewall.service.lockout import LockoutSettings, exchange, has_successor, notify
+from holdfast.components.firewall.service.lockout import LockoutSettings, check_revoked, has_successor, notify
 from holdfast.components.galera.service import survivor as galera
 from holdfast.components.galera.service.catalog import Entry
 from holdfast.components.gluster.service.survivor import find_last_write
@@ -25,7 +25,7 @@ from holdfast.host import peers
 from holdfast.model.parts import File
 from holdfast.model.storage import folder_of, repositories
 from holdfast.runner.errors import RunError
-from holdfast.runner.survivor import departure_of, refuse_missing_copies
+from holdfast.runner.survivor import make_departure_phase, refuse_missing_copies
 from holdfast.runner.transition import refuse_layout, write_layout
 from holdfast.runner.vault import Vault
 
@@ -70,9 +70,9 @@ def test_the_survivor_keeps_its_address_and_gets_a_backup_folder_of_its_own() ->
 def test_a_survivor_without_a_copy_of_a_database_is_refused() -> None:
     design = design_of(DEMANDING)
     layout = layout_of(design)
-    refuse_missing_copies(design, departure_of(layout, design_of(rewrite(DEMANDING, "a"))))
+    refuse_missing_copies(design, make_departure_phase(layout, design_of(rewrite(DEMANDING, "a"))))
     with pytest.raises(RunError, match="c has no complete copy of layer mariadb"):
-        refuse_missing_copies(design, departure_of(layout, design_of(rewrite(DEMANDING, "c"))))
+        refuse_missing_copies(design, make_departure_phase(layout, design_of(rewrite(DEMANDING, "c"))))
 
 
 def test_nothing_is_applied_to_a_half_detached_survivor(tmp_path: Path) -> None:
@@ -86,7 +86,7 @@ def is_locked_out(token: str, revoked: list[str]) -> bool:
     own, other = socket.socketpair()
     with own, other:
         peers.send(other, revoked)
-        verdict = exchange(LockoutSettings("", 0, token, [], [], {}), own)
+        verdict = check_revoked(LockoutSettings("", 0, token, [], [], {}), own)
         assert token.encode() not in other.recv(4096)
     return verdict
 
@@ -126,7 +126,7 @@ def test_a_published_token_locks_out_the_lost_machine_and_not_its_successor(tmp_
     [(1, 9, "nothing newer"), (2, 4, "nothing newer"), (2, 5, "may have more"), (3, 4, "AHEAD")],
 )
 def test_wal_is_compared_by_timeline_first(timeline: int, segment: int, verdict: str) -> None:
-    assert verdict in postgres.compare(f"{2:08X}{5:016X}", f"{timeline:08X}{segment:016X}")
+    assert verdict in postgres.compare_with_archive(f"{2:08X}{5:016X}", f"{timeline:08X}{segment:016X}")
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_wal_is_compared_by_timeline_first(timeline: int, segment: int, verdict:
 )
 def test_binlog_numbers_count_only_within_one_history(history: str, upto: int, begun: int, is_ahead: bool) -> None:
     entry = Entry("c", "id", "binlog", "c", begun, begun, 1, 1, False, history, 0, upto)
-    assert ("AHEAD" in galera.compare([entry], "own", 50, synced_at=100)) == is_ahead
+    assert ("AHEAD" in galera.compare_with_archive([entry], "own", 50, synced_at=100)) == is_ahead
 
 
 def test_a_lost_host_is_called_until_it_answers() -> None:
@@ -147,7 +147,7 @@ def test_a_lost_host_is_called_until_it_answers() -> None:
         time.sleep(0.2)
         listener.listen()
         with listener.accept()[0] as link:
-            assert exchange(LockoutSettings("", port, "lost", [], [], {}), link)
+            assert check_revoked(LockoutSettings("", port, "lost", [], [], {}), link)
         calling.result(timeout=20)
 
 

@@ -50,7 +50,7 @@ QUORUM = {"synchronous_mode": "quorum", "primary_start_timeout": 0}
 def test_replicas_elect_only_when_each_has_all(
     cluster: dict[str, Any], config: dict[str, Any], candidate: str | None, words: str
 ) -> None:
-    why = script("postgres", "switchover")["why_not_elect"](cluster, config, "a", candidate)
+    why = script("postgres", "switchover")["find_election_obstacle"](cluster, config, "a", candidate)
     assert words in why
     assert bool(why) is bool(words)
 
@@ -112,7 +112,7 @@ def test_a_leader_is_stopped_without_packet_rules_too(
     assert "nft: No such file or directory" in capsys.readouterr().out
     nft.write_text("#!/bin/sh\necho not permitted >&2\nexit 1\n")
     nft.chmod(0o755)
-    script("postgres", "switchover")["rules"]("")
+    script("postgres", "switchover")["apply_nft_rules"]("")
     assert "not permitted" in capsys.readouterr().out
 
 

@@ -8,7 +8,7 @@ import pytest
 from holdfast.design.cluster_status import Status, judge
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
-from holdfast.drills.faults.targets import TargetError, possible, resolve, words
+from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve, words
 from holdfast.model.probes import Reading, State
 from test_contract import LAYOUTS
 
@@ -95,7 +95,7 @@ def test_one_of_several_is_drawn() -> None:
 def test_every_word_is_explained_and_known() -> None:
     plain = [word for word in words() if ":" not in word and "+" not in word]
     assert len(plain) >= 15
-    assert all(meant(word) for word in plain if possible(word, THREE))
+    assert all(meant(word) for word in plain if is_target_possible(word, THREE))
     assert all(words().values())
 
 

@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, against_leaving, excused
+from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, find_excused, objections_to_leave
 from holdfast.host import commands, probing
 from holdfast.host.commands import Result
 from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, State, reading_of, worst
-from holdfast.model.task import leaves
+from holdfast.model.task import until_role_left
 from holdfast.model.updates import Turn
 from holdfast.runner import agent
 from holdfast.runner.errors import UnreachableError
@@ -104,7 +104,7 @@ def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, 
 
 def test_a_reader_gets_lines_that_end_as_on_unix() -> None:
     argv = ("printf", r"role:master\r\n")
-    assert processes.must(argv) == probing.answer(Probe("p", argv, lambda _: SILENT)).stdout == "role:master\n"
+    assert processes.run_checked(argv) == probing.answer(Probe("p", argv, lambda _: SILENT)).stdout == "role:master\n"
 
 
 def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -122,7 +122,7 @@ def test_metrics_and_the_patcher_ask_again_too(tmp_path: Path) -> None:
 def test_a_step_whose_check_timed_out_is_neither_planned_nor_run(tmp_path: Path, exit_code: int) -> None:
     ran = tmp_path / "ran"
     step = {"name": "s", "unless": ["sh", "-c", f"exit {exit_code}"], "argv": ["touch", str(ran)], "timeout_s": 5}
-    for work in (look.look_step, act.do_step):
+    for work in (look.look_step, act.run_step):
         with pytest.raises(Unanswered, match="timed out twice"):
             work(step)
     assert not ran.exists()
@@ -151,7 +151,7 @@ def test_a_port_that_answered_while_we_did_not_run_is_not_silent() -> None:
 @pytest.mark.skipif(os.geteuid() != 0, reason="once there is a lab, only root can look for a ledger")
 def test_the_operator_hears_in_words_that_a_question_got_no_answer() -> None:
     request = {"parts": [{"kind": "step", "key": "step:s", "unless": ["sh", "-c", "exit 124"]}]}
-    done = subprocess.run(agent.ARGV, input=agent.payload("look", request), capture_output=True, timeout=60)
+    done = subprocess.run(agent.ARGV, input=agent.encode_request("look", request), capture_output=True, timeout=60)
     assert json.loads(done.stdout)["why"].startswith("sh -c timed out twice")
 
 
@@ -164,7 +164,7 @@ def test_a_timeout_is_remembered_beside_a_worse_reading() -> None:
 
 
 def test_a_member_that_timed_out_may_lead_unless_another_one_does() -> None:
-    late = leaves(A, "leader")
+    late = until_role_left(A, "leader")
     assert late({A: SILENT, B: Reading(State.OK, "replica")}) == [A]
     assert late({A: SILENT, B: Reading(State.OK, "leader")}) == []
     assert late({A: Reading(State.DOWN), B: SILENT}) == []
@@ -172,9 +172,9 @@ def test_a_member_that_timed_out_may_lead_unless_another_one_does() -> None:
 
 def test_the_patcher_takes_unknown_neither_for_idle_nor_for_back() -> None:
     own, other = MemberHealth("store", "a", True, State.UNKNOWN), MemberHealth("store", "b", True, State.DOWN)
-    assert against_leaving(ClusterHealth("a", [own, other])) == ["store@b: down"]
-    assert against_leaving(ClusterHealth("a", [own, replace(other, state=State.OK)])) == []
-    assert excused(ClusterHealth("a", [own, other]), Turn()) == ("store@b",)
+    assert objections_to_leave(ClusterHealth("a", [own, other])) == ["store@b: down"]
+    assert objections_to_leave(ClusterHealth("a", [own, replace(other, state=State.OK)])) == []
+    assert find_excused(ClusterHealth("a", [own, other]), Turn()) == ("store@b",)
 
 
 @pytest.fixture

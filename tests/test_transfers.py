@@ -12,17 +12,17 @@ from typing import cast
 import pytest
 
 from fake_wire import FakeWire
-from holdfast.design.layout import layout_of, saved_layout
-from holdfast.design.transfers import under_way
-from holdfast.design.transition import obstacles, phases_of, sentences
+from holdfast.design.layout import layout_from_json, layout_of
+from holdfast.design.transfers import layout_during_transfers
+from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
 from holdfast.host.errors import Failed
 from holdfast.model.history import History, Transfer
 from holdfast.model.probes import Output
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.onhost.transfer import abandon, begin, receive
-from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed, tell_dead_targets
+from holdfast.runner.onhost.transfer import abandon_seeding, begin, receive_files
+from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed, warn_of_dead_targets
 from holdfast.runner.transition import Transition
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
@@ -47,7 +47,7 @@ UNUSED = cast(RunContext, None)
 )
 def test_history_goes_straight_to_its_last_hosts(old: str, new: str, dead: str, pairs: str) -> None:
     first, *later = phases = way(old, new, dead, LAYERS)
-    assert obstacles(phases, frozenset(dead)) == ()
+    assert transition_obstacles(phases, frozenset(dead)) == ()
     assert [each.source + each.target for each in first.transfers] == pairs.split() * 3
     assert {each.source for each in first.transfers}.isdisjoint(
         each.host for each in first.leaving if each.component == "victorialogs"
@@ -60,10 +60,10 @@ def test_history_goes_straight_to_its_last_hosts(old: str, new: str, dead: str, 
 @pytest.mark.parametrize("is_seeded", [False, True])
 def test_a_cut_transfer_never_overwrites_the_old_host(then: str, is_seeded: bool) -> None:
     cut = way("abc", "def", layers=LAYERS)[0]
-    now = under_way(cut.start, layout_of(cut.after), cut.transfers)
+    now = layout_during_transfers(cut.start, layout_of(cut.after), cut.transfers)
     now = replace(now, unsettled=cut.joining, transfers=cut.transfers if is_seeded else ())
-    phases = phases_of(saved_layout(json.loads(json.dumps(now.as_json()))), design(then, LAYERS), frozenset())
-    assert obstacles(phases, frozenset()) == ()
+    phases = plan_phases(layout_from_json(json.loads(json.dumps(now.as_json()))), design(then, LAYERS), frozenset())
+    assert transition_obstacles(phases, frozenset()) == ()
     assert phases[0].transfers == (cut.transfers if is_seeded or then == "def" else ())
     assert not (phases[0].transfers and phases[0].released)
 
@@ -72,9 +72,9 @@ def test_a_cut_transfer_never_overwrites_the_old_host(then: str, is_seeded: bool
 @pytest.mark.parametrize(("then", "refusals"), [("d", 0), ("e", 1)])
 def test_the_seeded_copy_of_a_dead_host_is_not_given_up(then: str, refusals: int) -> None:
     old, new, last = (f"{DATABASE}, logs: {{hosts: [{host}]}}" for host in ("a", "d", then))
-    cut = phases_of(layout_of(design("abcde", old)), design("abcde", new), frozenset())[0]
-    now = replace(under_way(cut.start, layout_of(cut.after), cut.transfers), transfers=cut.transfers)
-    found = obstacles(phases_of(now, design("bcde", last), frozenset("a")), frozenset("a"))
+    cut = plan_phases(layout_of(design("abcde", old)), design("abcde", new), frozenset())[0]
+    now = replace(layout_during_transfers(cut.start, layout_of(cut.after), cut.transfers), transfers=cut.transfers)
+    found = transition_obstacles(plan_phases(now, design("bcde", last), frozenset("a")), frozenset("a"))
     assert ["layer logs is on d," in each for each in found] == [True] * refusals
 
 
@@ -111,9 +111,9 @@ def test_a_copy_is_seeded_and_catches_up(tmp_path: Path) -> None:
 def test_only_an_unfinished_copy_is_abandoned(tmp_path: Path) -> None:
     begin(tmp_path, ["repo"])
     store(tmp_path, key="partial")
-    assert contents_of(Path(abandon(tmp_path, ["repo"]))) == {"key": "partial"}
+    assert contents_of(Path(abandon_seeding(tmp_path, ["repo"]))) == {"key": "partial"}
     store(tmp_path, wal1="own")
-    assert abandon(tmp_path, ["repo"]) == ""
+    assert abandon_seeding(tmp_path, ["repo"]) == ""
     assert contents_of(Path(begin(tmp_path, ["repo"]))) == {"wal1": "own"}
 
 
@@ -136,7 +136,7 @@ def test_a_reinstalled_host_is_seeded_again(
 @pytest.mark.parametrize(("name", "why"), [("cut", "only a part"), ("../out", "not within"), ("/out", "not within")])
 def test_nothing_partial_or_outside_is_written(tmp_path: Path, name: str, why: str) -> None:
     with pytest.raises(Failed, match=why):
-        receive(tmp_path, iter(({"event": "file", "name": name}, {"event": "chunk", "data": "eA=="})))
+        receive_files(tmp_path, iter(({"event": "file", "name": name}, {"event": "chunk", "data": "eA=="})))
     assert not any(tmp_path.iterdir())
 
 
@@ -158,14 +158,14 @@ def test_a_server_stops_before_its_files_are_replaced(monkeypatch: pytest.Monkey
 @pytest.mark.slow
 def test_nothing_is_promised_of_a_host_that_died_during_a_move() -> None:
     old, new = (f"database: {{hosts: [a]}}, backup: {{to: [{{hosts: [{host}]}}]}}" for host in "bc")
-    cut = phases_of(layout_of(design("ab", old)), design("ac", new), frozenset())[0]
-    now = replace(under_way(cut.start, layout_of(cut.after), cut.transfers), transfers=cut.transfers)
+    cut = plan_phases(layout_of(design("ab", old)), design("ac", new), frozenset())[0]
+    now = replace(layout_during_transfers(cut.start, layout_of(cut.after), cut.transfers), transfers=cut.transfers)
     for dead in (frozenset[str](), frozenset("b")):
-        onward = sentences(phases_of(now, design("ac", new), dead), dead)
+        onward = describe_transition(plan_phases(now, design("ac", new), dead), dead)
         assert ("c gets the history of layer backup from b" in onward) == (not dead)
     for dead in (frozenset[str](), frozenset("c")):
         told: list[str] = []
-        tell_dead_targets(context(told, "ab", old), now, phases_of(now, design("ab", old), dead)[0].transfers)
+        warn_of_dead_targets(context(told, "ab", old), now, plan_phases(now, design("ab", old), dead)[0].transfers)
         assert any("on b lacks what c got last" in each for each in told) == bool(dead)
 
 
@@ -174,7 +174,7 @@ def test_nothing_is_promised_of_a_host_that_died_during_a_move() -> None:
 @pytest.mark.parametrize(("old", "new"), [("{hosts: [a]}", BUCKET), (BUCKET, "{hosts: [a]}")])
 def test_the_last_repository_is_not_given_up(engine: str, old: str, new: str) -> None:
     before, after = (design("a", f"database: {{engine: {engine}}}, backup: {{to: [{each}]}}") for each in (old, new))
-    (refusal,) = obstacles(phases_of(layout_of(before), after, frozenset()), frozenset())
+    (refusal,) = transition_obstacles(plan_phases(layout_of(before), after, frozenset()), frozenset())
     assert "Name an old place beside the new ones" in refusal
 
 
@@ -184,7 +184,7 @@ def test_no_repository_is_given_up_while_the_others_cannot_be_listed(engine: str
     places = (f"{{hosts: [a]}}, {BUCKET}", BUCKET)
     before, after = (design("a", f"database: {{engine: {engine}}}, backup: {{to: [{each}]}}") for each in places)
     wire = FakeWire("a", lambda *_: Output(1, ""))
-    phases = phases_of(layout_of(before), after, frozenset())
+    phases = plan_phases(layout_of(before), after, frozenset())
     transition = Transition(tmp_path, phases, frozenset(), lambda _: asyncio.sleep(0, wire))
     with pytest.raises(RunError, match="no remaining repository has a backup of database"):
         asyncio.run(transition.checked(Fleet({"a": wire}, {}), {}))

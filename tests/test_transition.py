@@ -8,19 +8,19 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.values import Note, Observed, Self, Snapshot
+from holdfast.components.watcher.service.values import HostIdentity, Observed, Snapshot, WatcherKey
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
-from holdfast.design.transition import Phase, obstacles, phases_of, sentences
+from holdfast.design.transition import Phase, describe_transition, plan_phases, transition_obstacles
 from holdfast.model.contract import Membership
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, Unit, key_of
 from holdfast.model.spec import Host, Spec
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.membership import forgetting, quiet_parts
-from holdfast.runner.plan import Change, saved_plan
+from holdfast.runner.membership import forget_commands, non_interrupting_parts
+from holdfast.runner.plan import Change, parse_saved_plan
 from holdfast.runner.transition import read_layout
 from machine import Machine
 from test_converge import Lab
@@ -39,7 +39,7 @@ def design(hosts: str, layers: str = DATABASE) -> Design:
 
 
 def way(old: str, new: str, dead: str = "", layers: str = DATABASE) -> tuple[Phase, ...]:
-    return phases_of(layout_of(design(old, layers)), design(new, layers), frozenset(dead))
+    return plan_phases(layout_of(design(old, layers)), design(new, layers), frozenset(dead))
 
 
 @pytest.mark.slow
@@ -59,7 +59,7 @@ def test_a_group_grows_first_and_shrinks_by_minorities(old: str, new: str, dead:
     phases = way(old, new, dead)
     for name in ("etcd", "postgres"):
         assert ["".join(layout_of(each.after).copies[name]) for each in phases] == groups
-    assert not phases or obstacles(phases, frozenset(dead)) == ()
+    assert not phases or transition_obstacles(phases, frozenset(dead)) == ()
 
 
 @pytest.mark.slow
@@ -67,7 +67,7 @@ def test_a_group_grows_first_and_shrinks_by_minorities(old: str, new: str, dead:
 def test_one_server_becomes_three_in_one_step(engine: str) -> None:
     layers = f"database: {{engine: {engine}}}, cache: {{}}, backup: {{to: [{{hosts: [c]}}]}}, {FILES}"
     (phase,) = way("c", "abc", layers=layers)
-    assert obstacles((phase,), frozenset()) == ()
+    assert transition_obstacles((phase,), frozenset()) == ()
     assert {engine, "uploads", "valkey"} <= set(phase.regrouped)
     assert not phase.leaving
 
@@ -77,14 +77,14 @@ def test_one_server_becomes_three_in_one_step(engine: str) -> None:
 def test_a_single_cache_starts_its_sentinel_before_others_join(grows: bool) -> None:
     member, sentinel = Member("valkey", "c"), Unit("valkey-sentinel.service")
     changes = [Change(member, key_of(sentinel), "+", Effect.NONE, "new")]
-    assert (sentinel in quiet_parts(design("abc", "cache: {}"), member, changes, grows)) is grows
+    assert (sentinel in non_interrupting_parts(design("abc", "cache: {}"), member, changes, grows)) is grows
 
 
 @pytest.mark.slow
 def test_a_shared_folder_has_a_fourth_copy_while_it_moves() -> None:
     phases = way("abc", "bcd", layers=FILES)
     assert ["".join(layout_of(each.after).copies["uploads"]) for each in phases] == ["abcd", "bcd"]
-    assert obstacles(phases, frozenset()) == ()
+    assert transition_obstacles(phases, frozenset()) == ()
 
 
 @pytest.mark.slow
@@ -101,12 +101,12 @@ def test_a_shared_folder_has_a_fourth_copy_while_it_moves() -> None:
 def test_an_unsafe_edit_is_refused_with_the_safe_way(
     old: str, new: str, without: str, layers: str, words: str
 ) -> None:
-    assert words in "\n".join(obstacles(way(old, new, without, layers), frozenset(without)))
+    assert words in "\n".join(transition_obstacles(way(old, new, without, layers), frozenset(without)))
 
 
 @pytest.mark.slow
 def test_a_renamed_host_leaves_before_it_joins() -> None:
-    leaves, becomes, joins = sentences(way("abc", "Abc"), frozenset())
+    leaves, becomes, joins = describe_transition(way("abc", "Abc"), frozenset())
     assert leaves.endswith("Its data stays in /var/lib/postgresql/17/x")
     assert becomes.startswith("a (10.0.0.97) becomes new-a (10.0.0.97)")
     assert joins == "new-a joins etcd, patcher, postgres, watcher. It gets the data of etcd, postgres from the others"
@@ -115,13 +115,13 @@ def test_a_renamed_host_leaves_before_it_joins() -> None:
 @pytest.mark.slow
 def test_a_host_that_keeps_only_a_sentinel_gives_its_copy_up() -> None:
     now = layout_of(design("abc", f"{DATABASE}, cache: {{}}"))
-    (phase,) = phases_of(now, design("abc", f"{DATABASE}, cache: {{hosts: [a, b]}}"), frozenset())
+    (phase,) = plan_phases(now, design("abc", f"{DATABASE}, cache: {{hosts: [a, b]}}"), frozenset())
     assert phase.leaving == {Member("valkey", "c")}
 
 
 @pytest.mark.slow
 def test_a_new_layer_moves_nothing() -> None:
-    assert phases_of(layout_of(design("abc")), design("abc", f"{DATABASE}, cache: {{}}"), frozenset()) == ()
+    assert plan_phases(layout_of(design("abc")), design("abc", f"{DATABASE}, cache: {{}}"), frozenset()) == ()
 
 
 @pytest.mark.slow
@@ -161,7 +161,7 @@ def test_a_cut_apply_goes_on_or_back(tmp_path: Path, cut: str, then: str) -> Non
         if cut in event.text:
             raise InterruptedError
 
-    plan = saved_plan(lab.plan(on("cde")).as_json())
+    plan = parse_saved_plan(lab.plan(on("cde")).as_json())
     with pytest.raises(InterruptedError):
         asyncio.run(replace(lab.cluster(on("cde")), tell=tell).apply(plan))
     lab.apply(on(then))
@@ -203,20 +203,20 @@ def test_a_cluster_is_removed_clients_first_and_the_leader_last(tmp_path: Path) 
 
 def test_the_last_watchers_lift_their_fences_against_the_host_that_has_left() -> None:
     three, two = design("abcd", "database: {hosts: [a, b, c]}"), design("bcd", "database: {hosts: [b, c]}")
-    (phase,) = phases_of(layout_of(three), two, frozenset("a"))
-    assert [(host, *argv[-2:]) for host, argv in forgetting(phase)] == [
+    (phase,) = plan_phases(layout_of(three), two, frozenset("a"))
+    assert [(host, *argv[-2:]) for host, argv in forget_commands(phase)] == [
         (host, "holdfast_fence", "10.0.0.97") for host in "abc"
     ]
 
 
 def test_a_promise_to_fence_a_host_that_has_left_is_taken_back() -> None:
-    view = Snapshot(promises={"b": Note(about="a", under=7, revision=8)})
-    assert decide(Self("b", ("a", "b", "c"), True), view, None, Observed()).act == "fence"
-    assert decide(Self("b", ("b", "c", "d"), True), view, None, Observed()).act == "retract"
+    view = Snapshot(promises={"b": WatcherKey(about="a", under=7, revision=8)})
+    assert decide(HostIdentity("b", ("a", "b", "c"), True), view, None, Observed()).act == "fence"
+    assert decide(HostIdentity("b", ("b", "c", "d"), True), view, None, Observed()).act == "retract"
 
 
 def test_a_resumed_removal_does_not_set_the_host_up_again() -> None:
     layers = "database: {hosts: [a, b, c]}, backup: {to: [{hosts: [c]}]}"
     (phase,) = way("abcd", "abc", layers=layers)
-    resumed = phases_of(replace(phase.start, unsettled=phase.leaving), phase.after, frozenset())
+    resumed = plan_phases(replace(phase.start, unsettled=phase.leaving), phase.after, frozenset())
     assert [(each.leaving, each.joining) for each in resumed] == [(phase.leaving, frozenset())]

@@ -15,13 +15,13 @@ from pathlib import Path
 import pytest
 
 from dumpkit import accepted_cuts, is_accepted
-from holdfast.components.galera.dump_export import portable
+from holdfast.components.galera.dump_export import make_portable
 from holdfast.components.galera.dump_loading import DUMPS as MARIADB
 from holdfast.components.postgres.dump_archive import _inflate
 from holdfast.components.postgres.dump_loading import DUMPS as POSTGRES
 from holdfast.model.dump import BATCH_BYTES, DumpError, Dumps
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import size_of
+from holdfast.moving.uploads import measure_archive
 
 DATA = Path(__file__).parent / "data/dumps"
 REAL, SHOP = ((DATA / name).read_bytes() for name in ("mariadb.sql", "shop.sql"))
@@ -80,7 +80,7 @@ def test_an_endless_statement_is_refused(dumps: Dumps, monkeypatch: pytest.Monke
 
 
 def test_an_export_is_edited_outside_of_strings_only() -> None:
-    export = b"".join(portable([REAL]))
+    export = b"".join(make_portable([REAL]))
     assert export.startswith(rb"/*M!999999\- enable the sandbox mode */")
     assert b"'it''s\nALTER DATABASE ',\n'\n\\! touch" in export
     assert (re.findall(rb"DEFINER=\S+", export), b"uca1400" in export) == ([b"DEFINER=`a`@`b`"], False)
@@ -101,7 +101,7 @@ def test_an_export_is_edited_outside_of_strings_only() -> None:
 )
 def test_an_export_in_which_a_client_could_find_a_command_is_refused(text: bytes) -> None:
     with pytest.raises(DumpError, match="a client could find a command"):
-        list(portable([text]))
+        list(make_portable([text]))
 
 
 def test_an_export_that_leaves_the_commands_of_psql_on_is_refused() -> None:
@@ -122,13 +122,13 @@ def test_an_archive_of_uploads_is_refused_wherever_it_is_cut(tmp_path: Path) -> 
             header = tarfile.TarInfo(name)
             header.size = len(inner)
             archive.addfile(header, io.BytesIO(inner))
-    assert size_of(path).files == 2
+    assert measure_archive(path).files == 2
     whole = path.read_bytes()
     cuts = [whole[:length] for length in range(0, 5 * tarfile.BLOCKSIZE, 256)]
     for damaged in (*cuts, *map(gzip.compress, cuts), gzip.compress(whole)[:-4], make_zip(inner)[:-30]):
         path.write_bytes(damaged)
         with pytest.raises(DumpError, match="truncated"):
-            size_of(path)
+            measure_archive(path)
 
 
 def test_a_zip_archive_that_python_would_unpack_without_a_limit_is_refused(tmp_path: Path) -> None:

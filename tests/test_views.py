@@ -18,10 +18,10 @@ from holdfast.model.warnings import Code
 from holdfast.runner.plan import Change, Plan
 from holdfast.runner.runs import RunSummary
 from holdfast.views.changes import plan_lines
-from holdfast.views.page import Line, Page, columns, wrapped
+from holdfast.views.page import Line, Page, columns, wrap_line
 from holdfast.views.status import StatusView
 from holdfast.views.tables import explain_lines, findings_lines, history_lines
-from holdfast.views.text import clean, counted, listed
+from holdfast.views.text import clean, counted, format_list
 from picture_toys import host_down, make, status_of
 
 
@@ -243,7 +243,7 @@ def test_explanation_tells_each_meaning_once() -> None:
 @example("00\N{CJK RADICAL REPEAT}" + 25 * "0" + "\N{CJK RADICAL REPEAT}", 30, 3)
 def test_wrapping_loses_no_word_and_keeps_the_width(text: str, width: int, hang: int) -> None:
     line = Line(Text(clean(text)), hang)
-    pieces = list(wrapped(line, Console(width=width), width))
+    pieces = list(wrap_line(line, Console(width=width), width))
     assert all(piece.cell_len <= width for piece in pieces)
     assert "".join("".join(piece.plain for piece in pieces).split()) == "".join(clean(text).split())
 
@@ -258,4 +258,4 @@ def test_columns_align_and_small_words() -> None:
     table = columns([[Text("a"), Text("bb")], [Text("ccc"), Text("d")]], indent=1)
     assert shown(Page(table)) == " a    bb\n ccc  d\n"
     assert counted(2, "directory") == "2 directories"
-    assert listed(["a", "b", "c"], 2) == "a and 2 more"
+    assert format_list(["a", "b", "c"], 2) == "a and 2 more"

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.views.picture import rows
+from holdfast.views.picture import row_components
 from holdfast.views.picture_layout import lay_out
 from holdfast.views.svg import topology_svg, topology_template
 from holdfast.views.topology import topology_text
@@ -54,7 +54,7 @@ def test_topology_text_breaks_rows_of_zones_at_the_width() -> None:
 def test_clients_stand_above_what_they_use_even_when_needs_close_a_circle() -> None:
     design = make()
     assert any(each.client.component == "lock" and each.server.component == "web" for each in design.bindings)
-    assert rows(design) == ("door", "web", "store", "lock")
+    assert row_components(design) == ("door", "web", "store", "lock")
 
 
 SVG = "{http://www.w3.org/2000/svg}"

@@ -20,7 +20,7 @@ from holdfast.components.keepalived.build import (
     announced_every_s,
     priority,
 )
-from holdfast.components.keepalived.service.gateway import UPLINK_S, Gateway, Routed, Uplink
+from holdfast.components.keepalived.service.gateway import UPLINK_S, Gateway, RoutedGateway, Uplink
 from holdfast.components.keepalived.service.peers import HOLDING_S, LOOK_S, Peers, Situation
 
 GATEWAY, VIP = "g", "vip"
@@ -42,7 +42,9 @@ class Host:
         others = [each for each in world.names if each != name]
         self.gateway = Gateway(name, VIP, MEMORY_S)
         if world.provider_s:
-            self.gateway = Routed(name, VIP, world.provider_s + 3, Uplink(0.0), lambda: self.taken_s is not None)
+            self.gateway = RoutedGateway(
+                name, VIP, world.provider_s + 3, Uplink(0.0), lambda: self.taken_s is not None
+            )
         self.peers = Peers(name, others, self.held_s, MEMORY_S, self.gateway)
         self.peers.since_s = 0.0
 
@@ -83,7 +85,7 @@ class Host:
             self.taken_s, self.due_s = None, self.patience_s
 
     def watch(self, now_s: float) -> None:
-        """As `keep_asking` does."""
+        """As `poll_peers_forever` does."""
         found = self.peers.judge(now_s)
         if found is not None and bool(found) != self.yields:
             self.yields, self.due_s = bool(found), self.patience_s

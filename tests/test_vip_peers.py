@@ -8,21 +8,21 @@ from collections.abc import Callable, Mapping
 import pytest
 
 from holdfast.components.keepalived.build import MEMORY_S
-from holdfast.components.keepalived.service.gateway import TAKEOVER_S, Gateway, Witness, gateway_in
+from holdfast.components.keepalived.service.gateway import TAKEOVER_S, Gateway, Witness, parse_default_gateway
 from holdfast.components.keepalived.service.peers import (
     DOUBT_S,
-    FAREWELL,
     FRESH_S,
     HOLDER_S,
+    RESIGN_PRIORITY,
     SILENT_S,
     STANDBY_S,
-    Lines,
     Peers,
-    keep_asking,
-    read,
-    written,
+    PeerSockets,
+    format_answer,
+    parse_answer,
+    poll_peers_forever,
 )
-from holdfast.components.keepalived.service.quorum import EdgeView, why_not
+from holdfast.components.keepalived.service.quorum import EdgeView, reason_to_yield
 
 A, B, C = "abc"
 OWN, VIP = "10.5.0.2", "10.5.0.100"
@@ -31,12 +31,12 @@ NOBODY: Mapping[str, float] = {}
 
 def standby(told: Mapping[str, Mapping[str, float]], *, hears: bool = False, known: int = 3) -> str:
     """What b is told that holds nothing."""
-    return why_not(B, EdgeView(None, hears, told, known))
+    return reason_to_yield(B, EdgeView(None, hears, told, known))
 
 
 def holder(told: Mapping[str, Mapping[str, float]], *, known: int = 3, held_s: float = 50.0) -> str:
     """What b is told that holds the address."""
-    return why_not(B, EdgeView(held_s, False, told, known))
+    return reason_to_yield(B, EdgeView(held_s, False, told, known))
 
 
 def test_a_holder_without_power_is_followed_at_once() -> None:
@@ -62,7 +62,7 @@ def test_a_host_that_is_cut_off_from_two_others_neither_takes_nor_keeps_the_addr
 @pytest.mark.parametrize("known", [1, 2, 3])
 def test_who_reaches_nobody_believes_the_gateway(known: int) -> None:
     def why(witness: Witness, held_s: float | None) -> str:
-        return why_not(B, EdgeView(held_s, False, {}, known, witness))
+        return reason_to_yield(B, EdgeView(held_s, False, {}, known, witness))
 
     for held_s in (None, 50.0):
         assert why(Witness.WELL, held_s) == "", "the others are dead: this one serves at once"
@@ -80,7 +80,10 @@ def test_of_two_holders_the_younger_one_stays() -> None:
     assert A in holder({C: {A: 3.0, B: 50.0}}, held_s=50.0)
     assert holder({C: {A: 50.0, B: 3.0}}, held_s=3.0) == ""
     assert holder({C: {A: 0.2, B: 50.0}}) == "", "adverts settle that at once, and news of it may be late"
-    assert [bool(why_not(own, EdgeView(5.0, False, {C: {A: 5.0, B: 5.0}}, 3))) for own in (A, B)] == [False, True]
+    assert [bool(reason_to_yield(own, EdgeView(5.0, False, {C: {A: 5.0, B: 5.0}}, 3))) for own in (A, B)] == [
+        False,
+        True,
+    ]
 
 
 class Host:
@@ -129,7 +132,7 @@ def test_nobody_tells_of_a_holder_that_has_fallen_silent(host: Host) -> None:
     host.pass_by(FRESH_S + 0.01)
     assert host.peers.holders(host.now_s) == {}
     host.peers.hear(A, 220, host.now_s)
-    host.peers.hear(A, FAREWELL, host.now_s)
+    host.peers.hear(A, RESIGN_PRIORITY, host.now_s)
     assert host.peers.holders(host.now_s) == {}
 
 
@@ -205,13 +208,23 @@ def test_who_reaches_neither_others_nor_the_gateway_is_cut_off_for_as_long_as_th
 
 def test_the_gateway_is_that_of_the_default_route() -> None:
     head = "Iface\tDestination\tGateway \tFlags\n"
-    assert gateway_in(f"{head}eth0\t0000050A\t00000000\t0001\neth0\t00000000\t0108510A\t0003\n") == "10.81.8.1"
-    assert gateway_in(head) == ""
+    assert (
+        parse_default_gateway(f"{head}eth0\t0000050A\t00000000\t0001\neth0\t00000000\t0108510A\t0003\n")
+        == "10.81.8.1"
+    )
+    assert parse_default_gateway(head) == ""
 
 
 def test_an_answer_is_read_as_it_was_written() -> None:
-    assert read(written({A: 1.5, B: 0.25})) == {A: 1.5, B: 0.25}
-    assert read(written({})) == read("") == read("holds x") == read("SSH-2.0") == read("holds a=b") == {}
+    assert parse_answer(format_answer({A: 1.5, B: 0.25})) == {A: 1.5, B: 0.25}
+    assert (
+        parse_answer(format_answer({}))
+        == parse_answer("")
+        == parse_answer("holds x")
+        == parse_answer("SSH-2.0")
+        == parse_answer("holds a=b")
+        == {}
+    )
 
 
 def test_hosts_ask_one_another_by_datagrams() -> None:
@@ -226,8 +239,8 @@ def test_hosts_ask_one_another_by_datagrams() -> None:
         others = [each for each in hosts if each != own]
         peers = Peers(own, others, lambda: held_s, MEMORY_S, Gateway(OWN, VIP, MEMORY_S))
         threading.Thread(
-            target=keep_asking,
-            args=(Lines(peers, hosts, port, 100, None, None), say, lambda _alone: None),
+            target=poll_peers_forever,
+            args=(PeerSockets(peers, hosts, port, 100, None, None), say, lambda _alone: None),
             daemon=True,
         ).start()
         return peers

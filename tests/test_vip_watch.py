@@ -13,13 +13,13 @@ import pytest
 from holdfast.components.keepalived.service.__main__ import (
     EDGE_FALL,
     EDGE_RISE,
-    Holding,
+    HolderState,
     Streak,
     edge_answers,
-    holds,
-    is_here,
-    listen,
-    verdicts,
+    is_local_address,
+    make_health_reporter,
+    parse_holder_event,
+    track_holder,
 )
 
 HERE, NOWHERE = "127.0.0.1", "127.0.0.2"
@@ -78,26 +78,26 @@ def test_a_verdict_takes_several_results_in_a_row() -> None:
 
 
 def test_only_what_keepalived_says_of_states_counts() -> None:
-    assert holds('INSTANCE "vip" MASTER 190\n') is True
-    assert [holds(f'INSTANCE "vip" {word} 90\n') for word in ("BACKUP", "FAULT", "STOP")] == [False] * 3
-    assert holds('INSTANCE "vip" MASTER_RX_LOWER_PRI 190\n') is None
-    assert holds('GROUP "all" MASTER 0\n') is None
-    assert holds("\n") is None
+    assert parse_holder_event('INSTANCE "vip" MASTER 190\n') is True
+    assert [parse_holder_event(f'INSTANCE "vip" {word} 90\n') for word in ("BACKUP", "FAULT", "STOP")] == [False] * 3
+    assert parse_holder_event('INSTANCE "vip" MASTER_RX_LOWER_PRI 190\n') is None
+    assert parse_holder_event('GROUP "all" MASTER 0\n') is None
+    assert parse_holder_event("\n") is None
 
 
 def test_an_address_is_here_when_the_kernel_says_so(tmp_path: Path) -> None:
     routes = tmp_path / "fib_trie"
     routes.write_text("Main:\n  |-- 10.5.0.1\n     /32 host LOCAL\n  |-- 10.5.0.100\n     /24 link UNICAST\n")
-    assert is_here("10.5.0.1", routes)
-    assert not is_here("10.5.0.100", routes)
-    assert not is_here("10.5.0.10", routes)
-    assert is_here(HERE)
+    assert is_local_address("10.5.0.1", routes)
+    assert not is_local_address("10.5.0.100", routes)
+    assert not is_local_address("10.5.0.10", routes)
+    assert is_local_address(HERE)
 
 
 def test_who_holds_is_written_down_at_first_and_with_every_word(tmp_path: Path) -> None:
     pipe, holder = tmp_path / "news", tmp_path / "holder"
     os.mkfifo(pipe)
-    threading.Thread(target=listen, args=(pipe, holder, Holding(HERE)), daemon=True).start()
+    threading.Thread(target=track_holder, args=(pipe, holder, HolderState(HERE)), daemon=True).start()
 
     def written(text: str) -> None:
         begun = time.monotonic()
@@ -116,7 +116,7 @@ def test_who_holds_is_written_down_at_first_and_with_every_word(tmp_path: Path) 
 
 def test_a_verdict_is_written_and_said_when_it_is_news(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "front"
-    told = verdicts(path, "well", "ill")
+    told = make_health_reporter(path, "well", "ill")
     told(True)
     assert (path.read_text(), capsys.readouterr().out) == ("0\n", "")
     told(False)

@@ -8,8 +8,8 @@ from threading import Event
 
 import pytest
 
-from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, histories, segments
-from holdfast.components.pgbackrest.storage import settings
+from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, history_status_files, segments
+from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.host.errors import Failed
 from holdfast.model.storage import Sftp
 from lab.storage import USER, sftp_storage
@@ -29,7 +29,7 @@ def config(tmp_path: Path, silent: Event) -> Iterator[Path]:
         place = Sftp(server=server, user=USER, path="/backups", key="key", known_hosts="hosts")
         (tmp_path / "storage.key").chmod(0o600)
         (tmp_path / "storage.hosts").rename(tmp_path / "storage.known_hosts")
-        options = settings(place, "shop", "", f"{tmp_path}/storage.")
+        options = storage_settings(place, "shop", "", f"{tmp_path}/storage.")
         path = tmp_path / "pgbackrest.conf"
         path.write_text("[global]\n" + "".join(f"repo2-{name}={each}\n" for name, each in options.items()))
         yield path
@@ -63,7 +63,7 @@ def test_a_repository_needs_the_history_files_of_the_segments_that_are_left(tmp_
     for timeline, text, status in ((2, "old", "done"), (3, "1", "done"), (4, "", "done"), (5, "1", "ready")):
         (tmp_path / f"{timeline:08X}.history").write_text(text)
         (tmp_path / f"archive_status/{timeline:08X}.history.{status}").touch()
-    assert histories(tmp_path) == [tmp_path / "archive_status/00000003.history.done"]
+    assert history_status_files(tmp_path) == [tmp_path / "archive_status/00000003.history.done"]
 
 
 def test_a_server_that_hangs_up_is_no_empty_archive(config: Path, silent: Event) -> None:

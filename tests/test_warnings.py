@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 import house
-from holdfast.components.prometheus.alerts import OF_HOSTS, OWN_ALERTS
+from holdfast.components.prometheus.alerts import DEDICATED_ALERTS, HOST_ALERTS
 from holdfast.design.cluster_status import judge
 from holdfast.model.probes import Reading, State, worst
 from holdfast.model.warnings import Code, by_code
@@ -53,7 +53,7 @@ def test_every_code_is_raised_somewhere() -> None:
 
 
 def test_the_alerts_that_stand_in_for_warnings_exist() -> None:
-    assert set(filter(None, OWN_ALERTS.values())) <= {each.name for each in OF_HOSTS}
+    assert set(filter(None, DEDICATED_ALERTS.values())) <= {each.name for each in HOST_ALERTS}
 
 
 def test_texts_of_one_code_are_joined_and_empty_ones_dropped() -> None:

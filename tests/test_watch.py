@@ -9,23 +9,23 @@ from typing import Any
 import pytest
 
 from holdfast.components import registry, watcher
-from holdfast.components.watcher.build import PACKAGE, settings
+from holdfast.components.watcher.build import PACKAGE, watcher_settings
 from holdfast.components.watcher.service import fencing, heartbeats
 from holdfast.components.watcher.service.dcs import Dcs
-from holdfast.components.watcher.service.dcs_json import look_request, metrics, snapshot_of, txn_request
+from holdfast.components.watcher.service.dcs_json import format_metrics, parse_snapshot, snapshot_request, txn_request
 from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.settings import Settings
+from holdfast.components.watcher.service.settings import WatcherSettings
 from holdfast.components.watcher.service.values import (
     Compare,
     Fence,
-    Lead,
-    Note,
+    HostIdentity,
+    LeaderKey,
+    MemberKey,
     Observed,
-    Self,
     Snapshot,
-    Standing,
-    Sync,
+    SyncKey,
     Txn,
+    WatcherKey,
 )
 from holdfast.design.design import make_design
 from holdfast.design.load import load
@@ -35,10 +35,10 @@ from house import COMPONENTS, ROOT
 from sqlkit import placed
 from watchkit import settings_of
 
-ME = Self("b", ("a", "b", "c"))
-LEAD = Lead("a", 40)
-SYNC = Sync("a", ("b", "c"), 1, 50, '{"leader":"a","quorum":1,"sync_standby":"b,c"}')
-DOUBTS = {name: Note("a", 40, 60) for name in ("b", "c")}
+ME = HostIdentity("b", ("a", "b", "c"))
+LEAD = LeaderKey("a", 40)
+SYNC = SyncKey("a", ("b", "c"), 1, 50, '{"leader":"a","quorum":1,"sync_standby":"b,c"}')
+DOUBTS = {name: WatcherKey("a", 40, 60) for name in ("b", "c")}
 VIEW = Snapshot(LEAD, SYNC, {}, DOUBTS)
 GONE = Observed(frozenset("a"), frozenset("a"), waited=True)
 FENCE = Fence("a", 40)
@@ -49,7 +49,7 @@ def test_a_leader_that_is_heard_is_left_alone() -> None:
 
 
 def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() -> None:
-    decision = decide(ME, replace(VIEW, doubts={"b": Note("a", 39, 9)}), None, GONE)
+    decision = decide(ME, replace(VIEW, doubts={"b": WatcherKey("a", 39, 9)}), None, GONE)
     assert decision.act == "doubt"
     assert decision.txn
     assert decision.txn.leased, "the doubt of a host that falls silent itself must end"
@@ -66,10 +66,10 @@ def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() 
         (ME, replace(VIEW, sync=None), "it wrote alone"),
         (ME, replace(VIEW, doubts={"b": DOUBTS["b"]}), "no majority"),
         (ME, replace(VIEW, doubts={"b": DOUBTS["b"], "z": DOUBTS["c"]}), "no majority"),
-        (ME, replace(VIEW, answers={"a": Note("a", 40, 61)}), "answers through the dcs"),
+        (ME, replace(VIEW, answers={"a": WatcherKey("a", 40, 61)}), "answers through the dcs"),
     ],
 )
-def test_it_stays_out_and_says_why(me: Self, view: Snapshot, why: str) -> None:
+def test_it_stays_out_and_says_why(me: HostIdentity, view: Snapshot, why: str) -> None:
     decision = decide(me, view, None, GONE)
     assert decision.act == "rest"
     assert why in decision.why
@@ -79,17 +79,17 @@ def test_a_doubted_leader_that_is_alive_answers_once() -> None:
     accused = replace(ME, name="a")
     decision = decide(accused, VIEW, None, Observed())
     assert decision.act == "answer"
-    assert decide(accused, replace(VIEW, answers={"a": Note("a", 40, 61)}), None, Observed()).act == "rest"
+    assert decide(accused, replace(VIEW, answers={"a": WatcherKey("a", 40, 61)}), None, Observed()).act == "rest"
 
 
-ANSWERED = replace(VIEW, answers={"a": Note("a", 40, 61)})
+ANSWERED = replace(VIEW, answers={"a": WatcherKey("a", 40, 61)})
 FIVE = replace(ME, hosts=tuple("abcde"))
 
 
 def five(quorum: int) -> Snapshot:
     """Five hosts, of which all but the leader vote, and three doubt it."""
     sync = replace(SYNC, voters=tuple("bcde"), quorum=quorum)
-    return replace(ANSWERED, sync=sync, doubts={name: Note("a", 40, 60) for name in "bce"})
+    return replace(ANSWERED, sync=sync, doubts={name: WatcherKey("a", 40, 60) for name in "bce"})
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def five(quorum: int) -> Snapshot:
     ],
 )
 def test_a_leader_that_only_the_dcs_reaches_gives_the_lead_up_when_commits_are_stuck(
-    me: Self, view: Snapshot, act: str
+    me: HostIdentity, view: Snapshot, act: str
 ) -> None:
     accused = replace(me, name="a")
     assert decide(accused, view, None, Observed(isolated=True)).act == act
@@ -131,9 +131,9 @@ def test_it_fences_then_promises_then_deposes() -> None:
     assert decide(ME, VIEW, FENCE, GONE).act == "fence", "the rules are not seen in force yet"
     asked = decide(ME, VIEW, FENCE, replace(GONE, secured=True))
     assert asked.act == "promise"
-    alone = replace(VIEW, promises={"b": Note("a", 40, 70)})
+    alone = replace(VIEW, promises={"b": WatcherKey("a", 40, 70)})
     assert decide(ME, alone, FENCE, GONE).why == "1 of 2 needed voters have fenced a"
-    both = replace(VIEW, promises={"b": Note("a", 40, 70), "c": Note("a", 40, 71)})
+    both = replace(VIEW, promises={"b": WatcherKey("a", 40, 70), "c": WatcherKey("a", 40, 71)})
     decision = decide(ME, both, FENCE, GONE)
     assert decision.act == "depose"
     assert decision.txn
@@ -148,19 +148,19 @@ def test_it_fences_then_promises_then_deposes() -> None:
 
 
 def test_a_promise_of_another_revision_does_not_count() -> None:
-    old = replace(VIEW, promises={"b": Note("a", 40, 70), "c": Note("a", 39, 71)})
+    old = replace(VIEW, promises={"b": WatcherKey("a", 40, 70), "c": WatcherKey("a", 39, 71)})
     assert decide(ME, old, FENCE, GONE).act == "rest"
 
 
 def test_the_promise_goes_before_the_fence() -> None:
     heard = Observed()
-    promised = replace(VIEW, promises={"b": Note("a", 40, 70)})
+    promised = replace(VIEW, promises={"b": WatcherKey("a", 40, 70)})
     taken = decide(ME, promised, FENCE, heard)
     assert taken.act == "retract"
     assert taken.txn
     assert Compare("db:leader", 40) in taken.txn.guards, "not after it helped to depose"
     assert decide(ME, VIEW, replace(FENCE, asked=0), heard).act == "retract", "a request may be under way"
-    written = replace(VIEW, promises={"b": Note("", 0, 72)})
+    written = replace(VIEW, promises={"b": WatcherKey("", 0, 72)})
     assert decide(ME, written, replace(FENCE, asked=0), heard).act == "unfence"
     assert decide(ME, written, replace(FENCE, asked=900_000), heard).act == "unfence", "the dcs was emptied"
 
@@ -172,29 +172,29 @@ def test_an_unused_fence_ends_in_time() -> None:
 @pytest.mark.parametrize(
     ("there", "act"),
     [
-        (Standing("replica", "streaming", 2, 90), "unfence"),
-        (Standing("replica", "running", 2, 90), "unfence"),
-        (Standing("replica", "running", 1, 90), "rest"),
-        (Standing("replica", "running", 2, 79), "rest"),
-        (Standing("replica", "stopped", 2, 90), "rest"),
-        (Standing("primary", "running", 1, 90), "rest"),
+        (MemberKey("replica", "streaming", 2, 90), "unfence"),
+        (MemberKey("replica", "running", 2, 90), "unfence"),
+        (MemberKey("replica", "running", 1, 90), "rest"),
+        (MemberKey("replica", "running", 2, 79), "rest"),
+        (MemberKey("replica", "stopped", 2, 90), "rest"),
+        (MemberKey("primary", "running", 1, 90), "rest"),
         (None, "rest"),
     ],
 )
-def test_a_fence_that_deposed_stands_until_the_old_host_is_a_replica(there: Standing | None, act: str) -> None:
-    standings = {"b": Standing("replica", "streaming", 2, 85), "c": Standing("primary", "running", 2, 85)}
-    view = Snapshot(Lead("c", 80), replace(SYNC, leader="c"), standings | ({"a": there} if there else {}))
+def test_a_fence_that_deposed_stands_until_the_old_host_is_a_replica(there: MemberKey | None, act: str) -> None:
+    standings = {"b": MemberKey("replica", "streaming", 2, 85), "c": MemberKey("primary", "running", 2, 85)}
+    view = Snapshot(LeaderKey("c", 80), replace(SYNC, leader="c"), standings | ({"a": there} if there else {}))
     assert decide(ME, view, FENCE, Observed()).act == act
 
 
 @pytest.mark.parametrize(("own", "act"), [(1, "unfence"), (2, "rest")])
 def test_a_leader_that_took_its_key_again_is_believed_unless_a_later_timeline_is_known(own: int, act: str) -> None:
-    standings = {"b": Standing("replica", "streaming", own, 85), "a": Standing("primary", "running", 1, 85)}
-    assert decide(ME, Snapshot(Lead("a", 80), SYNC, standings), FENCE, Observed()).act == act
+    standings = {"b": MemberKey("replica", "streaming", own, 85), "a": MemberKey("primary", "running", 1, 85)}
+    assert decide(ME, Snapshot(LeaderKey("a", 80), SYNC, standings), FENCE, Observed()).act == act
 
 
 def test_a_promise_without_a_fence_is_kept() -> None:
-    view = replace(VIEW, promises={"b": Note("a", 40, 70)})
+    view = replace(VIEW, promises={"b": WatcherKey("a", 40, 70)})
     assert decide(ME, view, None, Observed()).act == "fence"
 
 
@@ -215,7 +215,7 @@ def answer(*pairs: dict[str, str]) -> dict[str, Any]:
 
 def test_a_look_is_read() -> None:
     member = '{"role":"replica","state":"streaming","timeline":3,"xlog_location":1}'
-    found = snapshot_of(
+    found = parse_snapshot(
         {
             "responses": [
                 answer(pair("/db/leader", "a", 40)),
@@ -228,16 +228,16 @@ def test_a_look_is_read() -> None:
         "/db/",
         "/our/",
     )
-    standing = {"b": Standing("replica", "streaming", 3, 77)}
-    assert found == Snapshot(LEAD, SYNC, standing, {"b": Note("a", 40, 60)}, {}, {}, paused=True)
+    standing = {"b": MemberKey("replica", "streaming", 3, 77)}
+    assert found == Snapshot(LEAD, SYNC, standing, {"b": WatcherKey("a", 40, 60)}, {}, {}, paused=True)
 
 
 def test_an_empty_store_shows_nobody() -> None:
-    assert snapshot_of({"responses": [answer()] * 5}, "/db/", "/our/") == Snapshot()
+    assert parse_snapshot({"responses": [answer()] * 5}, "/db/", "/our/") == Snapshot()
 
 
 def test_a_look_is_one_transaction_over_all_keys() -> None:
-    wanted = [each["request_range"] for each in look_request("/db/", "/our/")["success"]]
+    wanted = [each["request_range"] for each in snapshot_request("/db/", "/our/")["success"]]
     assert [b64decode(each["key"]).decode() for each in wanted] == [
         *("/db/leader", "/db/sync", "/db/config", "/db/members/", "/our/")
     ]
@@ -255,7 +255,7 @@ def test_a_transaction_compares_revisions_and_hangs_on_its_lease() -> None:
 
 
 def test_metrics_are_what_prometheus_reads() -> None:
-    assert metrics([("fence", "gauge", "A fence.", 1.0)]) == (
+    assert format_metrics([("fence", "gauge", "A fence.", 1.0)]) == (
         "# HELP holdfast_watch_fence A fence.\n# TYPE holdfast_watch_fence gauge\nholdfast_watch_fence 1\n"
     )
 
@@ -264,7 +264,7 @@ def test_metrics_are_what_prometheus_reads() -> None:
 
 
 def test_the_fence_cuts_one_direction_only() -> None:
-    rules = fencing.rules("10.0.0.1", 5432, 8008)
+    rules = fencing.fence_rules("10.0.0.1", 5432, 8008)
     assert "ip daddr 10.0.0.1 tcp dport { 5432, 8008 } counter reject with tcp reset" in rules
     assert "ip saddr 10.0.0.1 tcp sport 5432 counter drop" in rules
     assert "saddr 10.0.0.1 tcp dport" not in rules, "what the old host opens stays possible: it must come back"
@@ -308,13 +308,13 @@ def test_all_of_the_service_is_shipped() -> None:
 
 def test_the_service_knows_its_own_dcs_member_and_the_others() -> None:
     design = make_design(load(ROOT / "cluster.yaml"), registry())
-    found = json.loads(json.dumps(settings(design.contexts[Member("watcher", "b")])))
+    found = json.loads(json.dumps(watcher_settings(design.contexts[Member("watcher", "b")])))
     assert found["store"]["near"] == "https://127.0.0.1:2379"
     assert found["store"]["endpoints"][0] == found["store"]["near"]
     assert sorted(found["store"]["far"]) == ["https://10.77.0.11:2379", "https://10.77.0.13:2379"]
     assert found["synchronous"] is True
     assert found["database"]["prefix"] == "/holdfast/shop/"
-    assert records.dump(records.load(Settings, found)) | {"program": found["program"]} == found
+    assert records.dump(records.load(WatcherSettings, found)) | {"program": found["program"]} == found
 
 
 def test_after_a_sleep_another_member_of_the_dcs_is_asked_than_the_one_that_slept_too() -> None:

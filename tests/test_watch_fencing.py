@@ -10,14 +10,16 @@ import pytest
 from holdfast.components.watcher.service import fencing, watcher
 from holdfast.components.watcher.service.dcs import Dcs
 from holdfast.components.watcher.service.heartbeats import Heartbeats
-from holdfast.components.watcher.service.local import Local
+from holdfast.components.watcher.service.local import LocalDatabase
 from holdfast.components.watcher.service.self_fencing import SelfFencing
-from holdfast.components.watcher.service.values import Fence, Lead, Note, Observed, Snapshot, Sync, Txn
+from holdfast.components.watcher.service.values import Fence, LeaderKey, Observed, Snapshot, SyncKey, Txn, WatcherKey
 from holdfast.host import commands
 from holdfast.host.dcs import DcsError
 from watchkit import HOSTS, settings_of
 
-DOUBTED = Snapshot(Lead("a", 40), Sync("a", ("b", "c"), 1, 50), doubts=dict.fromkeys("bc", Note("a", 40, 60)))
+DOUBTED = Snapshot(
+    LeaderKey("a", 40), SyncKey("a", ("b", "c"), 1, 50), doubts=dict.fromkeys("bc", WatcherKey("a", 40, 60))
+)
 GONE = Observed(frozenset("a"), frozenset("a"), waited=True)
 
 
@@ -29,7 +31,7 @@ class Voter(Dcs):
         super().__init__(settings, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
         self.snapshot, self.written, self.silent = DOUBTED, list[str](), set[str]()
         self.rules, self.failing = "", dict[str, int]()
-        heartbeats, local = Heartbeats(settings), Local(settings, {}, print)
+        heartbeats, local = Heartbeats(settings), LocalDatabase(settings, {}, print)
         self.watcher = watcher.Watcher(
             settings, self, heartbeats, local, SelfFencing(settings, heartbeats, local, print)
         )
@@ -62,8 +64,8 @@ class Voter(Dcs):
 @pytest.fixture
 def voter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Voter:
     made = Voter()
-    monkeypatch.setattr(fencing, "FILE", tmp_path / "fence.json")
-    monkeypatch.setattr(fencing, "titled", lambda _word: ())
+    monkeypatch.setattr(fencing, "FENCE_FILE", tmp_path / "fence.json")
+    monkeypatch.setattr(fencing, "find_processes", lambda _word: ())
     monkeypatch.setattr(watcher, "RUN", tmp_path)
     monkeypatch.setattr(commands, "run", made.nft)
     return made
@@ -128,15 +130,15 @@ def test_a_removal_that_timed_out_may_have_worked_so_the_fence_is_set_again(vote
 
 @pytest.mark.parametrize(("target", "fences"), [("a", True), ("removed", False)])
 def test_a_fence_outlives_a_reboot_unless_its_host_has_left(voter: Voter, target: str, fences: bool) -> None:
-    fencing.FILE.write_text(f'{{"target": "{target}", "under": 40, "asked": 7, "since": 1.5}}')
+    fencing.FENCE_FILE.write_text(f'{{"target": "{target}", "under": 40, "asked": 7, "since": 1.5}}')
     voter.watcher.restore()
-    assert (voter.fences, fencing.FILE.exists()) == (fences, fences)
+    assert (voter.fences, fencing.FENCE_FILE.exists()) == (fences, fences)
 
 
 def test_a_promise_brings_back_a_fence_whose_file_is_damaged(voter: Voter) -> None:
-    fencing.FILE.write_text('{"target": "a"')
+    fencing.FENCE_FILE.write_text('{"target": "a"')
     voter.watcher.restore()
-    voter.snapshot = replace(DOUBTED, doubts={}, promises={"b": Note("a", 40, 61)})
+    voter.snapshot = replace(DOUBTED, doubts={}, promises={"b": WatcherKey("a", 40, 61)})
     assert (voter.watcher._step(Observed()).act, voter.fences) == ("fence", True)
 
 

@@ -16,10 +16,10 @@ import pytest
 
 from holdfast.components.watcher.readings import read_watch
 from holdfast.components.watcher.service import hangs
-from holdfast.components.watcher.service.crashes import COLLECTED_S, until_collected
-from holdfast.components.watcher.service.local import Local
+from holdfast.components.watcher.service.crashes import REAP_TIMEOUT_S, wait_until_reaped
+from holdfast.components.watcher.service.local import LocalDatabase
 from holdfast.components.watcher.service.protocol import role_of
-from holdfast.components.watcher.service.values import DatabaseRole, Lead, Self, Snapshot, Sync
+from holdfast.components.watcher.service.values import DatabaseRole, HostIdentity, LeaderKey, Snapshot, SyncKey
 from holdfast.host import killing
 from holdfast.model.probes import Output, State
 from watchkit import settings_of
@@ -55,20 +55,22 @@ time.sleep(600)
     ],
 )
 def test_it_is_killed_only_when_somebody_can_take_over(role: DatabaseRole, why: str) -> None:
-    found = hangs.spared(role, NOW, 301.0)
+    found = hangs.reason_to_spare(role, NOW, 301.0)
     assert why in found
     assert bool(why) == bool(found)
 
 
 def test_it_is_killed_at_most_once_in_five_minutes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hangs, "FILE", tmp_path / "killed.json")
-    assert not hangs.spared(LEADER, NOW, hangs.killed_ago_s())
+    monkeypatch.setattr(hangs, "KILL_FILE", tmp_path / "killed.json")
+    assert not hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s())
     (tmp_path / "killed.json").write_text(f'{{"at": {time.time() - 200}, "why": "it hung"}}')
-    assert "at most once" in hangs.spared(LEADER, NOW, hangs.killed_ago_s()), "also by a service that was restarted"
+    assert "at most once" in hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s()), (
+        "also by a service that was restarted"
+    )
     (tmp_path / "killed.json").write_text(f'{{"at": {time.time() - 301}, "why": "it hung"}}')
-    assert not hangs.spared(LEADER, NOW, hangs.killed_ago_s())
+    assert not hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s())
     (tmp_path / "killed.json").write_text("{")
-    assert not hangs.spared(LEADER, NOW, hangs.killed_ago_s())
+    assert not hangs.reason_to_spare(LEADER, NOW, hangs.killed_ago_s())
 
 
 @pytest.mark.parametrize(
@@ -84,15 +86,15 @@ def test_it_is_killed_at_most_once_in_five_minutes(tmp_path: Path, monkeypatch: 
 def test_what_a_database_is_to_the_cluster(
     me: str, voters: tuple[str, ...], quorum: int, leads: bool, spare: bool
 ) -> None:
-    view = Snapshot(Lead("a", 4), Sync("a", voters, quorum, 5))
-    assert role_of(Self(me, ("a", "b", "c")), view, NOW) == DatabaseRole("a", leads, spare, at=NOW)
+    view = Snapshot(LeaderKey("a", 4), SyncKey("a", voters, quorum, 5))
+    assert role_of(HostIdentity(me, ("a", "b", "c")), view, NOW) == DatabaseRole("a", leads, spare, at=NOW)
 
 
 # Greetings
 
 
-def local_at(path: Path, pid: int = 1) -> Local:
-    made = Local.__new__(Local)
+def local_at(path: Path, pid: int = 1) -> LocalDatabase:
+    made = LocalDatabase.__new__(LocalDatabase)
     made.settings = settings_of(socket=str(path), knock=KNOCK.hex())
     made.pid = pid
     return made
@@ -113,30 +115,30 @@ def test_a_process_that_answers_late_is_alive(tmp_path: Path, door: socket.socke
     )
     argv = (sys.executable, "-c", slow, str(door.fileno()), KNOCK.hex())
     with subprocess.Popen(argv, pass_fds=(door.fileno(),)) as answering:
-        assert hangs.greets(local_at(tmp_path / "door"), 1, 20.0)
+        assert hangs.answers_greeting(local_at(tmp_path / "door"), 1, 20.0)
         assert answering.wait(5) == 0
 
 
 def test_a_process_that_takes_connections_and_says_nothing_hangs(tmp_path: Path, door: socket.socket) -> None:
     begun = time.monotonic()
-    assert not hangs.greets(local_at(tmp_path / "door"), 1, 0.75)
+    assert not hangs.answers_greeting(local_at(tmp_path / "door"), 1, 0.75)
     assert time.monotonic() - begun >= 0.75
     waiting = [socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) for _ in range(3)]
     for each in waiting:
         each.setblocking(False)
         each.connect_ex(str(tmp_path / "door"))
     begun = time.monotonic()
-    assert not hangs.greets(local_at(tmp_path / "door"), 1, 0.75), "so many wait that no further one may"
+    assert not hangs.answers_greeting(local_at(tmp_path / "door"), 1, 0.75), "so many wait that no further one may"
     assert time.monotonic() - begun >= 0.7
     for each in waiting:
         each.close()
 
 
 def test_a_process_that_is_gone_does_not_hang(tmp_path: Path, door: socket.socket) -> None:
-    assert hangs.greets(local_at(tmp_path / "nowhere"), 1, 5.0)
-    assert hangs.greets(local_at(tmp_path / "door", pid=2), 1, 5.0), "another process by now"
+    assert hangs.answers_greeting(local_at(tmp_path / "nowhere"), 1, 5.0)
+    assert hangs.answers_greeting(local_at(tmp_path / "door", pid=2), 1, 5.0), "another process by now"
     door.close()
-    assert hangs.greets(local_at(tmp_path / "door"), 1, 5.0), "nobody listens"
+    assert hangs.answers_greeting(local_at(tmp_path / "door"), 1, 5.0), "nobody listens"
 
 
 class Bench:
@@ -154,27 +156,27 @@ class Bench:
 @pytest.fixture
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bench:
     monkeypatch.setattr(hangs, "STATE", tmp_path)
-    monkeypatch.setattr(hangs, "FILE", tmp_path / "killed.json")
+    monkeypatch.setattr(hangs, "KILL_FILE", tmp_path / "killed.json")
     return Bench(tmp_path)
 
 
 def test_a_database_that_is_left_alone_is_spoken_of_once_and_shown(bench: Bench) -> None:
-    local = cast(Local, bench)
+    local = cast(LocalDatabase, bench)
     bench.role = replace(bench.role, paused=True)
     for _ in range(2):
-        hangs.kill(local, 1, "greeting", "has greeted nobody for 6 s")
+        hangs.kill_database(local, 1, "greeting", "has greeted nobody for 6 s")
     (sentence,) = bench.said
     assert sentence.endswith("but is left alone: an operator has paused automatic failover")
     assert hangs.hang_status(local)["hang"]["why"] == sentence
-    hangs.well(local, "login")
+    hangs.record_success(local, "login")
     assert bench.unanswered, "it serves logins, but greets nobody"
-    hangs.well(local, "greeting")
+    hangs.record_success(local, "greeting")
     assert hangs.hang_status(local) == {"hang": None, "killed": None}
 
 
 def test_a_slow_host_is_no_reason_to_kill(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hangs, "SLOW_S", 0.0)
-    hangs.kill(cast(Local, bench), 1, "greeting", "has greeted nobody for 6 s")
+    hangs.kill_database(cast(LocalDatabase, bench), 1, "greeting", "has greeted nobody for 6 s")
     assert "this host has no time" in bench.said[0]
     assert bench.kills == 0
 
@@ -195,7 +197,7 @@ def family(tmp_path: Path) -> Iterator[tuple[subprocess.Popen[str], list[int]]]:
 
 
 def alive(pid: int) -> bool:
-    return killing._field(pid, "State:") not in ("", "Z")
+    return killing._read_status_field(pid, "State:") not in ("", "Z")
 
 
 def test_nothing_of_a_stopped_database_survives(
@@ -204,7 +206,7 @@ def test_nothing_of_a_stopped_database_survives(
     chief, children = family
     os.kill(chief.pid, signal.SIGSTOP)
     assert all(alive(pid) for pid in (chief.pid, *children))
-    hangs.kill(cast(Local, bench), chief.pid, "greeting", "has greeted nobody for 6 s")
+    hangs.kill_database(cast(LocalDatabase, bench), chief.pid, "greeting", "has greeted nobody for 6 s")
     assert chief.wait(5) == -signal.SIGKILL
     assert not any(alive(pid) for pid in children)
     assert bench.said == [
@@ -212,7 +214,7 @@ def test_nothing_of_a_stopped_database_survives(
         f"process {chief.pid} and 3 that it had started were killed",
     ]
     assert bench.kills == 1
-    assert hangs.hang_status(cast(Local, bench))["killed"]["why"] == bench.said[0]
+    assert hangs.hang_status(cast(LocalDatabase, bench))["killed"]["why"] == bench.said[0]
 
 
 def test_a_process_that_is_not_the_databases_is_not_killed(
@@ -256,20 +258,20 @@ def test_a_dead_process_that_nobody_has_collected_is_waited_for() -> None:
     collected: list[float] = []
 
     def collect() -> None:
-        time.sleep(COLLECTED_S / 5)
+        time.sleep(REAP_TIMEOUT_S / 5)
         collected.append(time.monotonic())
         child.wait()
 
     parent = threading.Thread(target=collect)
     parent.start()
-    until_collected(child.pid)
+    wait_until_reaped(child.pid)
     assert collected, "it was not waited for"
-    assert time.monotonic() - collected[0] < COLLECTED_S / 2
+    assert time.monotonic() - collected[0] < REAP_TIMEOUT_S / 2
     parent.join()
 
 
 def test_a_dead_process_that_is_never_collected_is_not_waited_for_for_ever(tmp_path: Path) -> None:
     (tmp_path / "7").mkdir()
     begun = time.monotonic()
-    until_collected(7, tmp_path)
-    assert time.monotonic() - begun >= COLLECTED_S
+    wait_until_reaped(7, tmp_path)
+    assert time.monotonic() - begun >= REAP_TIMEOUT_S

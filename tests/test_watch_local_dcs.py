@@ -9,8 +9,13 @@ from typing import Any, cast
 import pytest
 
 from holdfast.components.watcher.service import local_dcs
-from holdfast.components.watcher.service.local import Local
-from holdfast.components.watcher.service.local_dcs import connected, rules, sent_to, turn_back
+from holdfast.components.watcher.service.local import LocalDatabase
+from holdfast.components.watcher.service.local_dcs import (
+    find_connected_members,
+    force_manager_local,
+    parse_recent_destinations,
+    reject_rules,
+)
 from holdfast.components.watcher.service.settings import DcsSettings
 from holdfast.components.watcher.service.values import DatabaseRole
 from holdfast.host.errors import Failed
@@ -33,23 +38,26 @@ def listed(folder: Path, *lines: str) -> Path:
 def test_a_manager_has_strayed_when_its_own_user_is_connected_to_a_member_far_away(tmp_path: Path) -> None:
     far = frozenset({B, C})
     away = listed(tmp_path, TO_B.format(state="01", uid="105"), OTHER_PORT, LISTENS)
-    assert connected(away, 105, far) == {B}
+    assert find_connected_members(away, 105, far) == {B}
     # Connections of others, and of this service, are nobody's business; one that is being opened or closed is none.
-    assert connected(away, 0, far) == frozenset()
-    assert connected(listed(tmp_path, TO_B.format(state="06", uid="105"), OTHER_PORT), 105, far) == frozenset()
-    assert connected(tmp_path / "none", 105, far) == frozenset()
+    assert find_connected_members(away, 0, far) == frozenset()
+    assert (
+        find_connected_members(listed(tmp_path, TO_B.format(state="06", uid="105"), OTHER_PORT), 105, far)
+        == frozenset()
+    )
+    assert find_connected_members(tmp_path / "none", 105, far) == frozenset()
 
 
 def test_a_connection_that_was_left_open_and_is_not_used_does_not_count() -> None:
     line = "0 0 10.78.3.12:51674 10.78.3.1{to}:2379 timer:(keepalive,1.5sec,0) uid:{uid} ino:1 <-> ts {last} rtt:5/10"
     used, left = line.format(to=3, uid=104, last="lastsnd:320"), line.format(to=1, uid=104, last="lastsnd:9100")
     other, this_moment = line.format(to=4, uid=103, last="lastsnd:10"), line.format(to=5, uid=104, last="")
-    assert sent_to("\n".join((used, left, other, this_moment)), 104) == {C, ("10.78.3.15", 2379)}
-    assert sent_to("", 104) == frozenset()
+    assert parse_recent_destinations("\n".join((used, left, other, this_moment)), 104) == {C, ("10.78.3.15", 2379)}
+    assert parse_recent_destinations("", 104) == frozenset()
 
 
 def test_what_is_refused_is_one_user_two_addresses_and_a_moment() -> None:
-    text = rules(frozenset({B, C}), 105)
+    text = reject_rules(frozenset({B, C}), 105)
     assert "elements = { 10.78.3.12 . 2379 timeout 2s, 10.78.3.13 . 2379 timeout 2s }" in text
     assert "meta skuid 105 " in text
     assert "reject with tcp reset" in text
@@ -64,10 +72,10 @@ class Host:
         self.looks, self.slept, self.stubborn, self.strays_at = 0, list[float](), False, set[int]()
         store = DcsSettings("", [], "https://127.0.0.1:2379", ["https://10.78.3.12:2379", "https://10.78.3.13:2379"])
         settings = settings_of(pid_file=str(tmp_path / "postmaster.pid"))._replace(store=store)
-        self.local = Local(settings, cast("Any", None), self.said.append)
+        self.local = LocalDatabase(settings, cast("Any", None), self.said.append)
         self.local.role = DatabaseRole(at=time.monotonic(), leader="c")
-        monkeypatch.setattr(local_dcs, "asked", lambda *_: self.away)
-        monkeypatch.setattr(local_dcs, "_is_well", lambda *_: self.well)
+        monkeypatch.setattr(local_dcs, "find_members_in_use", lambda *_: self.away)
+        monkeypatch.setattr(local_dcs, "_is_member_healthy", lambda *_: self.well)
         monkeypatch.setattr(local_dcs, "load_rules", self.load)
         # Its own clock only: threads of other tests in this process sleep, too.
         monkeypatch.setattr(local_dcs, "time", SimpleNamespace(sleep=self.sleep, monotonic=time.monotonic))
@@ -108,11 +116,11 @@ def test_one_that_strays_again_is_turned_back_again_and_one_that_cannot_be_is_le
     # After two looks and the refusal it has come back; then its own member fails once more.
     host.strays_at = {4}
     assert host.watched().local.turns == 2
-    assert local_dcs.REST_S not in host.slept
+    assert local_dcs.BACKOFF_S not in host.slept
     host = Host(monkeypatch, tmp_path)
     host.stubborn = True
     host.watched()
-    assert host.slept[3] == local_dcs.REST_S
+    assert host.slept[3] == local_dcs.BACKOFF_S
 
 
 def test_it_is_left_alone_in_an_election_and_while_its_own_member_is_not_well(
@@ -144,5 +152,5 @@ def test_rules_that_cannot_be_loaded_are_told_and_end_nothing(
 
     host = Host(monkeypatch, tmp_path)
     monkeypatch.setattr(local_dcs, "load_rules", fails)
-    turn_back(host.local, frozenset({B}))
+    force_manager_local(host.local, frozenset({B}))
     assert host.said[1:] == ["the database's manager could not be turned back: no such table"]

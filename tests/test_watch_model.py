@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from effort import tries
 from holdfast.components.watcher.service import protocol
 from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.values import Decision, Fence, Observed, Self, Snapshot
+from holdfast.components.watcher.service.values import Decision, Fence, HostIdentity, Observed, Snapshot
 from watch_model import Bounds, along, explore, walk
 
 # Four hosts of which a commit waits for two: here unfenced voters may vote, which three hosts cannot show.
@@ -38,7 +38,7 @@ def all_may_vote(view: Snapshot, decision: Decision) -> Decision:
     return replace(decision, txn=replace(decision.txn, puts=puts))
 
 
-def one_too_few(me: Self, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def one_too_few(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
     """Decide as if one voter less had to fence, and all could vote."""
     assert view.sync is not None
     fewer = replace(view, sync=replace(view.sync, quorum=max(0, view.sync.quorum - 1)))
@@ -51,7 +51,7 @@ def test_a_threshold_that_is_wrong_by_one_is_found() -> None:
     assert sum(step.endswith("does promise") for step in path) == 1
 
 
-def not_narrowed(me: Self, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def not_narrowed(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
     """Decide as the protocol does, but leave all voters their vote."""
     return all_may_vote(view, decide(me, view, fence, observed))
 
@@ -72,7 +72,7 @@ def test_the_vote_of_a_voter_that_has_not_fenced_must_not_count() -> None:
         along(FOUR, LATE_VOTER)
 
 
-def not_sealed(me: Self, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def not_sealed(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
     """Decide as the protocol does, but do not touch the sync key."""
     decision = decide(me, view, fence, observed)
     if decision.act != "depose" or decision.txn is None:
@@ -88,7 +88,7 @@ def test_a_deposed_leader_must_not_be_able_to_give_the_waiting_up() -> None:
     assert any("writes alone" in step for step in path)
 
 
-def hasty(me: Self, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def hasty(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
     """Decide as the protocol does, but lift a fence while a request to promise it may still be on its way."""
     decision = decide(me, view, fence, observed)
     if decision.act == "retract" and fence and not view.promises[me.name].about:

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.watcher.service import self_fencing
-from holdfast.components.watcher.service.fencing import removal
-from holdfast.components.watcher.service.heartbeats import GONE_S, NAMED_S, ODD_S, Heartbeats
-from holdfast.components.watcher.service.self_fencing import ALONE_S, TABLE, SelfFencing, rules
+from holdfast.components.watcher.service.fencing import removal_rules
+from holdfast.components.watcher.service.heartbeats import GONE_S, NAMED_S, SUSPECT_S, Heartbeats
+from holdfast.components.watcher.service.self_fencing import ALONE_S, TABLE, SelfFencing, self_fence_rules
 from watchkit import settings_of
 
 NOW = 1000.0
@@ -74,7 +74,7 @@ def test_a_leader_that_reaches_nobody_keeps_clients_waiting_before_another_can_l
     place.passes(0.2)
     assert place.own.since
     assert place.own.since - NOW < GONE_S, "others may act after this"
-    assert place.loaded == [rules(5432)]
+    assert place.loaded == [self_fence_rules(5432)]
     assert place.heartbeats.alone, "it must be given up by those who hear it"
 
 
@@ -150,7 +150,7 @@ def test_it_ends_when_the_dcs_says_that_this_host_leads_on(place: Place) -> None
     assert place.own.since, "being reached again says nothing about who leads"
     place.leads()
     place.passes(0.1)
-    assert (place.own.since, place.heartbeats.alone, place.loaded[-1]) == (0.0, False, removal(TABLE))
+    assert (place.own.since, place.heartbeats.alone, place.loaded[-1]) == (0.0, False, removal_rules(TABLE))
 
 
 def test_it_ends_when_the_database_follows_another_leader(place: Place) -> None:
@@ -163,7 +163,7 @@ def test_it_ends_when_the_database_follows_another_leader(place: Place) -> None:
     place.passes(1.0)
     assert not place.own.since
     place.passes(5.0)
-    assert place.loaded == [rules(5432), removal(TABLE)], "and a replica does not begin again"
+    assert place.loaded == [self_fence_rules(5432), removal_rules(TABLE)], "and a replica does not begin again"
 
 
 def test_a_planned_handing_over_keeps_nobody_waiting(place: Place) -> None:
@@ -180,7 +180,7 @@ def test_a_planned_handing_over_keeps_nobody_waiting(place: Place) -> None:
 def test_a_database_that_nobody_stops_though_it_was_deposed_is_stopped(
     place: Place, monkeypatch: pytest.MonkeyPatch, recovering: tuple[int, ...], ended: bool
 ) -> None:
-    monkeypatch.setattr(self_fencing, "titled", lambda _word: recovering)
+    monkeypatch.setattr(self_fencing, "find_processes", lambda _word: recovering)
     process = subprocess.Popen(["sleep", "60"], cwd=place.folder)
     try:
         place.database.pid = process.pid
@@ -230,7 +230,7 @@ def test_a_leader_that_nobody_answers_stops_its_database_before_another_is_elect
         place.heartbeats.hears("b", "holdfast-watch well a", late=False)
     elif hindrance == "led on":
         place.leads()
-    place.passes(self_fencing.HOPE_S)
+    place.passes(self_fencing.STOP_AFTER_S)
     assert len(stopped) == (0 if hindrance else 1)
     place.passes(5.0)
     assert len(stopped) == (0 if hindrance in ("stopped itself", "reached") else 1), "once is enough"
@@ -246,7 +246,7 @@ def test_a_mute_leader_stops_its_database_as_early_as_one_that_is_cut_off(
         named = "a c" if place.clock.now <= NOW + NAMED_S else "c"
         place.heartbeats.hears("b", f"holdfast-watch well {named}", late=False)
         place.passes(0.01)
-    assert stopped[0] - NOW <= ALONE_S + self_fencing.HOPE_S + 2 * self_fencing.STEP_S
+    assert stopped[0] - NOW <= ALONE_S + self_fencing.STOP_AFTER_S + 2 * self_fencing.STEP_S
 
 
 def test_it_stays_out_where_early_failover_does(place: Place) -> None:
@@ -264,11 +264,11 @@ def test_a_host_that_is_alone_is_heard_as_silence(place: Place) -> None:
     assert place.heartbeats.says() == "holdfast-watch well b", (
         "it hears of it all the same, so both find together again"
     )
-    place.clock.now += ODD_S + NAMED_S
+    place.clock.now += SUSPECT_S + NAMED_S
     assert place.heartbeats.says() == "holdfast-watch well"
 
 
 def test_only_the_database_is_closed() -> None:
-    assert rules(5432).count("tcp dport 5432 counter drop") == 1
-    assert "reject" not in rules(5432), "clients wait: this host may lead on"
-    assert rules(5432).startswith(removal(TABLE))
+    assert self_fence_rules(5432).count("tcp dport 5432 counter drop") == 1
+    assert "reject" not in self_fence_rules(5432), "clients wait: this host may lead on"
+    assert self_fence_rules(5432).startswith(removal_rules(TABLE))

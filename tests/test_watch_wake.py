@@ -15,7 +15,7 @@ from typing import Any, cast
 import pytest
 
 from holdfast.components.watcher.service import crashes
-from holdfast.components.watcher.service.local import Line, Local
+from holdfast.components.watcher.service.local import ApiConnection, LocalDatabase
 from watchkit import settings_of
 
 
@@ -45,12 +45,12 @@ def a_manager() -> Iterator[ThreadingHTTPServer]:
         thread.join()
 
 
-def guarded(port: int, lines: list[Line]) -> tuple[Local, list[str]]:
+def guarded(port: int, lines: list[ApiConnection]) -> tuple[LocalDatabase, list[str]]:
     """What a guard knows of a database whose manager listens on a port; ``lines``: all that it opens."""
     said: list[str] = []
-    local = Local(settings_of(), cast("Any", None), said.append)
+    local = LocalDatabase(settings_of(), cast("Any", None), said.append)
 
-    def line() -> Line:
+    def line() -> ApiConnection:
         lines.append(http.client.HTTPConnection("127.0.0.1", port, timeout=5))
         return lines[-1]
 
@@ -70,30 +70,30 @@ def kill_when(child: subprocess.Popen[bytes], ready: Callable[[], bool]) -> None
 
 
 def test_a_manager_is_woken_over_a_line_that_was_open_before_its_database_died() -> None:
-    lines: list[Line] = []
+    lines: list[ApiConnection] = []
     with a_manager() as server, subprocess.Popen(["sleep", "60"]) as child:
         local, said = guarded(server.server_port, lines)
         pidfd = os.pidfd_open(child.pid)
         kill_when(child, lambda: bool(lines) and lines[0].sock is not None)
-        line = crashes._until_dead(local, pidfd)
+        line = crashes._wait_for_exit(local, pidfd)
         os.close(pidfd)
         assert line is lines[0]
         caller = line.sock.getsockname()
-        crashes._wake(local, child.pid, time.monotonic(), line)
+        crashes._wake_manager(local, child.pid, time.monotonic(), line)
         assert server.asked == [caller]  # type: ignore[attr-defined]
         assert "was woken after" in said[0]
         assert len(lines) == 1
 
 
 def test_a_line_that_the_manager_closed_is_opened_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(crashes, "LINE_AGAIN_S", 0.01)
+    monkeypatch.setattr(crashes, "RECONNECT_S", 0.01)
     monkeypatch.setattr(Manager, "timeout", 0.1)
-    lines: list[Line] = []
+    lines: list[ApiConnection] = []
     with a_manager() as server, subprocess.Popen(["sleep", "60"]) as child:
         local, _ = guarded(server.server_port, lines)
         pidfd = os.pidfd_open(child.pid)
         kill_when(child, lambda: len(lines) > 1)
-        crashes._until_dead(local, pidfd)
+        crashes._wait_for_exit(local, pidfd)
         os.close(pidfd)
         assert len(lines) > 1
         assert all(each.sock is None for each in lines[:-1]), "one at a time"
@@ -103,15 +103,15 @@ def test_a_line_that_the_manager_closed_is_opened_again(monkeypatch: pytest.Monk
 def test_without_a_line_and_without_a_manager_it_says_so_and_goes_on() -> None:
     with socket.create_server(("127.0.0.1", 0)) as nobody:
         port = nobody.getsockname()[1]
-    lines: list[Line] = []
+    lines: list[ApiConnection] = []
     with subprocess.Popen(["sleep", "60"]) as child:
         local, said = guarded(port, lines)
         pidfd = os.pidfd_open(child.pid)
         child.kill()
-        line = crashes._until_dead(local, pidfd)
+        line = crashes._wait_for_exit(local, pidfd)
         os.close(pidfd)
     assert line is None
-    crashes._wake(local, child.pid, time.monotonic(), line)
+    crashes._wake_manager(local, child.pid, time.monotonic(), line)
     assert "could not be woken: " in said[0]
     assert "refused" in said[0]
 
@@ -119,9 +119,9 @@ def test_without_a_line_and_without_a_manager_it_says_so_and_goes_on() -> None:
 def test_who_tells_of_a_death_goes_before_others_where_the_kernel_knows_of_sessions(tmp_path: Path) -> None:
     (tmp_path / "7").mkdir()
     (tmp_path / "7" / "autogroup").write_text("/autogroup-12 nice 0\n")
-    crashes.put_first(7, tmp_path)
-    crashes.put_first(8, tmp_path)
-    assert (tmp_path / "7" / "autogroup").read_text() == f"{crashes.FIRST_NICE}\n"
+    crashes.boost_priority(7, tmp_path)
+    crashes.boost_priority(8, tmp_path)
+    assert (tmp_path / "7" / "autogroup").read_text() == f"{crashes.BOOST_NICE}\n"
     assert not (tmp_path / "8").exists()
 
 
@@ -135,6 +135,6 @@ def test_a_kernel_that_takes_one_change_at_a_time_is_asked_again(monkeypatch: py
         return 4
 
     monkeypatch.setattr(Path, "write_text", write_text)
-    monkeypatch.setattr(crashes, "NEW_PID_S", 0.001)
-    crashes.put_first(7)
+    monkeypatch.setattr(crashes, "PID_POLL_S", 0.001)
+    crashes.boost_priority(7)
     assert refused == ["/proc/7/autogroup"] * 3

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.audit import ports
 from holdfast.components import registry
-from holdfast.components.firewall.build import rules
+from holdfast.components.firewall.build import render_incoming_table
 from holdfast.components.wireguard.build import FOLLOWER, PROGRAM, SETTINGS
 from holdfast.components.wireguard.readings import read_tunnel
 from holdfast.components.wireguard.service import tunnel
@@ -28,7 +28,7 @@ from holdfast.model.rotation import Phase
 from holdfast.model.spec import Spec
 from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
-from holdfast.runner.preflight.network import black_holes
+from holdfast.runner.preflight.network import check_mtu_black_holes
 from holdfast.runner.transition import refuse_tunnel_switch
 from machine import Data, Machine
 from test_converge import Lab
@@ -50,7 +50,7 @@ def sites() -> Design:
 
 
 def test_only_the_tunnel_is_open_to_the_public_addresses_of_hosts() -> None:
-    table = rules(sites().contexts[Member("firewall", "z")]).splitlines()
+    table = render_incoming_table(sites().contexts[Member("firewall", "z")]).splitlines()
     assert [line.split()[:6] for line in table if "203.0.113." in line] == [
         ["ip", "saddr", f"203.0.113.{number}", "udp", "dport", "51820"] for number in (2, 3, 4)
     ]
@@ -59,11 +59,11 @@ def test_only_the_tunnel_is_open_to_the_public_addresses_of_hosts() -> None:
 
 def test_an_audit_tries_public_addresses_and_expects_there_what_everybody_gets() -> None:
     design, a = sites(), sites().spec.host("a")
-    attempts = ports.attempts(design, {"a": {22}, "b": {22}})
+    attempts = ports.scan_targets(design, {"a": {22}, "b": {22}})
     assert {address for address, _ in attempts[""]} == {host.public for host in design.spec.hosts}
     assert {(a.address, 2379), (a.public, 2379)} <= set(attempts["b"])
     taken = {"b": frozenset({(a.address, 2379), (a.public, 22), (a.public, 2379)})}
-    found = ports.judge(design, {}, ports.Tried(attempts, taken))
+    found = ports.judge_ports(design, {}, ports.PortScan(attempts, taken))
     assert [(each.hosts, each.subject) for each in found] == [(("a",), "2379/tcp")]
 
 
@@ -248,4 +248,4 @@ def test_a_running_cluster_cannot_get_a_tunnel() -> None:
 @pytest.mark.parametrize(("passes_bytes", "refuses"), [(1400, False), (1380, True)])
 def test_the_preflight_refuses_only_a_way_too_narrow_for_the_tunnel(passes_bytes: int, refuses: bool) -> None:
     reaches = {"a": Reach((), (Route("z", 1500, passes_bytes, 0.02, 30, 0),))}
-    assert [each.refuses for each in black_holes(sites().spec, reaches)] == [refuses]
+    assert [each.refuses for each in check_mtu_black_holes(sites().spec, reaches)] == [refuses]

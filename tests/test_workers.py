@@ -11,7 +11,7 @@ import pytest
 
 from holdfast.components.app.readings import read_single, read_workers
 from holdfast.components.app.service import single
-from holdfast.components.app.service.single import begun, ended, following
+from holdfast.components.app.service.single import ended, next_due, start_record
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
@@ -139,7 +139,7 @@ def test_a_guard_that_cannot_kill_its_workers_ends(monkeypatch: pytest.MonkeyPat
 def test_a_job_that_a_release_cut_off_runs_again_right_after_it(
     monkeypatch: pytest.MonkeyPatch, result: str, again: bool
 ) -> None:
-    monkeypatch.setattr(single, "following", lambda *_: datetime.max.replace(tzinfo=UTC))
+    monkeypatch.setattr(single, "next_due", lambda *_: datetime.max.replace(tzinfo=UTC))
     last = {"began": "x", "ended": "y", "due": "2026-12-24T03:00:00+00:00", "host": "a", "result": result}
 
     class Store:
@@ -149,8 +149,10 @@ def test_a_job_that_a_release_cut_off_runs_again_right_after_it(
         def write(self, _name: str, _text: str) -> None:
             """Nobody asks for it."""
 
-    settings = single.Settings("k", "a", "", [], "t", [], {"clean": single.Job("03:00", "app-job-clean.service", 60)})
-    assert single.overdue(Store(), settings) == (["app-job-clean.service"] if again else [])  # type: ignore[arg-type]
+    settings = single.GuardSettings(
+        "k", "a", "", [], "t", [], {"clean": single.Job("03:00", "app-job-clean.service", 60)}
+    )
+    assert single.find_overdue_jobs(Store(), settings) == (["app-job-clean.service"] if again else [])  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(("held", "answer_s", "starts"), [(True, 1, True), (False, 1, False), (True, 8, False)])
@@ -162,7 +164,7 @@ def test_workers_start_only_under_a_fresh_lease(
     monkeypatch.setattr(single, "time", SimpleNamespace(monotonic=iter((0, answer_s)).__next__))
     store: Any = SimpleNamespace(renew=lambda _: held, release=lambda _: None)
     over.set()
-    single.hold(store, single.Settings("k", "a", "", [], "t", [], {}), "7", over)
+    single.hold_lease(store, single.GuardSettings("k", "a", "", [], "t", [], {}), "7", over)
     assert ("start" in verbs) == starts
 
 
@@ -173,20 +175,20 @@ def test_a_missed_time_is_known(monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
     program.write_text(f"#!/bin/sh\nprintf '{said}'\n")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
-    assert following("03:00", datetime(2026, 12, 23, 12, tzinfo=UTC)).isoformat() == "2026-12-24T03:00:00+00:00"
+    assert next_due("03:00", datetime(2026, 12, 23, 12, tzinfo=UTC)).isoformat() == "2026-12-24T03:00:00+00:00"
 
 
 def test_late_and_overlapping_runs_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
     """A job of every full hour, whose host died, and which then took longer than an hour."""
-    monkeypatch.setattr(single, "following", lambda _, after: after.replace(minute=0) + timedelta(hours=1))
+    monkeypatch.setattr(single, "next_due", lambda _, after: after.replace(minute=0) + timedelta(hours=1))
     eight, nine, eleven = (datetime(2026, 12, 24, *time, tzinfo=UTC) for time in ((8, 0), (9, 7), (11, 9)))
-    late = begun({"due": eight.isoformat()}, "hourly", nine)
+    late = start_record({"due": eight.isoformat()}, "hourly", nine)
     assert late["late_s"] == 7 * 60
     end = late | ended(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
     assert read_single(told(jobs={"clean": end})).warning == (
         "job clean was still running when it was due at 2026-12-24 10:00 UTC; "
         "job clean started 7 min late, at 2026-12-24 09:07 UTC"
     )
-    well = begun(end, "hourly", datetime(2026, 12, 24, 10, 0, tzinfo=UTC))
+    well = start_record(end, "hourly", datetime(2026, 12, 24, 10, 0, tzinfo=UTC))
     assert well["late_s"] == 0
     assert "left_out" not in ended(well, "hourly", datetime(2026, 12, 24, 10, 1, tzinfo=UTC))

@@ -11,7 +11,7 @@ from holdfast.model.probes import Output, Probe, Reading, State
 from holdfast.model.spec import Durability, Host, Layer, Options, Promises, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlTerms
 from holdfast.model.ssh import Ssh
-from holdfast.model.task import Task, leaves
+from holdfast.model.task import Task, until_role_left
 from holdfast.model.terms import EntryTerms
 
 
@@ -82,7 +82,12 @@ STORE = Component(
         roles=("leader",),
         standby_roles=("standby",),
         switchover=lambda context, to_host: Task(
-            context.member, ("switch", to_host), "the lead moves", "it is a toy", "", leaves(context.member, "leader")
+            context.member,
+            ("switch", to_host),
+            "the lead moves",
+            "it is a toy",
+            "",
+            until_role_left(context.member, "leader"),
         ),
         violations=_two_leaders,
     ),

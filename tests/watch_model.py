@@ -25,14 +25,14 @@ from holdfast.components.watcher.service.values import (
     Compare,
     Decision,
     Fence,
-    Lead,
-    Note,
+    HostIdentity,
+    LeaderKey,
+    MemberKey,
     Observed,
-    Self,
     Snapshot,
-    Standing,
-    Sync,
+    SyncKey,
     Txn,
+    WatcherKey,
 )
 
 LEADER = "a"
@@ -40,7 +40,7 @@ LEADER = "a"
 ACTS = ("fence", "promise", "depose", "retract", "unfence")
 # A linked list of names of steps, the last one outermost.
 Path = tuple[Any, ...]
-Decide = Callable[[Self, Snapshot, Fence | None, Observed], Decision]
+Decide = Callable[[HostIdentity, Snapshot, Fence | None, Observed], Decision]
 
 
 class Bounds(NamedTuple):
@@ -101,10 +101,10 @@ class World(NamedTuple):
     """Everything at one moment."""
 
     voters: tuple[Voter, ...]
-    lead: Lead | None
+    lead: LeaderKey | None
     leads: int
-    sync: Sync
-    promises: tuple[Note, ...]
+    sync: SyncKey
+    promises: tuple[WatcherKey, ...]
     records: int = 0
     acknowledged: int = 0
     primary: bool = True
@@ -116,10 +116,10 @@ class World(NamedTuple):
 def start(bounds: Bounds) -> World:
     """Return a healthy cluster: everybody streams, nobody doubts."""
     quorum = len(bounds.voters) - bounds.numsync
-    sync = Sync(LEADER, bounds.voters, quorum, 1, _sync_text(bounds.voters, quorum))
-    idle = tuple(Note("", 0, 0) for _ in bounds.voters)
+    sync = SyncKey(LEADER, bounds.voters, quorum, 1, _sync_text(bounds.voters, quorum))
+    idle = tuple(WatcherKey("", 0, 0) for _ in bounds.voters)
     voters = tuple(Voter() for _ in bounds.voters)
-    return World(voters, Lead(LEADER, 1), 1, sync, idle, numsync=bounds.numsync)
+    return World(voters, LeaderKey(LEADER, 1), 1, sync, idle, numsync=bounds.numsync)
 
 
 def _sync_text(voters: tuple[str, ...], quorum: int) -> str:
@@ -217,12 +217,12 @@ def _leader_steps(world: World, bounds: Bounds) -> Iterator[tuple[str, World]]:
         yield "a looks into the dcs", world._replace(cached=world.sync.revision)
     # It thinks it leads, as its lease lives: it gives the waiting up, first in the dcs and then in the database.
     if world.cached == world.sync.revision and world.sync.voters:
-        alone = Sync(LEADER, (), 0, world.sync.revision + 1, _sync_text((), 0))
+        alone = SyncKey(LEADER, (), 0, world.sync.revision + 1, _sync_text((), 0))
         yield "a writes alone from now on (dcs)", world._replace(sync=alone, alone_next=True)
     if world.alone_next:
         yield "a writes alone from now on", _counted(world._replace(numsync=0, alone_next=False))
     if world.lead is None:
-        yield "a takes its key again", world._replace(lead=Lead(LEADER, world.leads + 1), leads=world.leads + 1)
+        yield "a takes its key again", world._replace(lead=LeaderKey(LEADER, world.leads + 1), leads=world.leads + 1)
     elif world.lead.name != LEADER:
         yield "a sees another leader", world._replace(primary=False, cached=0)
 
@@ -272,7 +272,7 @@ def _election(world: World, index: int, voter: Voter, bounds: Bounds) -> Iterato
     votes = len(voter.race.votes) - (name not in voter.race.voters)
     if world.lead is None and votes >= voter.race.quorum:
         won = voter._replace(streams=False, fork=voter.position, race=None)
-        lead = Lead(name, world.leads + 1)
+        lead = LeaderKey(name, world.leads + 1)
         yield "is promoted", _with(world, index, won)._replace(lead=lead, leads=lead.revision)
 
 
@@ -341,23 +341,23 @@ def _put(world: World, key: str, text: str, bounds: Bounds) -> World:
     value = loads(text)
     if key == "db:sync":
         voters = tuple(each for each in value["sync_standby"].split(",") if each)
-        return world._replace(sync=Sync(LEADER, voters, world.sync.quorum, world.sync.revision + 1, text))
+        return world._replace(sync=SyncKey(LEADER, voters, world.sync.quorum, world.sync.revision + 1, text))
     if not key.startswith("our:promise/"):
         return world
     index = bounds.voters.index(key.removeprefix("our:promise/"))
     old = world.promises[index]
     if old.revision >= bounds.promises:
         return world
-    note = Note(value["about"], value["under"], old.revision + 1)
+    note = WatcherKey(value["about"], value["under"], old.revision + 1)
     return world._replace(promises=(*world.promises[:index], note, *world.promises[index + 1 :]))
 
 
-Seen = tuple[Lead | None, Sync, tuple[Note, ...], int, bool]
+Seen = tuple[LeaderKey | None, SyncKey, tuple[WatcherKey, ...], int, bool]
 
 
 @cache
 def _decided(bounds: Bounds, name: str, seen: Seen, fence: Fence | None, secured: bool, silent: bool) -> Decision:
-    me = Self(name, (LEADER, *bounds.voters))
+    me = HostIdentity(name, (LEADER, *bounds.voters))
     gone = frozenset({LEADER}) if silent else frozenset()
     observed = Observed(gone, gone, waited=True, expired=not silent, secured=secured)
     return bounds.decider(me, _view(bounds, name, seen), fence, observed)
@@ -366,11 +366,11 @@ def _decided(bounds: Bounds, name: str, seen: Seen, fence: Fence | None, secured
 def _view(bounds: Bounds, name: str, seen: Seen) -> Snapshot:
     """Return what a look into the dcs shows; everybody doubts the old leader, as the adversary wants."""
     lead, sync, promises, ruled, late = seen
-    doubts = {each: Note(lead.name, lead.revision, 1) for each in bounds.voters} if lead else {}
+    doubts = {each: WatcherKey(lead.name, lead.revision, 1) for each in bounds.voters} if lead else {}
     standings = {
-        LEADER: Standing("primary", "running", 1, 0),
-        name: Standing("replica", "running", 2 if late else 1, 0),
+        LEADER: MemberKey("primary", "running", 1, 0),
+        name: MemberKey("replica", "running", 2 if late else 1, 0),
     }
     if ruled >= 0:
-        standings[bounds.voters[ruled]] = Standing("primary", "running", 2, 0)
+        standings[bounds.voters[ruled]] = MemberKey("primary", "running", 2, 0)
     return Snapshot(lead, sync, standings, doubts, {}, dict(zip(bounds.voters, promises, strict=True)))

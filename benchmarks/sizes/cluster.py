@@ -15,7 +15,7 @@ from benchmarks.sizes.observers import peak_memory, write_gap
 from benchmarks.sizes.results import Result
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_of
-from holdfast.lab.processes import directory
+from holdfast.lab.processes import machine_directory
 
 # Each operation fills in its result. They run in the order of the dictionary.
 Operations = Mapping[str, Callable[[Result], None]]
@@ -198,7 +198,7 @@ class DataCluster(ABC):
         host = self._choose_victim()
         with self.observed(result, with_fault=True):
             self._cut_power(host)
-            shutil.rmtree(directory(self.lab.plan.name, host))
+            shutil.rmtree(machine_directory(self.lab.plan.name, host))
             self.lab.up(DISK_GB)
             key = self.inside(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
             replace_s = took(lambda: self.holdfast("replace", host, "--host-key", key, "--yes"))

@@ -9,8 +9,6 @@ from benchmarks.sizes.results import Result
 TITLE = "Real data sizes"
 # What each part is extrapolated to, and that size as a multiple of the reference size.
 SCALED_PARTS = {"files": ("a million files", 20), "postgres": ("100 GB", 50), "mariadb": ("100 GB", 50)}
-# The rate of the import before it used rsync, on an idle computer.
-FORMER_FILES_PER_S = 13
 MISSING = "–"
 INTRODUCTION = """\
 `python -m benchmarks.sizes`, once for each size, on three lab machines that share one disk. No command got
@@ -74,10 +72,8 @@ def import_rates(results: Sequence[Result]) -> Iterator[str]:
     for first in results:
         if first.operation == "import" and first.seconds:
             rate = REFERENCE_FILES * first.scale / first.seconds
-            yield (
-                f"{first.data}: {number(rate)} a second, {ratio(rate, FORMER_FILES_PER_S)} the {FORMER_FILES_PER_S}"
-                f" before rsync. The second import takes {ratio(second_s.get(first.scale), first.seconds)} the first."
-            )
+            share = ratio(second_s.get(first.scale), first.seconds)
+            yield f"{first.data}: {number(rate)} a second. The second import takes {share} the first."
 
 
 def scaled_section(part: str, results: Sequence[Result]) -> Iterator[str]:

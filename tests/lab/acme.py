@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.lab.computer import attempt, environment
+from holdfast.lab.computer import command_environment, run_unchecked
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
 from lab.listeners import self_signed
@@ -26,7 +26,7 @@ def name_server(address: str, folder: Path, granted: str, records: str = "") -> 
     """Run BIND while the block runs. ``granted``: what ``dns.key`` in the folder may change."""
     (folder / "named.conf").write_text(NAMED.format(address=address, granted=granted))
     (folder / "zone").write_text(f"$TTL 30\n@ SOA ns ops 1 60 60 600 30\n@ NS ns\nns A {address}\n{records}")
-    with subprocess.Popen(("named", "-f", "-c", "named.conf"), cwd=folder, env=environment()) as server:
+    with subprocess.Popen(("named", "-f", "-c", "named.conf"), cwd=folder, env=command_environment()) as server:
         try:
             yield
         finally:
@@ -68,11 +68,11 @@ def authority(address: str, folder: Path, port: int = 14000, lifetime_s: int = 4
     (folder / "pebble.json").write_text(json.dumps({"pebble": settings}))
     argv = ("pebble", "-config", str(folder / "pebble.json"), "-dnsserver", f"{address}:53")
     # By default it dawdles, and refuses some good requests.
-    steady = {**environment(), "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0"}
+    steady = {**command_environment(), "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0"}
     fetch = ("curl", "-fsS", "--noproxy", "*", "--cacert", str(certificate), "-o", str(made.root))
     with made.log.open("w") as log, subprocess.Popen(argv, stdout=log, stderr=log, env=steady) as run:
         try:
-            seconds_until(lambda: not attempt((*fetch, f"https://{management}/roots/0")).returncode)
+            seconds_until(lambda: not run_unchecked((*fetch, f"https://{management}/roots/0")).returncode)
             yield made
         finally:
             run.kill()

@@ -22,7 +22,7 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.lab import partitions
 from holdfast.lab.lab import Lab
-from holdfast.lab.processes import directory
+from holdfast.lab.processes import machine_directory
 from holdfast.model.warnings import GRAVE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.symbols import LEADING_ROLES
@@ -204,7 +204,7 @@ class LabCluster:
     def rebuild(self, host: str) -> None:
         """Put an empty machine in the place of one."""
         self.power("off", host)
-        shutil.rmtree(directory(self.lab.plan.name, host))
+        shutil.rmtree(machine_directory(self.lab.plan.name, host))
         self.make_machines()
 
     def without_lab(self, folder: Path, spec: str) -> "LabCluster":

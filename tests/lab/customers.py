@@ -15,8 +15,8 @@ from holdfast.drills.clients.base import CustomerPace, LoadPace
 from holdfast.drills.clients.customers import CustomerLoad
 from holdfast.drills.clients.shop import Orders
 from holdfast.drills.history import History, Kind, Outcome, of_kind
-from holdfast.drills.priority import go_first
-from holdfast.drills.statistics import Gap, longest_gap, steady, successes
+from holdfast.drills.priority import raise_priority
+from holdfast.drills.statistics import Gap, is_steady, longest_gap, success_times
 from holdfast.wire.http import HttpDoor
 from patience import LateError, LossError
 
@@ -100,13 +100,13 @@ class Customers:
 
     def gap(self, kind: Kind) -> Gap:
         """Return the longest time without success, from the first success until the customers left."""
-        moments = successes(self.history, kind)
+        moments = success_times(self.history, kind)
         assert moments, f"not one {kind} succeeded"
         return longest_gap(moments, moments[0], self._left_s or time.monotonic())
 
     def gap_between(self, kind: Kind, from_s: float, to_s: float) -> float:
         """Return the longest time (s) without success between two moments of the monotonic clock."""
-        return longest_gap(successes(self.history, kind), from_s, to_s).length_s
+        return longest_gap(success_times(self.history, kind), from_s, to_s).length_s
 
     def reads_gap_s(self) -> float:
         """Return the longest time without a successful read."""
@@ -118,7 +118,7 @@ class Customers:
 
     def write_pauses_s(self, longer_than_s: float) -> list[float]:
         """Return every time without an acknowledged order that was longer."""
-        moments = successes(self.history, Kind.WRITE)
+        moments = success_times(self.history, Kind.WRITE)
         return [after - before for before, after in pairwise(moments) if after - before > longer_than_s]
 
     def troubles(self, kind: Kind) -> str:
@@ -174,7 +174,7 @@ class Customers:
         return len(acknowledged)
 
     async def _open(self) -> None:
-        go_first()
+        raise_priority()
         self._door = HttpDoor(self._url, self._authority, self._connect_timeout_s, name=self._domain)
         self._front = CustomerLoad(self._door, self._pace, "test")
         self._front.is_shop = True
@@ -197,7 +197,7 @@ class Customers:
         if now - begun_s < for_s:
             return False
         history = self.history
-        return all(steady(successes(history, kind), now, for_s, CALM_GAP_S) for kind in Kind)
+        return all(is_steady(success_times(history, kind), now, for_s, CALM_GAP_S) for kind in Kind)
 
     def _complaints(self) -> str:
         return ", ".join(f"{count} × {reason}" for reason, count in self.failed_requests().items()) or "they wait"

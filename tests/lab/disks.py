@@ -11,7 +11,7 @@ from typing import Any
 
 from holdfast.runner.sealing import unseal
 from holdfast.runner.vault import Vault
-from holdfast.soak.receipts import few
+from holdfast.soak.receipts import summarize_names
 from lab import inventory
 from lab.cluster import LabCluster
 
@@ -66,7 +66,7 @@ def torn_files(now: Disk, before: Disk, sources: Sequence[Contents], key: str) -
     yield from (f"{path} cannot be parsed: {why}" for path, why in now.unreadable.items())
     for path, found in now.releases.items():
         if wrong := min((differing(source, found) for source in sources), key=len, default=[]):
-            yield f"{path} is none of the sources: {few(wrong)}"
+            yield f"{path} is none of the sources: {summarize_names(wrong)}"
     for path, data in now.sealed.items():
         if unseal(key, Path(path).name, base64.b64decode(data)) is None:
             yield f"{path} cannot be unsealed"
@@ -91,7 +91,9 @@ def unequal_copies(cluster: LabCluster) -> list[str]:
     """Say how the copies of the shared folder differ. They are read beside Gluster, whose reads would heal them."""
     copies = {host: contents(cluster, host, COPY) for host in cluster.hosts}
     pairs = ((one, other, differing(copies[other], copies[one])) for one in copies for other in copies)
-    return [f"the copy on {one}, beside that on {other}: {few(wrong)}" for one, other, wrong in pairs if wrong]
+    return [
+        f"the copy on {one}, beside that on {other}: {summarize_names(wrong)}" for one, other, wrong in pairs if wrong
+    ]
 
 
 def lasting(faults: Callable[[], list[str]], within_s: float = HEALED_WITHIN_S) -> list[str]:

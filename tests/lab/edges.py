@@ -12,7 +12,7 @@ from typing import Any
 from holdfast.cli.lab import new_lab
 from holdfast.design.design import make_design
 from holdfast.design.load import load
-from holdfast.lab.computer import attempt
+from holdfast.lab.computer import run_unchecked
 from holdfast.lab.lab import Lab
 from lab.cluster import ROOT, LabCluster
 from lab.traces import traces
@@ -46,7 +46,7 @@ def machines(folder: Path, spec: str) -> Iterator[LabCluster]:
 def visit(cluster: LabCluster, address: str, *options: str, stdin: str = "") -> dict[str, Any]:
     """Return what the application says to a visitor of an address, or curl's ``error``."""
     where = ("--cacert", str(cluster.authority), "--resolve", f"{NAME}:443:{address}", f"https://{NAME}/a%2Fb?c")
-    done = attempt(("curl", "-fsS", "--noproxy", "*", "--max-time", "10", *where, *options), stdin)
+    done = run_unchecked(("curl", "-fsS", "--noproxy", "*", "--max-time", "10", *where, *options), stdin)
     return {"error": done.stderr} if done.returncode else dict(json.loads(done.stdout))
 
 

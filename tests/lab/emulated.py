@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.lab import guest, image, network
-from holdfast.lab.computer import environment, run
+from holdfast.lab.computer import command_environment, run
 from holdfast.lab.plan import LabPlan, MachinePlan, bridge_name, gateway, prefix_length
 
 KERNEL = "linux-image-cloud-amd64"
@@ -73,10 +73,10 @@ def emulated(plan: LabPlan, folder: Path) -> Iterator[Emulated]:
     *options, suite = image.MMDEBSTRAP
     # The packages of the design come before the hooks: unpacking them in emulation would take an hour.
     argv = [*options, f"--include={','.join(plan.packages)}", f"--customize-hook={AS_A_PROVIDER}", suite, str(root)]
-    subprocess.run(argv, env=environment(), check=True, timeout=BUILT_WITHIN_S)
+    subprocess.run(argv, env=command_environment(), check=True, timeout=BUILT_WITHIN_S)
     # With fresh lists, a machine's own `apt-get update` has little left to do.
     subprocess.run(
-        ["chroot", root, "apt-get", "update", "-qq"], env=environment(), check=True, timeout=BUILT_WITHIN_S
+        ["chroot", root, "apt-get", "update", "-qq"], env=command_environment(), check=True, timeout=BUILT_WITHIN_S
     )
     (root / "etc/resolv.conf").write_text(network.resolv_conf())
     with ExitStack() as stack:
@@ -91,7 +91,7 @@ def emulated(plan: LabPlan, folder: Path) -> Iterator[Emulated]:
             run(["ip", "tuntap", "add", tap, "mode", "tap"])
             run(["ip", "link", "set", tap, "master", bridge_name(plan.name), "up"])
             boot = [*OWN_PROCESSES, "sh", "-c", BOOT, "boot", str(disk), tap, mac]
-            process = stack.enter_context(subprocess.Popen(boot, stdin=subprocess.DEVNULL, env=environment()))
+            process = stack.enter_context(subprocess.Popen(boot, stdin=subprocess.DEVNULL, env=command_environment()))
             stack.callback(process.kill)
         yield Emulated(plan, folder)
 

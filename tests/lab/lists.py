@@ -16,7 +16,7 @@ from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
 from holdfast.drills.clients.base import LoadPace
 from holdfast.drills.clients.endpoints import Tunnels, sql_endpoints
 from holdfast.drills.clients.sessions import Result
-from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, from_every_member, set_up
+from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, create_tables, read_all_members
 from holdfast.drills.history import Kind, Outcome
 from holdfast.drills.record import Verdict
 from holdfast.runner import authority
@@ -103,7 +103,7 @@ class Lists(SqlLoad):
             self.reads[row].append(SetRead(name, PRIMARY, started_s, self._clock(), tuple(items.split()), node))
 
     async def read_back(self) -> None:
-        self._final, missing = await from_every_member(self._connector, _all_rows)
+        self._final, missing = await read_all_members(self._connector, _all_rows)
         assert not missing
 
     def violations(self) -> Counter[tuple[str, str]]:
@@ -129,7 +129,7 @@ async def appended(cluster: LabCluster, seed: int, meanwhile: Callable[[Lists], 
     connector = SqlConnector(replace(endpoints, dialect=dialect), Tunnels(made.connect), cluster.authority, password)
     lists = Lists(connector, seed)
     try:
-        await set_up(connector, TABLES)
+        await create_tables(connector, TABLES)
         # No member may lack the rows when its first client comes.
         await lists.read_back()
         await lists.fill()

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from holdfast.drills.statistics import rounded_up
+from holdfast.drills.statistics import round_up
 from patience import PATIENCE, SLOW, UNJUDGED, slowness
 
 Figure = tuple[str, str, str]
@@ -20,7 +20,7 @@ class Measured:
 
     def __call__(self, what: str, value: object) -> None:
         """Note one figure."""
-        text = f"{rounded_up(value, 2):.2f}" if isinstance(value, float) else str(value)
+        text = f"{round_up(value, 2):.2f}" if isinstance(value, float) else str(value)
         self._item.config.stash.setdefault(FIGURES, []).append((self._item.name, what, text))
         print(f"{what}: {text}")
 

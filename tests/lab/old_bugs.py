@@ -8,7 +8,7 @@ from pathlib import Path
 import holdfast
 from holdfast.runner.operation import NO_BACKUPS
 from holdfast.soak.plan import Disturbance, Kind
-from holdfast.soak.record import RECORD
+from holdfast.soak.record import RECORD_FILE
 from lab.soak_files import PLAIN, PROGRAM, ROUTED, SoakFile
 
 PACKAGE = Path(holdfast.__file__).parent
@@ -57,7 +57,7 @@ class OldBug:
         for path, text in self.faulty_files().items():
             (copy / path).write_text(text)
         # Each new run on record could change the steps of a seed.
-        (copy / RECORD.relative_to(PACKAGE)).write_text("")
+        (copy / RECORD_FILE.relative_to(PACKAGE)).write_text("")
         return ["env", f"PYTHONPATH={folder}"]
 
     def shows_in(self, output: str) -> bool:
@@ -75,7 +75,7 @@ BUGS = (
         (
             Edit("components/gluster/service/volume.py", "    durability.make_synchronous(Path(facts().copy))\n"),
             Edit("components/gluster/service/volume.py", " and not durability.needs_attribute(Path(facts().copy))"),
-            Edit("components/gluster/service/status.py", ', "synchronous": not durability.needs_attribute(brick)'),
+            Edit("components/gluster/service/status.py", '"synchronous": not durability.needs_attribute(brick),'),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres files"),
         seed=22,
@@ -87,10 +87,10 @@ BUGS = (
         "unflushed-release",
         "A power cut just after a release could leave all its files empty.",
         (
-            Edit("runner/onhost/unpack.py", "    flush(fresh)\n"),
+            Edit("runner/onhost/unpack.py", "    flush(new_dir)\n"),
             Edit("host/files.py", "        else:\n            _flush_disk(folder)\n"),
             Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM)\n    return {}", "return {}"),
-            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM)\n        if done.", "if done."),
+            Edit("runner/onhost/act.py", "files.flush(*files.SYSTEM)\n        if result.", "if result."),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "postgres"),
         seed=24,

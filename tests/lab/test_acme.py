@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.lab.computer import attempt, run
+from holdfast.lab.computer import run, run_unchecked
 from lab.acme import Authority, authority, name_server
 from lab.cluster import LabCluster
 from lab.edges import APP, NAME, machines, seconds_until
@@ -46,7 +46,7 @@ def shown(edges: LabCluster, signer: Authority, host: str, name: str = NAME) -> 
     """Return the certificate with which a host serves a name; "" if a browser would refuse it."""
     where = ("--cacert", str(signer.root), "--resolve", f"{name}:443:{edges.design.spec.host(host).address}")
     words = ("--max-time", "5", "--write-out", "%{certs}", "--output", "/dev/null", f"https://{name}/")
-    done = attempt(("curl", "-fsS", "--noproxy", "*", *where, *words))
+    done = run_unchecked(("curl", "-fsS", "--noproxy", "*", *where, *words))
     return "" if done.returncode else done.stdout
 
 

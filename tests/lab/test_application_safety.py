@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.components.app.spec import port_of
 from holdfast.design.load import load
-from holdfast.moving.uploads import size_of
+from holdfast.moving.uploads import measure_archive
 from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster
 from lab.edges import seconds_until
 from lab.hosting import as_user
@@ -195,7 +195,7 @@ def test_files_are_imported_into_a_container_without_a_shell(cluster: LabCluster
     assert cluster.inside("a", *in_container, "cat", "/var/lib/app-box/media/photo") == "imported"
     assert cluster.inside("a", *in_container, "stat", "-c%u", "/var/lib/app-box/media/photo") == "0\n"
     cluster.holdfast("export", str(tmp_path / "out"), "--app", "box")
-    assert size_of(tmp_path / "out/files.tar.gz").files == 1
+    assert measure_archive(tmp_path / "out/files.tar.gz").files == 1
 
 
 def test_a_host_that_boots_alone_serves(cluster: LabCluster) -> None:

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from holdfast.drills.statistics import longest_gap, steady
+from holdfast.drills.statistics import is_steady, longest_gap
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
@@ -140,7 +140,7 @@ async def gaps_without(cluster: LabCluster, host: str) -> dict[str, float]:
         begun = time.monotonic()
         async with asyncio.timeout(60):
             while (now := time.monotonic()) < begun + CALM_S or not all(
-                steady(seen, now, CALM_S, CALM_GAP_S) for seen in moments.values()
+                is_steady(seen, now, CALM_S, CALM_GAP_S) for seen in moments.values()
             ):
                 await asyncio.sleep(EVERY_S)
         return now

@@ -58,7 +58,7 @@ def tired_disk(cluster: LabCluster) -> Iterator[str]:
     try:
         yield f"the disk of {host}"
     finally:
-        slow_disk.free(lab, host)
+        slow_disk.unthrottle_disk(lab, host)
 
 
 @contextmanager

@@ -12,9 +12,9 @@ import pytest
 
 from holdfast.components.valkey.names import names_of
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
-from holdfast.lab.topology import OUTSIDE
+from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.programs import LIBRARY
-from holdfast.soak.receipts import TABLES, order, wrong_orders
+from holdfast.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 from holdfast.wire.http import HttpDoor
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
@@ -78,7 +78,7 @@ def database(request: pytest.FixtureRequest, engine: Engine) -> Iterator[Databas
 
 @pytest.fixture(scope="module")
 def storage(database: Database) -> Iterator[str]:
-    with s3_storage(OUTSIDE, database.cluster.folder / "storage", database.cluster.folder) as place:
+    with s3_storage(OUTSIDE_ADDRESS, database.cluster.folder / "storage", database.cluster.folder) as place:
         yield place
 
 
@@ -95,11 +95,11 @@ def no_order_lost(database: Database) -> Iterator[None]:
     """Order at z while the block runs. Then every host has the earlier orders, and all that were acknowledged."""
     cluster, earlier = database.cluster, orders(database, "z")
     door = HttpDoor(f"https://{cluster.design.spec.host('z').public}", trusted_ca(cluster), name=DOMAIN)
-    with requests({"orders": (door, order)}) as record:
+    with requests({"orders": (door, place_order)}) as record:
         yield
         record.wait_until_served()
     there = orders(database)
-    assert not wrong_orders(there, earlier, record.receipts["orders"], None)
+    assert not describe_order_errors(there, earlier, record.receipts["orders"], None)
     assert_everywhere(database, there)
 
 
@@ -119,7 +119,7 @@ def test_a_standby_of_three_hosts_follows_from_far_away(database: Database, stor
     pinged = cluster.inside("z", "ping", "-c", "1", cluster.design.spec.host("a").address)
     assert float(re.findall(r"time=([\d.]+) ms", pinged)[0]) >= 1000 * ROUND_TRIP_S
     # Not through the edge, which would pass it on: this needs the router's health checks across the distance.
-    cluster.inside("z", "sh", "-c", ASK.replace("album", "till"), "ask", "sql", "--data", json.dumps(TABLES))
+    cluster.inside("z", "sh", "-c", ASK.replace("album", "till"), "ask", "sql", "--data", json.dumps(CREATE_TABLES))
     seconds_until(lambda: all(database.has_table("orders", host) for host in "xyz"))
     with no_order_lost(database):
         cluster.holdfast("backup", "run", "-y")

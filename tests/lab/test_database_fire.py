@@ -11,7 +11,7 @@ from threading import Event
 import pytest
 
 from holdfast.lab.plan import gateway
-from holdfast.lab.processes import directory
+from holdfast.lab.processes import machine_directory
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster, spec_of
 from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
@@ -109,7 +109,7 @@ def burn(cluster: LabCluster, *, operator: bool) -> None:
     """Leave empty machines; of the ``operator``'s folder then only what belongs to the lab."""
     cluster.power("off", *cluster.hosts)
     for host in cluster.hosts:
-        shutil.rmtree(directory(cluster.lab.plan.name, host))
+        shutil.rmtree(machine_directory(cluster.lab.plan.name, host))
     for path in (cluster.folder / ".holdfast").iterdir() if operator else ():
         if path.name not in ("ssh", "lab.json"):
             shutil.rmtree(path) if path.is_dir() else path.unlink()

@@ -191,7 +191,7 @@ def test_a_slow_cable_whose_process_is_killed_is_taken_out(site: Site) -> None:
     async def story(injector: Injector) -> None:
         for which in (min, max):
             await injector.inject(injection, "test-slow_link", 60)
-            found = slow_link.carriers(name, "b")
+            found = slow_link.relay_pids(name, "b")
             assert len(found) == 2
             os.kill(which(found), signal.SIGKILL)
             assert await eventually(lambda: gone(name))
@@ -203,7 +203,7 @@ def test_a_slow_cable_whose_process_is_killed_is_taken_out(site: Site) -> None:
 
 
 async def gone(name: str) -> bool:
-    return not slow_link.carriers(name, "b")
+    return not slow_link.relay_pids(name, "b")
 
 
 def test_power_is_cut_and_given_back(site: Site) -> None:
@@ -254,11 +254,11 @@ def test_a_slow_disk_is_slow_for_one_machine_and_until_it_is_healed(site: Site) 
         begun_s = time.monotonic()
         await on(injector, "b", "dd", "if=/dev/zero", "of=/synced", "bs=4096", "count=100", "oflag=dsync")
         assert time.monotonic() - begun_s > 0.8
-        assert slow_disk.show(name, "a").split()[0] == "0"
+        assert slow_disk.measure_disk(name, "a").split()[0] == "0"
         site.lab.power_off("b")
         site.lab.power_on("b")
         await injector.heal(injection, "test-slow")
-        assert [slow_disk.show(name, host).split()[0] for host in "ab"] == ["0", "0"]
+        assert [slow_disk.measure_disk(name, host).split()[0] for host in "ab"] == ["0", "0"]
         assert limits() == before
         await prepare(site, "b")
 
@@ -267,7 +267,7 @@ def test_a_slow_disk_is_slow_for_one_machine_and_until_it_is_healed(site: Site) 
 
 def limits() -> str:
     """All limits on writing to a device of this computer."""
-    return run([*PRIVATE_MOUNTS, "sh", "-c", slow_disk.LIST])
+    return run([*PRIVATE_MOUNTS, "sh", "-c", slow_disk.LIST_IOPS_SCRIPT])
 
 
 @pytest.mark.long
@@ -326,7 +326,7 @@ def test_heal_removes_what_nobody_else_will(site: Site) -> None:
     ):
         for argv in injection.inject:
             subprocess.run(argv, check=True, timeout=30)
-    carriers = slow_link.carriers(name, "b")
+    carriers = slow_link.relay_pids(name, "b")
     # Stopped first: the one that is left would plug the machine in again.
     for number in (signal.SIGSTOP, signal.SIGKILL):
         for pid in carriers:

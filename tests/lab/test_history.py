@@ -9,11 +9,11 @@ import pytest
 
 from holdfast.components.pgbackrest.build import REPOSITORY
 from holdfast.components.prometheus.build import TSDB
-from holdfast.components.prometheus.probes import ASK
+from holdfast.components.prometheus.probes import CURL_WITH_CERTIFICATE
 from holdfast.components.restic.build import PROGRAM
-from holdfast.components.victorialogs.build import INSERT
+from holdfast.components.victorialogs.build import INSERT_PATH
 from holdfast.host.waiting import wait_until
-from holdfast.soak.receipts import Rewind, wrong_orders
+from holdfast.soak.receipts import Rewind, describe_order_errors
 from lab.cluster import LabCluster, own_cluster
 from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
 from lab.tills import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql
@@ -58,7 +58,9 @@ def write_lines(cluster: LabCluster, writer: str, keeper: str) -> None:
     at = f"{datetime.now(UTC) - timedelta(hours=5):%FT%TZ}"
     lines = "".join(json.dumps({"_time": at, "_msg": "farewell", "host": host}) + "\n" for host in (writer, "gone"))
     kind = "Content-Type: application/stream+json"
-    cluster.inside(keeper, *CURL, "-H", kind, "--data-binary", "@-", f"https://{keeper}:9428{INSERT}", stdin=lines)
+    cluster.inside(
+        keeper, *CURL, "-H", kind, "--data-binary", "@-", f"https://{keeper}:9428{INSERT_PATH}", stdin=lines
+    )
 
 
 def write_block(cluster: LabCluster, keeper: str) -> None:
@@ -95,7 +97,7 @@ def assert_metrics(cluster: LabCluster, host: str, measured: str, before: dateti
     """``measured``: a letter for each host whose samples must be there."""
     for query, series in ((f'node_load1{{host=~"[{measured}]"}}', len(measured)), ("yesterday[2d]", 1)):
         asked = ("--data", f"query={query}&time={before.timestamp()}", f"https://{host}:9090/api/v1/query")
-        assert len(json.loads(cluster.inside(host, *ASK, *asked))["data"]["result"]) == series
+        assert len(json.loads(cluster.inside(host, *CURL_WITH_CERTIFICATE, *asked))["data"]["result"]) == series
 
 
 def assert_no_gaps(cluster: LabCluster) -> None:
@@ -106,11 +108,13 @@ def assert_orders_rewind(cluster: LabCluster, record: Record, before: datetime) 
     rewind = Rewind(before.timestamp(), time.time())
     for till in TILLS:
         taken = record.receipts[till.engine]
-        assert not wrong_orders(set(sql(cluster, till, "SELECT name FROM orders")), (), taken, None)
+        assert not describe_order_errors(set(sql(cluster, till, "SELECT name FROM orders")), (), taken, None)
         cluster.holdfast("restore", "--layer", till.database, "--to", before.isoformat(), "-y")
         there = set(cluster.inside("a", *till.client, "SELECT name FROM orders").split())
         # A binlog knows whole seconds only.
-        assert not wrong_orders(there, (), [each for each in taken if abs(each.sent_s - rewind.to_s) > 1], rewind)
+        assert not describe_order_errors(
+            there, (), [each for each in taken if abs(each.sent_s - rewind.to_s) > 1], rewind
+        )
 
 
 def cut_power(cluster: LabCluster, host: str, at: str) -> None:

@@ -15,7 +15,7 @@ from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.clients.loads import Loads
-from holdfast.drills.clients.sql import at_leader
+from holdfast.drills.clients.sql import run_on_leader
 from holdfast.drills.history import Kind
 from holdfast.drills.record import CheckResult, Verdict
 from holdfast.runner import authority
@@ -54,7 +54,7 @@ async def number(session: SqlSession, statement: str) -> int:
 async def left_behind(loads: Loads) -> Left:
     assert loads.ledger is not None
     assert loads.cache is not None
-    schemas = await at_leader(loads.ledger._connector, lambda session: number(session, LEFT), 10.0)
+    schemas = await run_on_leader(loads.ledger._connector, lambda session: number(session, LEFT), 10.0)
     await loads.cache.read_back()
     return Left(schemas, loads.present["cache write"] or frozenset())
 
@@ -138,7 +138,7 @@ async def given_up(cluster: LabCluster) -> tuple[float, int]:
             await session.ask("SELECT pg_sleep(5)", timeout_s=0.3)
         took_s = time.monotonic() - begun_s
         await session.close()
-        return took_s, await at_leader(door, lambda session: number(session, ASLEEP), 10.0)
+        return took_s, await run_on_leader(door, lambda session: number(session, ASLEEP), 10.0)
     finally:
         await loads.close()
 

@@ -15,11 +15,11 @@ import asyncssh
 import pytest
 
 from holdfast.lab import disk, machine, network, processes
-from holdfast.lab.computer import PRIVATE_MOUNTS, systemd_host
+from holdfast.lab.computer import PRIVATE_MOUNTS, is_systemd_host
 from holdfast.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obstacle
 from holdfast.lab.machine import HOST_KEY
 from holdfast.lab.plan import bridge_name, link_name, table_name
-from holdfast.lab.processes import directory
+from holdfast.lab.processes import machine_directory
 from lab.measurements import Measured
 from lab.site import plan_of_two
 from lab.traces import traces
@@ -108,7 +108,7 @@ def test_machines_have_the_powers_that_apply_needs(lab: Lab) -> None:
 
 
 def test_machines_outlive_the_command_that_made_them(lab: Lab) -> None:
-    for found in processes.running(lab.plan.name).values():
+    for found in processes.find_running_machines(lab.plan.name).values():
         assert os.getsid(found.supervisor) != os.getsid(0)
 
 
@@ -158,8 +158,8 @@ def test_a_power_cut_loses_what_was_not_flushed(lab: Lab) -> None:
 
 
 def test_only_a_machines_own_disk_is_shut_down(lab: Lab) -> None:
-    a, b = (processes.directory(lab.plan.name, name) for name in ("a", "b"))
-    with disk.opened(a, processes.running(lab.plan.name)["a"].supervisor) as descriptor:
+    a, b = (processes.machine_directory(lab.plan.name, name) for name in ("a", "b"))
+    with disk.open_mount(a, processes.find_running_machines(lab.plan.name)["a"].supervisor) as descriptor:
         assert descriptor is not None
         with pytest.raises(LabError, match="refused"):
             disk.shut_down(descriptor, b)
@@ -246,12 +246,12 @@ def test_an_up_killed_anywhere_is_cleaned_by_down(spare: Lab) -> None:
     assert [one.power for one in spare.status()] == ["on", "on"]
 
 
-@pytest.mark.skipif(systemd_host(), reason="where PID 1 is systemd, it keeps the cgroups")
+@pytest.mark.skipif(is_systemd_host(), reason="where PID 1 is systemd, it keeps the cgroups")
 def test_cgroups_go_when_the_last_process_has_left_them(spare: Lab) -> None:
-    name, place = spare.plan.name, str(processes.directory(spare.plan.name, "a"))
+    name, place = spare.plan.name, str(processes.machine_directory(spare.plan.name, "a"))
     places = [f"{place}-console", "lowerdir=/usr,upperdir=/,workdir=/", "/", "/"]
     arguments = [*places, f"holdfast/{name}/a", "sleep", "0.7"]
-    without_disk = machine.LAUNCH.replace("mount -t overlay overlay", ": mount").replace('>"$1"', ">/dev/null")
+    without_disk = machine.LAUNCH_SCRIPT.replace("mount -t overlay overlay", ": mount").replace('>"$1"', ">/dev/null")
     ending = subprocess.Popen([*PRIVATE_MOUNTS, "sh", "-c", without_disk, "holdfast-lab", *arguments])
     time.sleep(0.3)
     machine.remove_cgroups(name)
@@ -260,5 +260,7 @@ def test_cgroups_go_when_the_last_process_has_left_them(spare: Lab) -> None:
 
 def known_hosts(lab: Lab) -> str:
     """The machines' SSH host keys as lines of a known_hosts file."""
-    keys = {one.address: directory(lab.plan.name, one.name) / f"upper/{HOST_KEY}.pub" for one in lab.plan.machines}
+    keys = {
+        one.address: machine_directory(lab.plan.name, one.name) / f"upper/{HOST_KEY}.pub" for one in lab.plan.machines
+    }
     return "".join(f"{address} {' '.join(path.read_text().split()[:2])}\n" for address, path in keys.items())

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.components.gluster.build import BRICK_PROGRAM, SCRUB
 from holdfast.components.gluster.service.scrubbing import TORN_SINCE
-from holdfast.components.restic.build import PROGRAM, TIMER, UPKEEP
+from holdfast.components.restic.build import MAINTENANCE_UNIT, PROGRAM, TIMER
 from lab.cluster import LabCluster, own_cluster
 from lab.edges import seconds_until
 from lab.measurements import Measured
@@ -27,7 +27,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     with own_cluster(tmp_path_factory, "folder", f"{SPEC}  backup: {{}}\n", "well") as made:
         made.holdfast("apply", "-y", timeout_s=400)
         # The first host backs up the shared folder.
-        made.inside("a", "systemctl", "stop", TIMER, UPKEEP)
+        made.inside("a", "systemctl", "stop", TIMER, MAINTENANCE_UNIT)
         as_application(made, FILL)
         yield made
 

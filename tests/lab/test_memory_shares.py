@@ -62,8 +62,8 @@ def test_mariadb_follows_each_host_and_keeps_that_at_a_reload(site: LabCluster) 
 
 
 def test_php_and_memcached_follow_their_host(site: LabCluster) -> None:
-    environment = site.inside("a", "sh", "-c", "cat /proc/$(pgrep -o apache2)/environ")
-    assert f"PHP_CHILDREN={share_mb(site, 'a', 'app') // 60}\0" in environment
+    children = share_mb(site, "a", "app") // 60
+    assert f"at most {children} processes" in site.inside("a", "journalctl", "--grep=^PHP runs")
     assert site.inside("a", "pgrep", "-ax", "memcached").split()[-2:] == ["-m", str(share_mb(site, "a", "pages"))]
 
 

@@ -23,7 +23,7 @@ def taken(cluster: LabCluster, source: str, targets: Iterable[ports.Target]) -> 
     """Which of these addresses and ports take a connection from a machine, or from this computer for ""."""
     if not source:
         return {target for target, how in tried(list(targets)).items() if how == OPEN}
-    asked = agent.payload("connect", {"targets": list(targets)}).decode()
+    asked = agent.encode_request("connect", {"targets": list(targets)}).decode()
     said = json.loads(cluster.inside(source, *agent.ARGV, stdin=asked, timeout_s=300).splitlines()[-1])
     return {(address, port) for address, port, how in said["answer"]["tried"] if how == OPEN}
 
@@ -39,7 +39,7 @@ def test_nothing_is_open_that_the_design_does_not_need(cluster: LabCluster, meas
 
 
 def test_from_outside_only_the_edge_and_ssh_are_meant_to_answer(cluster: LabCluster) -> None:
-    assert {port for _, port in ports.expected(cluster.design, "")} == EDGE
+    assert {port for _, port in ports.expected_targets(cluster.design, "")} == EDGE
 
 
 def test_every_derived_flow_connects(cluster: LabCluster) -> None:
@@ -47,7 +47,7 @@ def test_every_derived_flow_connects(cluster: LabCluster) -> None:
         (cluster.design.spec.host(each.target).address, each.port) for each in cluster.design.flows if each.transient
     }
     for source in ("", *cluster.hosts):
-        missing, until = ports.expected(cluster.design, source) - transient, time.monotonic() + TIMEOUT_S
+        missing, until = ports.expected_targets(cluster.design, source) - transient, time.monotonic() + TIMEOUT_S
         while missing and time.monotonic() < until:
             missing -= taken(cluster, source, missing)
         assert missing == set(), f"from {source or 'outside'}"

@@ -12,7 +12,7 @@ import pytest
 from holdfast.cli.common import address_of
 from holdfast.host import files
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
-from holdfast.wire.ssh import ssh_command
+from holdfast.wire.ssh import format_ssh_command
 from lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -74,7 +74,7 @@ def test_a_host_is_reached_by_a_name_that_only_the_jump_host_knows(site: LabClus
 
 @pytest.mark.usefixtures("own_ssh")
 def test_a_quiet_session_outlives_a_gap(site: LabCluster) -> None:
-    line = ssh_command(address_of(site.file, site.design.spec, "a"), ("cat",))
+    line = format_ssh_command(address_of(site.file, site.design.spec, "a"), ("cat",))
     with subprocess.Popen(("sh", "-c", line), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as session:
         assert session.stdin
         assert session.stdout

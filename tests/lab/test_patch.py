@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.audit.lists import EXPLOITED, TRACKER_FILE
+from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE
 from holdfast.drills.history import Kind, of_kind
-from holdfast.lab.processes import running
+from holdfast.lab.processes import find_running_machines
 from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
 from lab.customers import Customers
 from lab.measurements import Measured
@@ -55,7 +55,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
 def set_up(shop: LabCluster) -> LabCluster:
     shop.holdfast("apply", "-y", timeout_s=RUN_S)
     (shop.folder / TRACKER_FILE).write_bytes(zlib.compress(TRACKER))
-    (shop.folder / EXPLOITED).write_text('{"vulnerabilities": [{"cveID": "CVE-2026-1"}]}')
+    (shop.folder / EXPLOITED_FILE).write_text('{"vulnerabilities": [{"cveID": "CVE-2026-1"}]}')
     return shop
 
 
@@ -110,7 +110,7 @@ def test_every_host_reboots_though_the_operator_is_cut_off(shop: LabCluster, mea
             until(lambda: having(shop, "libssl3t64", new) or operator.poll() is not None)
         (first,) = having(shop, "libssl3t64", new)
         assert "is being patched" in shop.holdfast("restart", "-y", expect=75).stderr
-        until(lambda: first not in running(shop.lab.plan.name))
+        until(lambda: first not in find_running_machines(shop.lab.plan.name))
         shop.power("on", first)
         assert "patched 2 hosts" in patch(shop)
         assert having(shop, "libssl3t64", new) == shop.hosts

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.runner.operation import back_up
+from holdfast.runner.operation import plan_backup
 from holdfast.soak.receipts import Rewind
 from lab import inventory
 from lab.cluster import LabCluster, Status, describe, own_cluster, short
@@ -173,7 +173,7 @@ def apply(campaign: Campaign, case: Case, _record: Record) -> Command:
 
 def backup(campaign: Campaign, _case: Case, _record: Record) -> Command:
     """Both databases and the uploads, to two places each."""
-    tasks = back_up(campaign.cluster.design, datetime.now(UTC), frozenset()).steps
+    tasks = plan_backup(campaign.cluster.design, datetime.now(UTC), frozenset()).steps
 
     def undone() -> str:
         campaign.note(backup=True)

@@ -14,7 +14,7 @@ import asyncssh
 import pytest
 
 from holdfast.host.waiting import wait_until
-from holdfast.lab.computer import program
+from holdfast.lab.computer import find_program
 from holdfast.lab.plan import LabPlan, MachinePlan
 from holdfast.model.component import TUNNEL
 from lab.cluster import IGNORED, ROOT, LabCluster, describe
@@ -52,7 +52,7 @@ def servers(tmp_path: Path) -> LabCluster:
 @pytest.fixture
 def machines(servers: LabCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Emulated]:
     assert platform.machine() == "x86_64", "the disks are built with this computer's own processor"
-    missing = [package for name, package in PROGRAMS.items() if not program(name)]
+    missing = [package for name, package in PROGRAMS.items() if not find_program(name)]
     assert not missing, f"apt-get install {' '.join(missing)}"
     key = asyncssh.read_private_key(servers.folder / "key").export_public_key().decode().strip()
     hosts = tuple(MachinePlan(host.name, host.public) for host in servers.design.spec.hosts)

@@ -8,7 +8,7 @@ import pytest
 from holdfast.audit import ports, tls
 from holdfast.host.waiting import holds_within
 from holdfast.lab.api import server
-from holdfast.lab.processes import running
+from holdfast.lab.processes import find_running_machines
 from lab.customers import Customers
 from lab.edges import seconds_until
 from lab.measurements import Measured
@@ -37,12 +37,12 @@ def customers(shop: RentedCluster, avoiding: str = "") -> Customers:
 
 
 def moves(shop: RentedCluster) -> list[server.Event]:
-    return [each for each in server.events(shop.lab.plan.name) if each.outcome == server.MOVED]
+    return [each for each in server.read_events(shop.lab.plan.name) if each.outcome == server.MOVED]
 
 
 def providers_time_s(shop: RentedCluster, since_s: float) -> float:
     """From the new holder's first request until the address has arrived, refusals included; 0 without an API."""
-    events = [each for each in server.events(shop.lab.plan.name) if each.at_s > since_s]
+    events = [each for each in server.read_events(shop.lab.plan.name) if each.at_s > since_s]
     if not shop.design.spec.entry.moved_by_provider:
         return 0.0
     move = moves(shop)[-1]
@@ -58,7 +58,7 @@ def test_all_servers_reboot(shop: RentedCluster, measured: Measured) -> None:
     for host in shop.hosts:
         shop.inside(host, "systemctl", "--no-block", "reboot", check=False)
     # A lab machine goes off where a server reboots.
-    seconds_until(lambda: not running(shop.lab.plan.name), HEALTHY_WITHIN_S)
+    seconds_until(lambda: not find_running_machines(shop.lab.plan.name), HEALTHY_WITHIN_S)
     shop.lab.power_on(*shop.hosts)
     measured("healthy by itself after (s)", shop.ready(HEALTHY_WITHIN_S))
     with shop.lab.outside(), customers(shop) as after:
@@ -78,7 +78,7 @@ def test_the_host_with_leader_and_address_loses_its_power(shop: RentedCluster, m
         if shop.design.spec.entry.moved_by_provider:
             # Under the customers' eyes: while the provider leads them to another host, they must be served there.
             arrived = holds_within(lambda: moves(shop)[-1].host == host, ASKED_AGAIN_WITHIN_S)
-            assert arrived, server.events(shop.lab.plan.name)
+            assert arrived, server.read_events(shop.lab.plan.name)
         cut_s = time.monotonic()
         shop.lab.power_off(host)
         visitors.shop_calmly(within_s=90)
@@ -90,7 +90,9 @@ def test_the_host_with_leader_and_address_loses_its_power(shop: RentedCluster, m
     measured("longest time without a page (s)", visitors.reads_gap_s())
     measured("longest time without an order (s)", visitors.writes_gap_s())
     measured("acknowledged orders, none lost", visitors.assert_nothing_lost())
-    assert not [each for each in server.events(shop.lab.plan.name) if each.outcome == "429"], "it asked too often"
+    assert not [each for each in server.read_events(shop.lab.plan.name) if each.outcome == "429"], (
+        "it asked too often"
+    )
     with measured.in_time():
         visitors.assert_gaps(providers_s + PAGES_BACK_S, shop.design.spec.promises.rto_s)
 

@@ -243,7 +243,7 @@ def test_a_replica_that_cannot_keep_up_stands_aside(site: LabCluster, measured: 
             assert sql(site, f"SET max_statement_time = 60;\nDELIMITER //\n{load}//") == ""
             measured("3,000 commits took (s)", took_s := time.monotonic() - begun_s)
         finally:
-            slow_disk.free(lab, host)
+            slow_disk.unthrottle_disk(lab, host)
         measured("healthy by itself after (s)", site.ready(180))
     said = site.inside(host, "journalctl", "--no-pager", "--output=cat", f"--since={begun}", "-u", STATUS_UNIT)
     measured("the member said", said.strip().splitlines()[-3:])

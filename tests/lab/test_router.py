@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.lab import machine, partitions
-from holdfast.lab.computer import attempt, run
+from holdfast.lab.computer import run, run_unchecked
 from holdfast.lab.lab import Lab, MachinePlan
 from holdfast.lab.plan import bridge_name
 from holdfast.lab.router import ROUND_TRIP_S
@@ -41,7 +41,7 @@ def lab() -> Iterator[Lab]:
 
 def visit(lab: Lab) -> list[str]:
     """The seconds that it took to connect to the other site, and the bytes that came; nothing if it is silent."""
-    return attempt(lab.shell_argv("a", ("python3", "-c", VISITOR, FAR))).stdout.split()
+    return run_unchecked(lab.shell_argv("a", ("python3", "-c", VISITOR, FAR))).stdout.split()
 
 
 def test_the_other_site_is_a_round_trip_away_and_sees_who_calls(lab: Lab, measured: Measured) -> None:

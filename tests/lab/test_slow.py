@@ -41,7 +41,7 @@ UNTOUCHED = ("firewall", "pki")
 def slowed(cluster: LabCluster, times: int) -> Iterator[None]:
     """Let the slow machine run for only one part in so many of the time."""
     name = cluster.lab.plan.name
-    words = ("holdfast-lab", freezer.group_of_machine(name, SLOW), f"{(times - 1) / 100}")
+    words = ("holdfast-lab", freezer.machine_cgroup(name, SLOW), f"{(times - 1) / 100}")
     with subprocess.Popen([*PRIVATE_MOUNTS, "sh", "-c", STUTTER, *words]) as stutter:
         try:
             yield
@@ -61,7 +61,7 @@ def assert_nothing_false(status: Status) -> None:
 
 
 def test_a_very_slow_server_is_set_up_and_nothing_false_is_said_of_it(tmp_path: Path, measured: Measured) -> None:
-    if why := freezer.obstacle():
+    if why := freezer.unsupported_reason():
         pytest.skip(why)
     with lab_cluster(tmp_path, spec_of("slow", "10.89.7")) as cluster:
         with slowed(cluster, 10):

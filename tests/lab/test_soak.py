@@ -12,12 +12,12 @@ import pytest
 from scripts.long_tests import differs, git
 
 from holdfast.lab.plan import gateway
-from holdfast.lab.topology import OUTSIDE
-from holdfast.soak.cluster_file import SOURCE, with_tills
+from holdfast.lab.topology import OUTSIDE_ADDRESS
+from holdfast.soak.cluster_file import TILL_SOURCE, with_tills
 from holdfast.soak.errors import UnsafeError
 from holdfast.soak.operator import Operator
 from holdfast.soak.record import read_record
-from holdfast.soak.run import judge, set_up
+from holdfast.soak.run import set_up_cluster, verify_cluster
 from holdfast.soak.till_source import write_source
 from lab.cluster import KEPT_LAB, ROOT, LabCluster
 from lab.providers import TOKEN
@@ -45,8 +45,8 @@ def lab_for(file: SoakFile, tmp_path: Path) -> Iterator[LabCluster]:
     parent = Path(KEPT_LAB or tmp_path).resolve()
     parent.mkdir(parents=True, exist_ok=True)
     folder = Path(mkdtemp(prefix="soak-", dir=parent))
-    write_source(folder / SOURCE, file.runtime)
-    shutil.copytree(folder / SOURCE, folder / "app")
+    write_source(folder / TILL_SOURCE, file.runtime)
+    shutil.copytree(folder / TILL_SOURCE, folder / "app")
     (folder / "app/edition").write_text("no till")
     (folder / "provider.token").write_text(f"{TOKEN}\n")
     cluster, stays = LabCluster(folder, file.text()), bool(KEPT_LAB)
@@ -54,7 +54,7 @@ def lab_for(file: SoakFile, tmp_path: Path) -> Iterator[LabCluster]:
     operator_of(cluster).edit(lambda document: with_tills(document, file.spec))
     try:
         cluster.holdfast("lab", "up", "--network", file.network, timeout_s=1800)
-        address = OUTSIDE if cluster.lab.plan.plays_provider else gateway(cluster.lab.plan)
+        address = OUTSIDE_ADDRESS if cluster.lab.plan.plays_provider else gateway(cluster.lab.plan)
         storage = STORAGES[file.storage](address, folder / "storage", folder) if file.storage else nullcontext("")
         with cluster.lab.outside(), storage as place:
             cluster.file.write_text(file.text(place))
@@ -79,9 +79,9 @@ def streamed(argv: list[str]) -> tuple[int, str]:
 def test_a_lost_order_and_a_damaged_upload_are_found(file: SoakFile, tmp_path: Path) -> None:
     with lab_for(file, tmp_path) as cluster:
         operator = operator_of(cluster)
-        ledger = set_up(operator)
+        ledger = set_up_cluster(operator)
         with ledger.clients():
-            judge(operator, ledger)
+            verify_cluster(operator, ledger)
         order = ledger.orders["soak-1"][0].name
         ledger.sql("soak-1", f"DELETE FROM orders WHERE name = '{order}'")
         with pytest.raises(UnsafeError, match=f"lost: 1 × {order}"):

@@ -162,7 +162,7 @@ def test_a_stale_replica_continues_and_old_hosts_that_reconnect_do_no_harm(
     late = take_orders(shop)
     # The leaders archive what d has missed.
     shop.holdfast("backup", "check", "--without", "d", expect=None)
-    network.unplug(shop.lab.plan.name, "ae")
+    network.set_links_down(shop.lab.plan.name, "ae")
     shop.lab.power_on("d")
 
     output = ""

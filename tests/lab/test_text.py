@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
-from holdfast.lab.image import contents, lowerdir
+from holdfast.lab.image import lowerdir, required_contents
 from holdfast.model.parts import Certificate, File, Unit, User, put_values
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
@@ -61,7 +61,7 @@ def written(design: Design, file: Path, folder: Path) -> None:
     checks.append("systemd-analyze verify --man=no /etc/systemd/system/app.service")
     for part in parts:
         if isinstance(part, Certificate):
-            signer = authority.Pair(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
+            signer = authority.CertifiedKey(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
             pair = authority.issue(signer, part, authority.now())
             values |= {f"{part.name}.crt": pair.certificate, f"{part.name}.key": pair.key}
     for part in parts:
@@ -83,7 +83,7 @@ def test_engines_accept_what_hostile_texts_become(shared_cluster: LabCluster, tm
     (tmp_path / "web").mkdir()
     (tmp_path / "web" / "x").write_text("x")
     written(make_design(load(file)), file, tmp_path / "files")
-    image = lowerdir(contents(shared_cluster.lab.plan).name)
+    image = lowerdir(required_contents(shared_cluster.lab.plan).name)
     alone = ("unshare", "--mount", "--net", "--pid", "--fork", "sh", "-c", CHROOT, "sh", str(tmp_path), image)
     done = subprocess.run(alone, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr

@@ -38,7 +38,7 @@ def let_time_pass(cluster: LabCluster, left: timedelta) -> None:
     for member in design.members:
         for part in design.parts[member]:
             if isinstance(part, Certificate):
-                signer = authority.Pair(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
+                signer = authority.CertifiedKey(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
                 path = f"/var/lib/holdfast/certificates/{part.name}.pem"
                 cluster.inside(member.host, "tee", path, stdin=authority.issue(signer, part, issued).pem)
     on_all(cluster, "python3", "-B", "-W", "ignore", "-c", USE)

@@ -11,11 +11,11 @@ import pytest
 
 from holdfast.cli.lab import new_lab
 from holdfast.lab import machine, router, topology
-from holdfast.lab.api.cloud import id_of
-from holdfast.lab.computer import attempt, run
+from holdfast.lab.api.cloud import resource_id
+from holdfast.lab.computer import run, run_unchecked
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab
-from holdfast.lab.plan import LabPlan, Topology, machine_of
+from holdfast.lab.plan import LabPlan, Topology, find_machine
 from holdfast.model.fault import Injection
 from lab.cluster import CLI, LabCluster
 from lab.edges import seconds_until
@@ -72,7 +72,7 @@ def connects_s(played: LabCluster, host: str, address: str) -> float:
 
 
 def between_hosts(plan: LabPlan, host: str) -> str:
-    one = machine_of(plan, host)
+    one = find_machine(plan, host)
     return one.public if plan.topology is Topology.PUBLIC else one.address
 
 
@@ -98,7 +98,7 @@ def test_the_outside_reaches_public_addresses_only(played: LabCluster) -> None:
     here = run(["ip", "-4", "route", "show", "table", "all"])
     assert "198.51.100." not in here
     assert "10.95." not in here
-    assert "holdfast lab outside" in attempt([*CLI, "plan", "--file", str(played.file)]).stderr
+    assert "holdfast lab outside" in run_unchecked([*CLI, "plan", "--file", str(played.file)]).stderr
     # A plan would wait for a whole preflight.
     played.holdfast("diff", expect=None)
     assert (played.folder / ".holdfast/known_hosts.json").exists()
@@ -117,7 +117,7 @@ def test_machines_reach_each_other_and_their_packages(played: LabCluster) -> Non
 def test_cards_are_as_the_provider_makes_them(played: LabCluster) -> None:
     plan = played.lab.plan
     found = {each["ifname"]: each for each in json.loads(played.inside("a", "ip", "-json", "-4", "address"))}
-    for card in topology.cards(plan, plan.machines[0]):
+    for card in topology.machine_interfaces(plan, plan.machines[0]):
         addresses = tuple(f"{each['local']}/{each['prefixlen']}" for each in found[card.name]["addr_info"])
         assert (found[card.name]["mtu"], addresses) == (card.mtu, card.addresses)
     played.inside("a", "tee", "/proc/sys/net/ipv4/ip_nonlocal_bind", stdin="1")
@@ -127,21 +127,21 @@ def test_cards_are_as_the_provider_makes_them(played: LabCluster) -> None:
 
 def test_a_floating_address_moves_only_as_the_provider_wants(played: LabCluster) -> None:
     plan = played.lab.plan
-    if not topology.anchor(plan, machine_of(plan, "b")):
+    if not topology.anchor_address(plan, find_machine(plan, "b")):
         played.inside("b", "ip", "address", "add", f"{VIP}/32", "dev", "eth0")
     if plan.topology is not Topology.LAYER2:
         assert not from_outside(played, VIP)
         played.inside("b", "python3", "-c", ASK, *order(played))
     seconds_until(lambda: from_outside(played, VIP), 10)
     with played.lab.outside(), socket.create_connection((VIP, 22), 2):
-        assert f"{topology.OUTSIDE}:" in played.inside("b", "ss", "-Htn", "state", "connected")
+        assert f"{topology.OUTSIDE_ADDRESS}:" in played.inside("b", "ss", "-Htn", "state", "connected")
 
 
 def order(played: LabCluster) -> tuple[str, str, str]:
     """The request by which b asks for the floating address."""
     if played.lab.plan.topology is Topology.ROUTED:
         own = played.inside("b", "python3", "-c", ASK, "GET", "/hetzner/v1/metadata/instance-id", "")
-        return "POST", f"/v1/floating_ips/{id_of(VIP)}/actions/assign", json.dumps({"server": int(own)})
+        return "POST", f"/v1/floating_ips/{resource_id(VIP)}/actions/assign", json.dumps({"server": int(own)})
     if played.lab.plan.topology is Topology.ANCHOR:
         own = played.inside("b", "python3", "-c", ASK, "GET", "/metadata/v1/id", "")
         return "POST", f"/v2/reserved_ips/{VIP}/actions", json.dumps({"type": "assign", "droplet_id": int(own)})

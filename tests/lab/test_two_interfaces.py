@@ -10,8 +10,8 @@ import pytest
 from holdfast.components.keepalived.service.gateway import UPLINK_S
 from holdfast.lab import topology
 from holdfast.lab.api.cloud import MOVE_S
-from holdfast.lab.computer import attempt
-from holdfast.lab.plan import Topology, machine_of
+from holdfast.lab.computer import run_unchecked
+from holdfast.lab.plan import Topology, find_machine
 from lab.edges import seconds_until
 from lab.measurements import Measured
 from lab.providers import RentedCluster, shop_of_page
@@ -36,7 +36,7 @@ def shop(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 
 def card(shop: RentedCluster, host: str, which: int) -> str:
-    return topology.cards(shop.lab.plan, machine_of(shop.lab.plan, host))[which].name
+    return topology.machine_interfaces(shop.lab.plan, find_machine(shop.lab.plan, host))[which].name
 
 
 @contextmanager
@@ -60,7 +60,7 @@ def reached(shop: RentedCluster) -> str:
     """Return the host that answers the outside at the floating address, by its SSH key; "" for none."""
     vip, hosts = host_keys(shop)
     with shop.lab.outside():
-        shown = attempt(("ssh-keyscan", "-T", "1", "-t", "ed25519", vip)).stdout.split()
+        shown = run_unchecked(("ssh-keyscan", "-T", "1", "-t", "ed25519", vip)).stdout.split()
     return next((hosts[word] for word in shown if word in hosts), "")
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from dumpkit import accepted_cuts
-from holdfast.moving.database import database_of
+from holdfast.moving.database import find_database
 from lab.cluster import ROOT, LabCluster, own_cluster
 from lab.tills import MARIADB, POSTGRES, TILLS, Till
 
@@ -41,7 +41,7 @@ ATTACKS = {
 
 @dataclass(frozen=True)
 class Site:
-    """An application, and the host that leads its database. The database `old_site` there is what moves in."""
+    """An application, and the host that leads its database. The database `read_old_site` there is what moves in."""
 
     cluster: LabCluster
     till: Till
@@ -87,7 +87,7 @@ def site(databases: LabCluster, request: pytest.FixtureRequest) -> Site:
 
 
 def test_a_dump_is_refused_wherever_it_is_cut(site: Site) -> None:
-    dumps = database_of(site.cluster.design, site.till.app).dumps
+    dumps = find_database(site.cluster.design, site.till.app).dumps
     for option in VARIANTS[site.till]:
         assert accepted_cuts(dumps, site.dump(option)) == [], option
     assert "has no end" in site.load(site.dump().rpartition(b"CREATE TABLE")[0], "--replace", expect=1)

@@ -16,16 +16,16 @@ from functools import partial
 from itertools import count
 
 from holdfast.soak.receipts import (
+    CREATE_TABLES,
     NOT_ACKNOWLEDGED,
-    TABLES,
     Receipt,
     Request,
     Rewind,
-    few,
-    order,
-    post,
-    upload,
-    wrong_orders,
+    describe_order_errors,
+    place_order,
+    post_json,
+    summarize_names,
+    upload_file,
 )
 from holdfast.wire.http import HttpDoor
 from lab.cluster import LabCluster
@@ -108,7 +108,7 @@ def sql(cluster: LabCluster, till: Till, *statements: str) -> list[str]:
     async def ask() -> list[str]:
         door = _door(cluster, till)
         try:
-            return await post(door, "/sql", statements, SQL_S)
+            return await post_json(door, "/sql", statements, SQL_S)
         finally:
             await door.close()
 
@@ -118,7 +118,7 @@ def sql(cluster: LabCluster, till: Till, *statements: str) -> list[str]:
 def open_tills(cluster: LabCluster) -> None:
     """Make the tables, unless they are there."""
     for till in TILLS:
-        sql(cluster, till, *TABLES)
+        sql(cluster, till, *CREATE_TABLES)
 
 
 async def _client(door: HttpDoor, request: Request, path: str, record: Record, over: threading.Event) -> None:
@@ -143,9 +143,9 @@ async def _client(door: HttpDoor, request: Request, path: str, record: Record, o
 def clients(cluster: LabCluster, connect_timeout_s: float = HASTY_S) -> AbstractContextManager[Record]:
     """Order from both tills and upload while the block runs; it begins when all three are served."""
     work: dict[str, tuple[HttpDoor, Request]] = {
-        till.engine: (_door(cluster, till, connect_timeout_s), order) for till in TILLS
+        till.engine: (_door(cluster, till, connect_timeout_s), place_order) for till in TILLS
     }
-    work[UPLOADS] = (_door(cluster, POSTGRES, connect_timeout_s), upload)
+    work[UPLOADS] = (_door(cluster, POSTGRES, connect_timeout_s), upload_file)
     return requests(work)
 
 
@@ -191,7 +191,7 @@ def losses(cluster: LabCluster, record: Record, before: Stock, rewinds: Mapping[
         ask, taken = (*till.client, "SELECT name FROM orders"), record.receipts[till.engine]
         there = {host: set(cluster.inside(host, *ask).split()) for host in hosts}
         old, rewind = before.orders.get(till.engine, ()), rewinds.get(till.engine)
-        found = {host: wrong_orders(there[host], old, taken, rewind) for host in hosts}
+        found = {host: describe_order_errors(there[host], old, taken, rewind) for host in hosts}
         return [f"orders in {till.engine} on {host}: {words}" for host, words in found.items() if words]
 
     hosts = cluster.hosts
@@ -201,5 +201,5 @@ def losses(cluster: LabCluster, record: Record, before: Stock, rewinds: Mapping[
     for host in hosts:
         for folder in (COPY, MOUNT):
             if wrong := differing(uploads, contents(cluster, host, folder)):
-                faults.append(f"uploads in {folder} on {host}: {few(wrong)}")
+                faults.append(f"uploads in {folder} on {host}: {summarize_names(wrong)}")
     return faults

@@ -6,10 +6,10 @@ from pathlib import Path
 from holdfast.lab import namespaces, processes
 from holdfast.lab.api import server
 from holdfast.lab.computer import LABS
-from holdfast.lab.disk import in_use
+from holdfast.lab.disk import images_in_use
 from holdfast.lab.lab import Lab
 from holdfast.lab.plan import bridge_name, delayed_link_name, link_name, relay_link_name, router_name, table_name
-from holdfast.lab.slow_link import carriers
+from holdfast.lab.slow_link import relay_pids
 
 
 def traces(lab: Lab) -> list[str]:
@@ -19,17 +19,20 @@ def traces(lab: Lab) -> list[str]:
     links = {bridge_name(name), router_name(name)} | {
         name_of(name, one.name) for one in lab.plan.machines for name_of in named
     }
-    spaces, api = (namespaces.provider(name), namespaces.outside(name)), [server.__name__.encode(), name.encode()]
+    spaces, api = (
+        (namespaces.provider_namespace(name), namespaces.outside_namespace(name)),
+        [server.__name__.encode(), name.encode()],
+    )
     mounts = Path("/proc/self/mountinfo").read_text().splitlines()
     return [
-        *(f"process {pid}" for pid in processes.running(name).values()),
-        *(f"slow cable {pid}" for one in lab.plan.machines for pid in carriers(name, one.name)),
+        *(f"process {pid}" for pid in processes.find_running_machines(name).values()),
+        *(f"slow cable {pid}" for one in lab.plan.machines for pid in relay_pids(name, one.name)),
         *(f"link {link}" for link in sorted(links) if Path("/sys/class/net", link).exists()),
         *(f"namespace {each}" for each in filter(namespaces.exists, spaces)),
-        *(f"API {pid}" for pid in processes.process_table() if processes.arguments(pid)[3:5] == api),
+        *(f"API {pid}" for pid in processes.read_process_table() if processes.read_cmdline(pid)[3:5] == api),
         *(f"mount {line}" for line in mounts if f"{LABS}/{name}/" in line),
         *(f"table {line}" for line in nft_tables() if table_name(name) in line),
-        *(f"disk {path}" for path in in_use(name)),
+        *(f"disk {path}" for path in images_in_use(name)),
         *(f"directory {path}" for path in LABS.glob(name)),
         *(f"cgroup {path}" for path in Path("/sys/fs/cgroup").glob(f"**/holdfast/{name}")),
     ]

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from checkkit import write
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
-from holdfast.drills.check.verdict import overall
+from holdfast.drills.check.verdict import overall_verdict
 from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult, Verdict
@@ -161,7 +161,7 @@ def account(cluster: LabCluster, told: Sequence[list[str]], promoted_s: float, *
     checks = check_ledger(LedgerHistory(writes, (read,), final))
     acknowledged = [each.key for each in writes if each.outcome is Outcome.OK]
     after = [key for key in acknowledged if key.startswith("after")]
-    verdict, reason = overall(
+    verdict, reason = overall_verdict(
         checks,
         acknowledged=len(acknowledged),
         reads=1,

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from holdfast.soak.updates import PUBLISH
+from holdfast.soak.updates import PUBLISH_UPDATE_SCRIPT
 from lab.cluster import LabCluster
 
 KERNEL = "mkdir -p boot; date > boot/vmlinuz-lab"
@@ -16,7 +16,7 @@ def after_install(command: str) -> str:
 def publish(cluster: LabCluster, package: str, suffix: str, change: str = "", hosts: Iterable[str] = ()) -> None:
     """Offer a newer version of a package to some hosts or all, in the place of the last one."""
     for host in hosts or cluster.hosts:
-        cluster.inside(host, "sh", "-ec", PUBLISH, "publish", package, suffix, change, timeout_s=300)
+        cluster.inside(host, "sh", "-ec", PUBLISH_UPDATE_SCRIPT, "publish", package, suffix, change, timeout_s=300)
 
 
 def having(cluster: LabCluster, package: str, suffix: str) -> list[str]:

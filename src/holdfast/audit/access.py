@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from holdfast.audit.facts import Account, Facts, Key
+from holdfast.audit.facts import Account, AuthorizedKey, Facts
 from holdfast.audit.result import AuditFinding, Check, Login, Severity, Unknown
 from holdfast.design.design import Design
 from holdfast.model.parts import File, values_in
@@ -11,7 +11,7 @@ from holdfast.model.ssh_keys import fingerprint
 from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN
 
 SECRETS, ACCOUNTS, SSH = "files with secrets", "accounts and keys", "SSH"
-RSA_BITS = 2048
+MIN_RSA_BITS = 2048
 
 
 def secret_files(design: Design, host: str) -> dict[str, File]:
@@ -26,14 +26,14 @@ def secret_files(design: Design, host: str) -> dict[str, File]:
     }
 
 
-def judge(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
+def judge_access(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
     """Yield the access findings of one host. ``designed_files`` is the result of `secret_files`."""
-    yield from _files(host, facts, designed_files)
-    yield from _accounts(host, facts.accounts)
-    yield from _ssh(host, facts.ssh)
+    yield from _judge_files(host, facts, designed_files)
+    yield from _judge_accounts(host, facts.accounts)
+    yield from _judge_sshd(host, facts.ssh)
 
 
-def _files(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
+def _judge_files(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
     for path, actual in facts.secrets.items():
         part, mode = designed_files[path], actual.mode
         if actual.open:
@@ -54,7 +54,7 @@ def _files(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Itera
         )
 
 
-def _accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
+def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
     for account in accounts:
         user = account.user
         if not account.uid and user != "root":
@@ -68,13 +68,15 @@ def _accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
                 ACCOUNTS, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, (host,)
             )
         for key in account.keys:
-            if key.kind == "ssh-dss" or 0 < key.bits < RSA_BITS:
+            if key.kind == "ssh-dss" or 0 < key.bits < MIN_RSA_BITS:
                 summary = f"{user} has an authorized key that is too weak"
                 remedy = "make a new one (ssh-keygen -t ed25519), and remove this one from authorized_keys"
-                yield AuditFinding(ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _key(key), remedy, (host,))
+                yield AuditFinding(
+                    ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _describe_key(key), remedy, (host,)
+                )
 
 
-def unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
+def find_unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
     """Yield a finding for each authorized key that is not in ``ssh.operators``, unless that list is empty."""
     operator_keys = set(map(fingerprint, ssh.operators.values()))
     for account in facts.accounts if operator_keys else ():
@@ -86,11 +88,17 @@ def unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
         for key in account.keys:
             if key.fingerprint not in operator_keys:
                 yield AuditFinding(
-                    ACCOUNTS, f"{key.fingerprint} of {account.user}", severity, summary, _key(key), remedy, (host,)
+                    ACCOUNTS,
+                    f"{key.fingerprint} of {account.user}",
+                    severity,
+                    summary,
+                    _describe_key(key),
+                    remedy,
+                    (host,),
                 )
 
 
-def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
+def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
     permits_empty = settings.get("permitemptypasswords") == "yes"
     methods = [
         name for name in ("passwordauthentication", "kbdinteractiveauthentication") if settings.get(name) == "yes"
@@ -101,24 +109,24 @@ def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
         yield AuditFinding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY, (host,))
 
 
-def _key(key: Key) -> str:
+def _describe_key(key: AuthorizedKey) -> str:
     bits = f" {key.bits} bits" if key.bits else ""
     return " ".join(f"{key.kind}{bits} {key.fingerprint} {key.comment}".split())
 
 
-def logins(facts: Mapping[str, Facts]) -> tuple[Login, ...]:
+def list_logins(facts: Mapping[str, Facts]) -> tuple[Login, ...]:
     """Return each combination of user and key or password, with the hosts that accept it."""
     hosts_by_login: dict[tuple[str, str], list[str]] = {}
     for host, host_facts in sorted(facts.items()):
         for account in host_facts.accounts:
-            methods = [_key(key) for key in account.keys]
+            methods = [_describe_key(key) for key in account.keys]
             methods += ["a password"] if account.password else []
             for method in dict.fromkeys(methods):
                 hosts_by_login.setdefault((account.user, method), []).append(host)
     return tuple(Login(user, method, tuple(hosts)) for (user, method), hosts in sorted(hosts_by_login.items()))
 
 
-def checks(facts: Mapping[str, Facts]) -> Iterator[Check | Unknown]:
+def summarize_checks(facts: Mapping[str, Facts]) -> Iterator[Check | Unknown]:
     """Yield the scope of each check, and an `Unknown` for each host whose search for private keys timed out."""
     file_count = sum(len(host_facts.secrets) for host_facts in facts.values())
     accounts = {account.user for host_facts in facts.values() for account in host_facts.accounts}

@@ -8,39 +8,43 @@ from pathlib import Path
 from holdfast import __version__
 from holdfast.audit import access, packages, ports, tls
 from holdfast.audit.facts import Facts, read_facts
-from holdfast.audit.lists import Lists
-from holdfast.audit.result import SERVERS, Audit, AuditFinding, Check, Unknown, gathered, ranked
+from holdfast.audit.lists import VulnerabilityLists
+from holdfast.audit.result import SERVERS, Audit, AuditFinding, Check, Unknown, merge_unknown, rank_findings
 from holdfast.design.design import Design
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError
-from holdfast.runner.fleet import Fleet, each_host
+from holdfast.runner.agent import HelperError
+from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.wire.base import Wire
 
 # Query on the server → the check that is incomplete if the query fails.
-ASKED_FOR = {
+CHECK_BY_QUERY = {
     "ssh": access.SSH,
     "sockets": ports.NAME,
     "packages": packages.VULNERABILITIES,
     "updates": packages.UPDATES,
-    "debians": packages.ELSEWHERE,
+    "debians": packages.THIRD_PARTY,
 }
 
 
-async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now: datetime) -> Audit:
+async def run_audit(design: Design, fleet: Fleet, lists: VulnerabilityLists, authority: Path, now: datetime) -> Audit:
     """Audit every reachable host, from inside and outside. ``authority`` is the cluster's CA certificate file."""
-    handshake_task = asyncio.create_task(asyncio.to_thread(tls.handshake_all, tls.endpoints(design), authority))
-    facts, host_errors = await each_host(fleet, lambda host, wire: _facts(design, host, wire))
+    handshake_task = asyncio.create_task(
+        asyncio.to_thread(tls.probe_endpoints, tls.public_endpoints(design), authority)
+    )
+    facts, host_errors = await run_on_hosts(fleet, lambda host, wire: _fetch_facts(design, host, wire))
     listening_ports = {
         host: {listener.port for listener in host_facts.listening if listener.protocol == "tcp"}
         for host, host_facts in facts.items()
     }
-    scan, scan_errors = await ports.try_ports(design, fleet, listening_ports)
+    scan, scan_errors = await ports.scan_ports(design, fleet, listening_ports)
     handshake_results = await handshake_task
-    port_findings = ports.judge(design, {host: host_facts.listening for host, host_facts in facts.items()}, scan)
+    port_findings = ports.judge_ports(
+        design, {host: host_facts.listening for host, host_facts in facts.items()}, scan
+    )
     coverage: list[Check | Unknown] = [
-        *_checks(facts, lists, now),
-        *ports.checks(scan, scan_errors),
-        *tls.checks(handshake_results),
+        *_summarize_host_checks(facts, lists, now),
+        *ports.summarize_checks(scan, scan_errors),
+        *tls.summarize_checks(handshake_results),
     ]
     unknown = [entry for entry in coverage if isinstance(entry, Unknown)]
     skipped = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
@@ -53,31 +57,35 @@ async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now
         digest=design.digest,
         at=now.isoformat(timespec="seconds"),
         checks=tuple(entry for entry in coverage if isinstance(entry, Check)),
-        findings=ranked([*_findings(design, facts, lists), *port_findings, *tls.judge(handshake_results, now)]),
-        unknown=gathered(unknown),
-        logins=access.logins(facts),
+        findings=rank_findings(
+            [*_judge_hosts(design, facts, lists), *port_findings, *tls.judge_handshakes(handshake_results, now)]
+        ),
+        unknown=merge_unknown(unknown),
+        logins=access.list_logins(facts),
     )
 
 
-async def _facts(design: Design, host: str, wire: Wire) -> Facts:
+async def _fetch_facts(design: Design, host: str, wire: Wire) -> Facts:
     answer = await agent.ask(wire, "audit", {"secrets": sorted(access.secret_files(design, host))})
     try:
         return read_facts(answer)
     except ValueError as error:
-        raise AskError(f"{host} gave an answer that cannot be read: {error}") from error
+        raise HelperError(f"{host} gave an answer that cannot be read: {error}") from error
 
 
-def _checks(facts: Mapping[str, Facts], lists: Lists, now: datetime) -> Iterable[Check | Unknown]:
-    yield from packages.checks(facts, lists, now)
-    yield from access.checks(facts)
+def _summarize_host_checks(
+    facts: Mapping[str, Facts], lists: VulnerabilityLists, now: datetime
+) -> Iterable[Check | Unknown]:
+    yield from packages.summarize_checks(facts, lists, now)
+    yield from access.summarize_checks(facts)
     for host, host_facts in facts.items():
         yield from (
-            Unknown(ASKED_FOR.get(name, SERVERS), reason, (host,)) for name, reason in host_facts.failed.items()
+            Unknown(CHECK_BY_QUERY.get(name, SERVERS), reason, (host,)) for name, reason in host_facts.failed.items()
         )
 
 
-def _findings(design: Design, facts: Mapping[str, Facts], lists: Lists) -> Iterable[AuditFinding]:
+def _judge_hosts(design: Design, facts: Mapping[str, Facts], lists: VulnerabilityLists) -> Iterable[AuditFinding]:
     for host, host_facts in facts.items():
-        yield from packages.judge(host, host_facts, lists)
-        yield from access.judge(host, host_facts, access.secret_files(design, host))
-        yield from access.unlisted_keys(host, host_facts, design.spec.ssh)
+        yield from packages.judge_packages(host, host_facts, lists)
+        yield from access.judge_access(host, host_facts, access.secret_files(design, host))
+        yield from access.find_unlisted_keys(host, host_facts, design.spec.ssh)

@@ -6,21 +6,21 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from holdfast.audit.facts import InstalledPackage
-from holdfast.audit.lists import TRACKER_FILE, Lists
+from holdfast.audit.lists import TRACKER_FILE, VulnerabilityLists
 from holdfast.audit.packages import urgent_vulnerabilities
-from holdfast.runner.patching import ask
+from holdfast.runner.patching import call_patcher
 from holdfast.wire.base import Wire
 
 
 @dataclass(frozen=True, slots=True)
-class Installed:
+class InstalledSoftware:
     """The packages of a server, and the kernel that it runs."""
 
     packages: tuple[InstalledPackage, ...]
     kernel: str
 
 
-def exposure(installed: Installed, lists: Lists) -> dict[str, Any]:
+def build_exposure_report(installed: InstalledSoftware, lists: VulnerabilityLists) -> dict[str, Any]:
     """Return, by source package, the version and its exploited and remotely exploitable vulnerabilities."""
     return {
         source: {
@@ -35,13 +35,15 @@ def exposure(installed: Installed, lists: Lists) -> dict[str, Any]:
     }
 
 
-async def tell_exposure(wire: Wire, lists: Lists) -> dict[str, Any]:
+async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]:
     """Send a server its vulnerabilities and return them. Without the tracker's list, its last report stays.
 
     Raises AskError, WireError, and ValidationError for an unreadable answer.
     """
     if TRACKER_FILE not in lists.of:
         return {}
-    report = exposure(TypeAdapter(Installed).validate_json(await ask(wire, "installed", {})), lists)
-    await ask(wire, "holes", report)
+    report = build_exposure_report(
+        TypeAdapter(InstalledSoftware).validate_json(await call_patcher(wire, "installed", {})), lists
+    )
+    await call_patcher(wire, "holes", report)
     return report

@@ -16,7 +16,7 @@ class Listener:
 
 
 @dataclass(frozen=True, slots=True)
-class Owned:
+class FilePermissions:
     """The owner and mode of a file. ``open`` is true if every user of the server can read it."""
 
     owner: str
@@ -25,7 +25,7 @@ class Owned:
 
 
 @dataclass(frozen=True, slots=True)
-class Key:
+class AuthorizedKey:
     """An authorized SSH key. ``bits`` is the length of an RSA key, and 0 for other kinds."""
 
     kind: str
@@ -42,7 +42,7 @@ class Account:
     uid: int
     password: bool
     no_password: bool
-    keys: tuple[Key, ...]
+    keys: tuple[AuthorizedKey, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class Facts:
     failed: dict[str, str]
     listening: tuple[Listener, ...]
     ssh: dict[str, str]
-    secrets: dict[str, Owned]
+    secrets: dict[str, FilePermissions]
     open_keys: tuple[str, ...]
     searched: bool
     accounts: tuple[Account, ...]

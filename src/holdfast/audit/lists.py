@@ -9,22 +9,22 @@ from typing import TypeVar
 
 from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabilities
 from holdfast.host import files
-from holdfast.runner.vault import FOLDER, private_folder
+from holdfast.runner.vault import FOLDER, make_private_folder
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
 
-TRACKER_FILE, EXPLOITED = "trixie", "known_exploited_vulnerabilities.json"
+TRACKER_FILE, EXPLOITED_FILE = "trixie", "known_exploited_vulnerabilities.json"
 # File name → site, URL path and parser. Servers never download these lists.
 SOURCES: Mapping[str, tuple[str, str, Callable[[bytes], object]]] = {
     TRACKER_FILE: ("https://security-tracker.debian.org", "/tracker/debsecan/release/1/trixie", read_vulnerabilities),
-    EXPLOITED: ("https://www.cisa.gov", f"/sites/default/files/feeds/{EXPLOITED}", read_exploited),
+    EXPLOITED_FILE: ("https://www.cisa.gov", f"/sites/default/files/feeds/{EXPLOITED_FILE}", read_exploited),
 }
-CONNECT_S, FETCH_S = 5.0, 60.0
+CONNECT_TIMEOUT_S, FETCH_TIMEOUT_S = 5.0, 60.0
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Lists:
+class VulnerabilityLists:
     """Vulnerabilities by source package, and the names of those that are known to be exploited.
 
     ``of`` has the modification time of each file that could be read. ``why`` has the error of each file that failed.
@@ -36,7 +36,7 @@ class Lists:
     why: Mapping[str, str] = field(default_factory=dict)
 
 
-def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> Lists:
+def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> VulnerabilityLists:
     """Parse the lists in a folder. ``fetch_errors`` has the errors of failed downloads, by file name."""
     dates, errors = {}, dict(fetch_errors)
 
@@ -54,21 +54,21 @@ def read_lists(folder: Path, fetch_errors: Mapping[str, str]) -> Lists:
         return parsed
 
     no_vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = {}
-    return Lists(
+    return VulnerabilityLists(
         read(TRACKER_FILE, read_vulnerabilities, no_vulnerabilities),
-        read(EXPLOITED, read_exploited, frozenset()),
+        read(EXPLOITED_FILE, read_exploited, frozenset()),
         dates,
         errors,
     )
 
 
-async def fetch(folder: Path) -> dict[str, str]:
+async def download_lists(folder: Path) -> dict[str, str]:
     """Download all lists into a folder and return the errors by file name. A failed download keeps the old file."""
     errors = {}
     for name, (site, path, parse) in SOURCES.items():
-        client = HttpDoor(site, connect_timeout_s=CONNECT_S)
+        client = HttpDoor(site, connect_timeout_s=CONNECT_TIMEOUT_S)
         try:
-            response = await client.ask("GET", path, timeout_s=FETCH_S)
+            response = await client.ask("GET", path, timeout_s=FETCH_TIMEOUT_S)
             if response.status != HTTPStatus.OK:
                 raise ValueError(f"status {response.status}")
             # Parse first: a proxy's error page must not replace a valid list.
@@ -82,10 +82,10 @@ async def fetch(folder: Path) -> dict[str, str]:
     return errors
 
 
-async def newest_lists(cluster_file: Path, offline_folder: Path | None) -> Lists:
+async def load_newest_lists(cluster_file: Path, offline_folder: Path | None) -> VulnerabilityLists:
     """Return the lists in ``offline_folder`` if it is given, or else the newest that this computer can get."""
     if offline_folder:
         return read_lists(offline_folder, {})
     folder = cluster_file.resolve().parent / FOLDER / "lists"
-    private_folder(folder)
-    return read_lists(folder, await fetch(folder))
+    make_private_folder(folder)
+    return read_lists(folder, await download_lists(folder))

@@ -4,26 +4,26 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 
 from holdfast.audit.facts import Facts, InstalledPackage
-from holdfast.audit.lists import EXPLOITED, TRACKER_FILE, Lists
-from holdfast.audit.result import AuditFinding, Check, Severity, Unknown, several
-from holdfast.audit.tracker import Vulnerability, sources
+from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE, VulnerabilityLists
+from holdfast.audit.result import AuditFinding, Check, Severity, Unknown, join_limited
+from holdfast.audit.tracker import Vulnerability, source_versions
 from holdfast.model.updates import read_updates
 
-VULNERABILITIES, UPDATES, ELSEWHERE = "known vulnerabilities", "missing updates", "packages from elsewhere"
+VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing updates", "packages from elsewhere"
 DEBIAN = "Debian"
 # The lists of vulnerabilities change daily. Debian's own lists for apt are good for a week.
-LIST_AGE, APT_AGE = timedelta(days=2), timedelta(days=7)
+MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
 REMEDY = "holdfast patch installs security updates, host by host; with --all, the other updates too"
 
 
-def judge(host: str, facts: Facts, lists: Lists) -> Iterator[AuditFinding]:
+def judge_packages(host: str, facts: Facts, lists: VulnerabilityLists) -> Iterator[AuditFinding]:
     """Yield the package findings of one host."""
     updates = [update for update in read_updates(facts.updates) if update.old]
     source_of = {package.name: package.source for package in facts.packages}
     reported_sources = set()
     for source, version, vulnerabilities in urgent_vulnerabilities(facts.packages, facts.kernel, lists):
         reported_sources.add(source)
-        yield _finding(host, source, version, vulnerabilities, lists)
+        yield _vulnerability_finding(host, source, version, vulnerabilities, lists)
     other_updates = []
     for update in updates:
         if not update.security:
@@ -33,24 +33,26 @@ def judge(host: str, facts: Facts, lists: Lists) -> Iterator[AuditFinding]:
             evidence = f"{update.old} is installed, {update.new} is available"
             yield AuditFinding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, (host,))
     if other_updates:
-        evidence = several(other_updates)
+        evidence = join_limited(other_updates)
         yield AuditFinding(
             UPDATES, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, (host,)
         )
-    yield from _third_party(host, facts, {update.name for update in updates if DEBIAN in update.origin})
+    yield from _find_third_party(host, facts, {update.name for update in updates if DEBIAN in update.origin})
 
 
 def urgent_vulnerabilities(
-    packages: Iterable[InstalledPackage], kernel: str, lists: Lists
+    packages: Iterable[InstalledPackage], kernel: str, lists: VulnerabilityLists
 ) -> Iterator[tuple[str, str, list[Vulnerability]]]:
     """Yield each source package with its version and its vulnerabilities that have an update or are exploited."""
-    for source, version in sources(packages, kernel).items():
+    for source, version in source_versions(packages, kernel).items():
         vulnerabilities = [entry for entry in lists.vulnerabilities.get(source, ()) if entry.affects(version)]
         if urgent := [entry for entry in vulnerabilities if entry.has_update or entry.name in lists.exploited]:
             yield source, version, urgent
 
 
-def _finding(host: str, source: str, version: str, urgent: list[Vulnerability], lists: Lists) -> AuditFinding:
+def _vulnerability_finding(
+    host: str, source: str, version: str, urgent: list[Vulnerability], lists: VulnerabilityLists
+) -> AuditFinding:
     exploited = [entry for entry in urgent if entry.name in lists.exploited]
     if exploited:
         severity, summary = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
@@ -59,12 +61,12 @@ def _finding(host: str, source: str, version: str, urgent: list[Vulnerability], 
     else:
         severity, summary = Severity.MEDIUM, "has known vulnerabilities"
     worst_first = sorted(urgent, key=lambda entry: (entry not in exploited, not entry.remote, entry.name))
-    evidence = f"version {version}: {several(entry.name for entry in worst_first)}"
+    evidence = f"version {version}: {join_limited(entry.name for entry in worst_first)}"
     remedy = REMEDY if any(entry.has_update for entry in urgent) else "Debian has no update yet: stop or firewall it"
     return AuditFinding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, (host,))
 
 
-def _third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[AuditFinding]:
+def _find_third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[AuditFinding]:
     """Yield a finding for each package that Debian has neither in the installed version nor in a newer one."""
     if not facts.debians:
         return
@@ -72,7 +74,7 @@ def _third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[AuditFi
     for package in facts.packages:
         if package.name not in debian_packages:
             yield AuditFinding(
-                ELSEWHERE,
+                THIRD_PARTY,
                 package.name,
                 Severity.LOW,
                 f"{package.name} is not from Debian, so its vulnerabilities are not tracked",
@@ -82,13 +84,15 @@ def _third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[AuditFi
             )
 
 
-def checks(facts: Mapping[str, Facts], lists: Lists, now: datetime) -> Iterator[Check | Unknown]:
+def summarize_checks(
+    facts: Mapping[str, Facts], lists: VulnerabilityLists, now: datetime
+) -> Iterator[Check | Unknown]:
     """Yield the scope of each check, and an `Unknown` for each list that is missing or outdated."""
     count = sum(len(host_facts.packages) for host_facts in facts.values())
     unfixed = {
         vulnerability.name
         for host_facts in facts.values()
-        for source, version in sources(host_facts.packages, host_facts.kernel).items()
+        for source, version in source_versions(host_facts.packages, host_facts.kernel).items()
         for vulnerability in lists.vulnerabilities.get(source, ())
         if not vulnerability.has_update
         and vulnerability.name not in lists.exploited
@@ -99,25 +103,33 @@ def checks(facts: Mapping[str, Facts], lists: Lists, now: datetime) -> Iterator[
     )
     yield Check(VULNERABILITIES, f"{count} packages on {len(facts)} servers{unfixed_remark}")
     yield Check(UPDATES, f"{count} packages")
-    yield Check(ELSEWHERE, f"{count} packages")
-    for name, label in ((TRACKER_FILE, "the list of vulnerabilities"), (EXPLOITED, "the list of exploited ones")):
-        if now - lists.of.get(name, _NEVER) > LIST_AGE:
-            yield Unknown(VULNERABILITIES, f"{label}: {_since(lists.of.get(name))}{_why(lists.why.get(name, ''))}")
+    yield Check(THIRD_PARTY, f"{count} packages")
+    for name, label in (
+        (TRACKER_FILE, "the list of vulnerabilities"),
+        (EXPLOITED_FILE, "the list of exploited ones"),
+    ):
+        if now - lists.of.get(name, _NEVER) > MAX_LIST_AGE:
+            yield Unknown(
+                VULNERABILITIES,
+                f"{label}: {_format_unknown_since(lists.of.get(name))}{_format_reason(lists.why.get(name, ''))}",
+            )
     for host, host_facts in facts.items():
         lists_date = datetime.fromtimestamp(host_facts.lists_s, UTC) if host_facts.lists_s else None
-        if now - (lists_date or _NEVER) > APT_AGE:
+        if now - (lists_date or _NEVER) > MAX_APT_AGE:
             remedy = " (apt-get update on the server fetches its lists)"
-            yield Unknown(UPDATES, f"available updates: {_since(lists_date)}{remedy}", (host,))
+            yield Unknown(UPDATES, f"available updates: {_format_unknown_since(lists_date)}{remedy}", (host,))
             if not host_facts.debians:
-                yield Unknown(ELSEWHERE, f"origins of packages: {_since(lists_date)}{remedy}", (host,))
+                yield Unknown(
+                    THIRD_PARTY, f"origins of packages: {_format_unknown_since(lists_date)}{remedy}", (host,)
+                )
 
 
 _NEVER = datetime.fromtimestamp(0, UTC)
 
 
-def _since(lists_date: datetime | None) -> str:
+def _format_unknown_since(lists_date: datetime | None) -> str:
     return f"unknown since {lists_date:%Y-%m-%d}" if lists_date else "unknown"
 
 
-def _why(reason: str) -> str:
+def _format_reason(reason: str) -> str:
     return f" ({reason})" if reason else ""

@@ -12,20 +12,20 @@ from holdfast.audit.result import AuditFinding, Check, Severity, Unknown
 from holdfast.design.design import Design
 from holdfast.model.component import Flow
 from holdfast.runner import agent
-from holdfast.runner.fleet import Fleet, each_host
+from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.onhost.connect import OPEN, tried
 from holdfast.wire.base import Wire
 
 NAME = "open ports"
 # These ports are scanned from outside regardless of what the servers report. A timeout means that they are filtered.
-COMMON, SILENCE_S = range(1, 1025), 1.0
+WELL_KNOWN_PORTS, CONNECT_TIMEOUT_S = range(1, 1025), 1.0
 # Ephemeral UDP ports belong to a program's recent queries, and two more to DHCP clients. Neither are services.
-LASTING_UDP, DHCP_CLIENTS = 32768, (68, 546)
+FIRST_EPHEMERAL_PORT, DHCP_CLIENT_PORTS = 32768, (68, 546)
 Target = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Tried:
+class PortScan:
     """The connections that were attempted, and those accepted (``taken``), by source host ("" for outside).
 
     ``here`` has the source addresses that this computer used.
@@ -36,29 +36,29 @@ class Tried:
     here: frozenset[str] = frozenset()
 
 
-def _public(design: Design) -> dict[str, str]:
+def _public_addresses(design: Design) -> dict[str, str]:
     """Return the public address of each host that has one, by host name."""
     return {host.name: host.public for host in design.spec.hosts if host.public}
 
 
-def _admits(flow: Flow, addresses: Collection[str]) -> bool:
+def _admits_any(flow: Flow, addresses: Collection[str]) -> bool:
     """Return whether a flow is unrestricted, or admits at least one of ``addresses``."""
     return not flow.networks or any(
         ip_address(address) in ip_network(network) for address in addresses for network in flow.networks
     )
 
 
-def expected(design: Design, source: str, client_addresses: Collection[str] = ()) -> frozenset[Target]:
+def expected_targets(design: Design, source: str, client_addresses: Collection[str] = ()) -> frozenset[Target]:
     """Return the addresses and TCP ports that the design allows the host ``source`` to reach.
 
     If ``source`` is "", the result is for an outside client at ``client_addresses``.
     """
-    address, public = {host.name: host.address for host in design.spec.hosts}, _public(design)
+    address, public = {host.name: host.address for host in design.spec.hosts}, _public_addresses(design)
     origins = (
         [addresses[source] for addresses in (address, public) if source in addresses] if source else client_addresses
     )
     tcp = (flow for flow in design.flows if flow.protocol == "tcp")
-    flows = [flow for flow in tcp if flow.source in ("", source) and _admits(flow, origins)]
+    flows = [flow for flow in tcp if flow.source in ("", source) and _admits_any(flow, origins)]
     targets = {(address[flow.target], flow.port) for flow in flows if flow.target != source}
     targets |= {(public[flow.target], flow.port) for flow in flows if not flow.source and flow.target in public}
     if vip := design.spec.entry.vip:
@@ -68,11 +68,11 @@ def expected(design: Design, source: str, client_addresses: Collection[str] = ()
     return frozenset(targets)
 
 
-def attempts(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
+def scan_targets(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Mapping[str, tuple[Target, ...]]:
     """Return the targets to scan, by source host ("" for outside). ``listening_ports`` is keyed by host."""
     address = {host.name: host.address for host in design.spec.hosts}
     vip = (design.spec.entry.vip,) if design.spec.entry.vip else ()
-    public = _public(design)
+    public = _public_addresses(design)
     host_addresses = (*address.items(), *public.items())
     # Skip transient ports: any client that connects there is mistaken for a member.
     transient = [flow for flow in design.flows if flow.transient]
@@ -86,7 +86,11 @@ def attempts(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Ma
     ports |= {flow.port for flow in design.flows if flow.protocol == "tcp"}
     external_addresses = (*(address | public).values(), *vip)
     targets = {
-        "": [(host_address, port) for host_address in external_addresses for port in sorted({*COMMON, *ports})]
+        "": [
+            (host_address, port)
+            for host_address in external_addresses
+            for port in sorted({*WELL_KNOWN_PORTS, *ports})
+        ]
     }
     for source in listening_ports:
         targets[source] = [
@@ -98,11 +102,11 @@ def attempts(design: Design, listening_ports: Mapping[str, Iterable[int]]) -> Ma
     }
 
 
-async def try_ports(
+async def scan_ports(
     design: Design, fleet: Fleet, listening_ports: Mapping[str, Iterable[int]]
-) -> tuple[Tried, dict[str, str]]:
+) -> tuple[PortScan, dict[str, str]]:
     """Scan the ports from this computer and from every host. Return the scan, and the errors by host."""
-    targets = attempts(design, listening_ports)
+    targets = scan_targets(design, listening_ports)
     known_ports = {port for host_ports in listening_ports.values() for port in host_ports}
 
     async def scan_from_host(host: str, wire: Wire) -> frozenset[Target]:
@@ -113,19 +117,19 @@ async def try_ports(
         # Ports with a known listener get the full timeout, so that a lost packet cannot hide them.
         listening_targets = [target for target in targets[""] if target[1] in known_ports]
         other_targets = [target for target in targets[""] if target[1] not in known_ports]
-        outcomes = tried(listening_targets) | tried(other_targets, SILENCE_S)
+        outcomes = tried(listening_targets) | tried(other_targets, CONNECT_TIMEOUT_S)
         return frozenset(target for target, outcome in outcomes.items() if outcome == OPEN)
 
     outside_scan = asyncio.create_task(asyncio.to_thread(scan_from_outside))
     scanning_fleet = Fleet({host: wire for host, wire in fleet.wires.items() if host in listening_ports}, {})
-    accepted, failures = await each_host(scanning_fleet, scan_from_host)
-    origins = frozenset(filter(None, map(_origin_towards, {address for address, _ in targets[""]})))
-    return Tried(targets, {"": await outside_scan} | accepted, origins), out_of_reach(
+    accepted, failures = await run_on_hosts(scanning_fleet, scan_from_host)
+    origins = frozenset(filter(None, map(_source_address_for, {address for address, _ in targets[""]})))
+    return PortScan(targets, {"": await outside_scan} | accepted, origins), find_unscanned_hosts(
         design, await outside_scan, listening_ports
     ) | failures
 
 
-def _origin_towards(address: str) -> str:
+def _source_address_for(address: str) -> str:
     """Return this computer's source address for reaching ``address``, or "" without a route. Nothing is sent."""
     with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as udp_socket:
         udp_socket.connect((address, 1))
@@ -133,7 +137,7 @@ def _origin_towards(address: str) -> str:
     return ""
 
 
-def out_of_reach(design: Design, accepted: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
+def find_unscanned_hosts(design: Design, accepted: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
     """Return a reason for each host that accepted no connection from this computer, and so was not really scanned."""
     reached = {address for address, _ in accepted}
     scanned_addresses = {host.name: host.external_address for host in map(design.spec.host, hosts)}
@@ -141,20 +145,23 @@ def out_of_reach(design: Design, accepted: Iterable[Target], hosts: Iterable[str
     return {host: reason.format(address) for host, address in scanned_addresses.items() if address not in reached}
 
 
-def judge(design: Design, listening: Mapping[str, Iterable[Listener]], scan: Tried) -> tuple[AuditFinding, ...]:
+def judge_ports(
+    design: Design, listening: Mapping[str, Iterable[Listener]], scan: PortScan
+) -> tuple[AuditFinding, ...]:
     """Return a finding for each open port that the design does not need, with the sources that reach it."""
     host_by_address = {
         address: host.name for host in design.spec.hosts for address in (host.address, host.public) if address
     }
     reached: dict[tuple[str, str, int], list[str]] = {}
     for source, accepted in sorted(scan.taken.items()):
-        for address, port in sorted(accepted - expected(design, source, scan.here)):
+        for address, port in sorted(accepted - expected_targets(design, source, scan.here)):
             reached.setdefault((host_by_address.get(address, address), "tcp", port), []).append(source)
     programs = {
         (host, listener.protocol, listener.port): listener.program
         for host, listeners in listening.items()
         for listener in listeners
-        if listener.protocol == "tcp" or (listener.port < LASTING_UDP and listener.port not in DHCP_CLIENTS)
+        if listener.protocol == "tcp"
+        or (listener.port < FIRST_EPHEMERAL_PORT and listener.port not in DHCP_CLIENT_PORTS)
     }
     designed_ports = {(flow.target, flow.protocol, flow.port) for flow in design.flows}
     # A port on the floating address belongs to one of the hosts, and is usually reported for that host already.
@@ -168,12 +175,12 @@ def judge(design: Design, listening: Mapping[str, Iterable[Listener]], scan: Tri
         (flow.target, str(flow.protocol), flow.port): flow.networks for flow in design.flows if flow.networks
     }
     return tuple(
-        _finding(port, reached.get(port, []), programs.get(port), allowed_networks.get(port, ()))
+        _port_finding(port, reached.get(port, []), programs.get(port), allowed_networks.get(port, ()))
         for port in sorted(unexpected)
     )
 
 
-def _finding(
+def _port_finding(
     port: tuple[str, str, int], sources: list[str], program: str | None, networks: tuple[str, ...]
 ) -> AuditFinding:
     host, protocol, number = port
@@ -195,7 +202,7 @@ def _finding(
     )
 
 
-def checks(scan: Tried, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
+def summarize_checks(scan: PortScan, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
     """Yield the scope of the scan, and an `Unknown` for each host where it failed."""
     internal_count = sum(len(targets) for source, targets in scan.attempts.items() if source in scan.taken and source)
     looked_at = (

@@ -90,14 +90,14 @@ class Audit:
         return {"schema_version": SCHEMA_VERSION} | data
 
 
-def several(names: Iterable[str], limit: int = 12) -> str:
+def join_limited(names: Iterable[str], limit: int = 12) -> str:
     """Join the first ``limit`` names with commas, and append the number of the remaining ones."""
     all_names = list(names)
     rest = f" and {len(all_names) - limit} more" if len(all_names) > limit else ""
     return ", ".join(all_names[:limit]) + rest
 
 
-def ranked(findings: Iterable[AuditFinding]) -> tuple[AuditFinding, ...]:
+def rank_findings(findings: Iterable[AuditFinding]) -> tuple[AuditFinding, ...]:
     """Merge findings that are identical on several hosts, and sort them with the most severe first."""
     hosts: dict[AuditFinding, set[str]] = {}
     for finding in findings:
@@ -108,7 +108,7 @@ def ranked(findings: Iterable[AuditFinding]) -> tuple[AuditFinding, ...]:
     )
 
 
-def gathered(unknown: Iterable[Unknown]) -> tuple[Unknown, ...]:
+def merge_unknown(unknown: Iterable[Unknown]) -> tuple[Unknown, ...]:
     """Merge entries that differ only in their hosts."""
     hosts: dict[Unknown, list[str]] = {}
     for entry in unknown:
@@ -116,41 +116,44 @@ def gathered(unknown: Iterable[Unknown]) -> tuple[Unknown, ...]:
     return tuple(replace(entry, hosts=tuple(host_names)) for entry, host_names in hosts.items())
 
 
-def compared(audit: Audit, previous: Mapping[str, Any]) -> Audit:
+def compare_with_previous(audit: Audit, previous: Mapping[str, Any]) -> Audit:
     """Return ``audit`` with its differences from ``previous``, a stored result of `Audit.as_json`."""
     if previous.get("schema_version") != SCHEMA_VERSION:
         return audit
-    previous_findings = [_finding(finding) for finding in previous["findings"]]
-    previous_keys, current_keys = set(_keys(previous_findings)), set(_keys(audit.findings))
+    previous_findings = [_parse_finding(finding) for finding in previous["findings"]]
+    previous_keys, current_keys = set(_finding_keys(previous_findings)), set(_finding_keys(audit.findings))
     # A finding that could not be checked this time may still exist.
     unchecked = {(entry.check, host) for entry in audit.unknown for host in entry.hosts or ("",)}
     gone = (
         replace(
-            finding, hosts=tuple(host for host in finding.hosts if unchecked.isdisjoint(_needed(finding.check, host)))
+            finding,
+            hosts=tuple(
+                host for host in finding.hosts if unchecked.isdisjoint(_required_checks(finding.check, host))
+            ),
         )
-        for finding in _without(previous_findings, current_keys)
+        for finding in _exclude_known(previous_findings, current_keys)
     )
-    new = tuple(_without(audit.findings, previous_keys))
+    new = tuple(_exclude_known(audit.findings, previous_keys))
     return replace(audit, former=previous["at"], new=new, gone=tuple(finding for finding in gone if finding.hosts))
 
 
-def _needed(check: str, host: str) -> set[tuple[str, str]]:
+def _required_checks(check: str, host: str) -> set[tuple[str, str]]:
     """Return the (check, host) pairs that must not be unknown for a host's finding to count as gone."""
     return {(check, ""), (check, host), (SERVERS, host)}
 
 
-def _keys(findings: Iterable[AuditFinding]) -> Iterable[tuple[str, str, str]]:
+def _finding_keys(findings: Iterable[AuditFinding]) -> Iterable[tuple[str, str, str]]:
     return ((finding.check, finding.subject, host) for finding in findings for host in finding.hosts)
 
 
-def _without(findings: Iterable[AuditFinding], known_keys: set[tuple[str, str, str]]) -> Iterable[AuditFinding]:
+def _exclude_known(findings: Iterable[AuditFinding], known_keys: set[tuple[str, str, str]]) -> Iterable[AuditFinding]:
     """Yield each finding, reduced to the hosts for which it is not in ``known_keys``."""
     for finding in findings:
         if hosts := tuple(host for host in finding.hosts if (finding.check, finding.subject, host) not in known_keys):
             yield replace(finding, hosts=hosts)
 
 
-def _finding(data: Mapping[str, Any]) -> AuditFinding:
+def _parse_finding(data: Mapping[str, Any]) -> AuditFinding:
     # Under its old name, each vulnerability of an earlier audit would be reported as gone.
     check = data["check"].replace("known holes", "known vulnerabilities")
     return AuditFinding(

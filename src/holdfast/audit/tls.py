@@ -18,10 +18,10 @@ from holdfast.model.terms import EntryTerms
 
 NAME = "TLS"
 TIMEOUT_S = 5.0
-AT_ONCE = 8
+MAX_PARALLEL = 8
 # Let's Encrypt certificates are renewed 30 days before expiry, so one with this little time left was not renewed.
-SOON = timedelta(days=14)
-OLD = {"TLS 1.0": ssl.TLSVersion.TLSv1, "TLS 1.1": ssl.TLSVersion.TLSv1_1}
+EXPIRY_MARGIN = timedelta(days=14)
+DEPRECATED_VERSIONS = {"TLS 1.0": ssl.TLSVersion.TLSv1, "TLS 1.1": ssl.TLSVersion.TLSv1_1}
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Handshake:
     old: tuple[str, ...] = ()
 
 
-def endpoints(design: Design) -> tuple[Endpoint, ...]:
+def public_endpoints(design: Design) -> tuple[Endpoint, ...]:
     """Return an endpoint for each combination of public TLS port and application name."""
     names = visited(design.spec.domains) or ((design.spec.entry.vip,) if design.spec.entry.vip else ())
     public_ports = {
@@ -68,35 +68,37 @@ def endpoints(design: Design) -> tuple[Endpoint, ...]:
     )
 
 
-def handshake_all(targets: Iterable[Endpoint], authority: Path) -> tuple[Handshake, ...]:
+def probe_endpoints(targets: Iterable[Endpoint], authority: Path) -> tuple[Handshake, ...]:
     """Try handshakes with each endpoint. ``authority`` is the cluster's CA certificate file."""
     with warnings.catch_warnings():
         # These versions are tried precisely because they are deprecated.
         warnings.simplefilter("ignore", DeprecationWarning)
-        deprecated_contexts = {name: _only(version) for name, version in OLD.items()}
+        deprecated_contexts = {name: _context_for_version(version) for name, version in DEPRECATED_VERSIONS.items()}
     cluster_context = ssl.create_default_context(cafile=str(authority)) if authority.exists() else None
-    with ThreadPoolExecutor(max_workers=AT_ONCE) as pool:
-        return tuple(pool.map(lambda endpoint: _handshake(endpoint, cluster_context, deprecated_contexts), targets))
+    with ThreadPoolExecutor(max_workers=MAX_PARALLEL) as pool:
+        return tuple(
+            pool.map(lambda endpoint: _probe_endpoint(endpoint, cluster_context, deprecated_contexts), targets)
+        )
 
 
-def _handshake(
+def _probe_endpoint(
     endpoint: Endpoint, cluster_context: ssl.SSLContext | None, deprecated_contexts: dict[str, ssl.SSLContext]
 ) -> Handshake:
     unverified = ssl.create_default_context()
     unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
     try:
-        certificate = x509.load_der_x509_certificate(_certificate(endpoint, unverified))
+        certificate = x509.load_der_x509_certificate(_fetch_certificate(endpoint, unverified))
     except (OSError, ValueError) as error:
         return Handshake(endpoint, error=str(error) or type(error).__name__)
-    refused = _refusal(endpoint, ssl.create_default_context())
+    refused = _handshake_error(endpoint, ssl.create_default_context())
     accepted_versions = tuple(
-        name for name, context in deprecated_contexts.items() if not _refusal(endpoint, context)
+        name for name, context in deprecated_contexts.items() if not _handshake_error(endpoint, context)
     )
-    signed_by_cluster = bool(refused and cluster_context and not _refusal(endpoint, cluster_context))
+    signed_by_cluster = bool(refused and cluster_context and not _handshake_error(endpoint, cluster_context))
     return Handshake(endpoint, "", certificate.not_valid_after_utc, refused, signed_by_cluster, accepted_versions)
 
 
-def _only(version: ssl.TLSVersion) -> ssl.SSLContext:
+def _context_for_version(version: ssl.TLSVersion) -> ssl.SSLContext:
     """Return a context that allows only one TLS version and verifies nothing."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -105,10 +107,10 @@ def _only(version: ssl.TLSVersion) -> ssl.SSLContext:
     return context
 
 
-def _refusal(endpoint: Endpoint, context: ssl.SSLContext) -> str:
+def _handshake_error(endpoint: Endpoint, context: ssl.SSLContext) -> str:
     """Return the reason why the handshake fails, or "" if it succeeds."""
     try:
-        _certificate(endpoint, context)
+        _fetch_certificate(endpoint, context)
     except ssl.SSLCertVerificationError as error:
         return error.verify_message
     except OSError as error:
@@ -116,7 +118,7 @@ def _refusal(endpoint: Endpoint, context: ssl.SSLContext) -> str:
     return ""
 
 
-def _certificate(endpoint: Endpoint, context: ssl.SSLContext) -> bytes:
+def _fetch_certificate(endpoint: Endpoint, context: ssl.SSLContext) -> bytes:
     """Perform a handshake and return the server's certificate in DER form. Raises OSError."""
     with (
         socket.create_connection((endpoint.address, endpoint.port), TIMEOUT_S) as plain,
@@ -125,14 +127,16 @@ def _certificate(endpoint: Endpoint, context: ssl.SSLContext) -> bytes:
         return secured.getpeercert(binary_form=True) or b""
 
 
-def judge(handshakes: Iterable[Handshake], now: datetime) -> tuple[AuditFinding, ...]:
+def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[AuditFinding, ...]:
     """Return the findings of all handshakes that succeeded."""
-    return tuple(finding for handshake in handshakes if not handshake.error for finding in _findings(handshake, now))
+    return tuple(
+        finding for handshake in handshakes if not handshake.error for finding in _judge_handshake(handshake, now)
+    )
 
 
-def _findings(handshake: Handshake, now: datetime) -> Iterable[AuditFinding]:
+def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[AuditFinding]:
     endpoint, hosts = f"{handshake.endpoint.name}:{handshake.endpoint.port}", (handshake.endpoint.host,)
-    if handshake.expires and handshake.expires < now + SOON:
+    if handshake.expires and handshake.expires < now + EXPIRY_MARGIN:
         expired = handshake.expires < now
         yield AuditFinding(
             NAME,
@@ -165,7 +169,7 @@ def _findings(handshake: Handshake, now: datetime) -> Iterable[AuditFinding]:
         )
 
 
-def checks(handshakes: Iterable[Handshake]) -> Iterable[Check | Unknown]:
+def summarize_checks(handshakes: Iterable[Handshake]) -> Iterable[Check | Unknown]:
     """Yield the number of endpoints checked, and an `Unknown` for each one that did not respond."""
     results = tuple(handshakes)
     yield Check(NAME, f"{len(results)} public names and ports: versions, chain, expiry")

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from holdfast.audit.facts import InstalledPackage
-from holdfast.audit.versions import order_of
+from holdfast.audit.versions import version_sort_key
 
 # A list for one release; see the function `fetch_data` of debsecan 0.4.20.
 FIRST_LINE = "VERSION 1"
@@ -29,16 +29,20 @@ class Vulnerability:
 
     def affects(self, version: str) -> bool:
         """Return whether ``version`` of the source package is vulnerable."""
-        order = order_of(version)
-        if self.fixed and order >= order_of(self.fixed):
+        order = version_sort_key(version)
+        if self.fixed and order >= version_sort_key(self.fixed):
             return False
-        return not any(order == order_of(other) or _later_of_same(version, other) for other in self.others)
+        return not any(
+            order == version_sort_key(other) or _is_later_in_same_release(version, other) for other in self.others
+        )
 
 
-def _later_of_same(version: str, fixed: str) -> bool:
+def _is_later_in_same_release(version: str, fixed: str) -> bool:
     """Return whether ``version`` is ``fixed`` or later in the same Debian release. The list may predate it."""
     release = _RELEASE.findall(version)
-    return bool(release) and release == _RELEASE.findall(fixed) and order_of(version) >= order_of(fixed)
+    return (
+        bool(release) and release == _RELEASE.findall(fixed) and version_sort_key(version) >= version_sort_key(fixed)
+    )
 
 
 def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]:
@@ -72,7 +76,7 @@ def read_exploited(data: bytes) -> frozenset[str]:
         raise ValueError(f"it is not a catalogue of exploited vulnerabilities: {error}") from error
 
 
-def sources(packages: Iterable[InstalledPackage], kernel: str) -> Mapping[str, str]:
+def source_versions(packages: Iterable[InstalledPackage], kernel: str) -> Mapping[str, str]:
     """Return the installed version of each source package.
 
     Only the running kernel counts: old ones stay on the disk, unused.

@@ -7,31 +7,32 @@ thousands of comparisons, and the operator's computer need not have it.
 import re
 from functools import cache
 
-Order = tuple[int, tuple[object, ...], tuple[object, ...]]
+VersionKey = tuple[int, tuple[object, ...], tuple[object, ...]]
 _END = ((0,), 0)
 
 
 @cache
-def order_of(version: str) -> Order:
+def version_sort_key(version: str) -> VersionKey:
     """Return a key that sorts versions in Debian's order."""
     epoch, colon, rest = version.partition(":")
     upstream, _, revision = (rest if colon else epoch).rpartition("-")
     if not upstream:
         upstream, revision = revision, ""
-    return int(epoch) if colon and epoch.isdigit() else 0, _part(upstream), _part(revision)
+    return int(epoch) if colon and epoch.isdigit() else 0, _part_sort_key(upstream), _part_sort_key(revision)
 
 
-def _part(text: str) -> tuple[object, ...]:
+def _part_sort_key(text: str) -> tuple[object, ...]:
     """Return a key of alternating text and numbers. A missing number is 0, and only ~ sorts before the end."""
     pieces = [
-        ((*map(_sign, letters), 0), int(digits or 0)) for letters, digits in re.findall(r"([^0-9]*)([0-9]*)", text)
+        ((*map(_character_weight, letters), 0), int(digits or 0))
+        for letters, digits in re.findall(r"([^0-9]*)([0-9]*)", text)
     ]
     while len(pieces) > 1 and pieces[-1] == _END:
         pieces.pop()
     return (*pieces, _END)
 
 
-def _sign(character: str) -> int:
+def _character_weight(character: str) -> int:
     if character == "~":
         return -1
     return ord(character) if character.isalpha() else ord(character) + 0x110000

@@ -5,15 +5,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from holdfast.capacity.ramp import Step
-from holdfast.capacity.usage import Usage, summed
+from holdfast.capacity.usage import Usage, sum_activities
 from holdfast.model.activity import Activity
 
 # Shares of the time at which a resource counts as saturated.
-ASKING, DISK, BUSY, WAITING = 0.9, 0.5, 0.85, 0.8
+GENERATOR_LIMIT, DISK_WAIT_LIMIT, CPU_BUSY_LIMIT, CPU_WAIT_LIMIT = 0.9, 0.5, 0.85, 0.8
 # Processors used by a single process, at which it counts as limited by one processor.
-WHOLE = 0.9
+SINGLE_PROCESS_LIMIT = 0.9
 # An activity dominates if it has this many concurrent sessions, and this share of all sessions.
-SESSIONS, MOST = 2.0, 0.5
+MIN_SESSIONS, MIN_SESSION_SHARE = 2.0, 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,9 +25,9 @@ class Bottleneck:
     remedy: str = ""
 
 
-def bottleneck(step: Step, usages: Sequence[Usage]) -> Bottleneck:
+def find_bottleneck(step: Step, usages: Sequence[Usage]) -> Bottleneck:
     """Return the first cause that explains why an overloaded step failed."""
-    return next(_causes(step, usages), _UNKNOWN)
+    return next(_find_causes(step, usages), _UNKNOWN)
 
 
 _UNKNOWN = Bottleneck(
@@ -38,49 +38,51 @@ _UNKNOWN = Bottleneck(
 )
 
 
-def _causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
-    if step.asking >= ASKING:
+def _find_causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+    if step.asking >= GENERATOR_LIMIT:
         yield Bottleneck(
             "this computer, which generates the load: the cluster can do more",
             (f"generating the load takes {step.asking:.0%} of a processor here",),
             "start holdfast load from a faster computer",
         )
-    yield from _disks(usages)
+    yield from _disk_bottlenecks(usages)
     # Check processors before waits: a lack of processor time also makes sessions wait for each other.
-    yield from _processors(usages)
-    yield from _waits(usages)
-    yield from _single_processes(usages)
+    yield from _cpu_bottlenecks(usages)
+    yield from _wait_bottlenecks(usages)
+    yield from _single_process_bottlenecks(usages)
 
 
-def _disks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _disk_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     slowest = max(usages, key=lambda usage: usage.disk, default=None)
-    if slowest and slowest.disk >= DISK:
+    if slowest and slowest.disk >= DISK_WAIT_LIMIT:
         evidence = (f"on {usage.host} something waits for the disk {usage.disk:.0%} of the time" for usage in usages)
         remedy = "a faster disk, or fewer writes to it"
         yield Bottleneck(f"the disk of {slowest.host}", tuple(evidence), remedy)
 
 
-def _waits(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _wait_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     """Yield a bottleneck if most sessions wait in one statement: for a lock, a sleep or another server."""
     activity = _main_activity(usages)
     if activity and activity.waits_for:
         evidence = f"{activity.sessions:.1f} sessions at a time wait for {activity.waits_for}"
-        yield Bottleneck(f"{_STATEMENT}: {activity.statement}", (evidence,), _SLOW)
+        yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", (evidence,), _SLOW_STATEMENT_REMEDY)
 
 
-_STATEMENT = "a slow statement in the database"
-_SLOW = "EXPLAIN (ANALYZE, BUFFERS) shows what it does; an index often helps"
+_SLOW_STATEMENT = "a slow statement in the database"
+_SLOW_STATEMENT_REMEDY = "EXPLAIN (ANALYZE, BUFFERS) shows what it does; an index often helps"
 
 
 def _main_activity(usages: Sequence[Usage]) -> Activity | None:
     """Return the activity that dominates the sessions of all databases, if there is one."""
-    activities = summed(activity for usage in usages for activity in usage.activities)
-    min_sessions = max(SESSIONS, MOST * sum(activity.sessions for activity in activities))
+    activities = sum_activities(activity for usage in usages for activity in usage.activities)
+    min_sessions = max(MIN_SESSIONS, MIN_SESSION_SHARE * sum(activity.sessions for activity in activities))
     return activities[0] if activities and activities[0].sessions >= min_sessions else None
 
 
-def _processors(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
-    saturated = [usage for usage in usages if usage.busy + usage.taken >= BUSY or usage.waiting >= WAITING]
+def _cpu_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+    saturated = [
+        usage for usage in usages if usage.busy + usage.taken >= CPU_BUSY_LIMIT or usage.waiting >= CPU_WAIT_LIMIT
+    ]
     if not saturated:
         return
     units: Counter[str] = Counter()
@@ -99,15 +101,15 @@ def _processors(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     activity = _main_activity(saturated)
     if activity and not activity.waits_for:
         evidence.insert(0, f"{activity.sessions:.1f} sessions at a time compute it")
-        yield Bottleneck(f"{_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW)
+        yield Bottleneck(f"{_SLOW_STATEMENT}: {activity.statement}", tuple(evidence), _SLOW_STATEMENT_REMEDY)
     hosts = ", ".join(usage.host for usage in saturated)
     yield Bottleneck(f"the processors of {hosts}", tuple(evidence), "more or faster processors")
 
 
-def _single_processes(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
+def _single_process_bottlenecks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     for usage in usages:
         name, unit, used = usage.process
-        if used >= WHOLE:
+        if used >= SINGLE_PROCESS_LIMIT:
             yield Bottleneck(
                 f"{unit or name} on {usage.host}: one process uses a whole processor, and cannot use a second",
                 (f"{name} uses {used:.2f} processors, of {usage.processors}",),

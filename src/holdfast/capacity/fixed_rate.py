@@ -28,7 +28,7 @@ class Tally:
     slowest_s: float
 
 
-def tally(visits: Sequence[Visit], limit_s: float) -> Tally:
+def tally_visits(visits: Sequence[Visit], limit_s: float) -> Tally:
     """Summarize visits. A response that took longer than ``limit_s`` is late."""
     latencies_s = [visit.took_s for visit in visits if visit.took_s is not None]
     reasons = Counter(visit.reason for visit in visits if visit.took_s is None)

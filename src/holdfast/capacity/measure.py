@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from holdfast.capacity.bottleneck import Bottleneck, bottleneck
-from holdfast.capacity.ramp import Step, knee, next_rate
-from holdfast.capacity.usage import Usage, merged, usage_between
+from holdfast.capacity.bottleneck import Bottleneck, find_bottleneck
+from holdfast.capacity.ramp import Step, highest_served_rate, next_rate
+from holdfast.capacity.usage import Usage, average_activities, usage_between
 from holdfast.capacity.visitors import Visitors
-from holdfast.design.cluster_status import Status, what_is_wrong
+from holdfast.design.cluster_status import Status, summarize_problems
 from holdfast.design.design import Design
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.environment import Environment
@@ -21,15 +21,15 @@ from holdfast.model.parts import Unit
 from holdfast.runner import agent
 from holdfast.wire.base import Wire
 
-FIRST_PER_S = 20.0
+INITIAL_RATE_PER_S = 20.0
 # A stopped host restarts its services after this time, even if this process is killed.
-SWITCH_S = 900.0
+AUTO_UNDO_S = 900.0
 RECOVERY_TIMEOUT_S = 180.0
 POLL_S = 1.0
 # The duration of one sample of the sessions, and its timeout on a busy host.
-LOOK_S, SILENCE_S = 1.0, 20.0
+SAMPLE_S, SAMPLE_TIMEOUT_S = 1.0, 20.0
 
-Ask = Callable[[], Awaitable[Status]]
+StatusReader = Callable[[], Awaitable[Status]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Capacity:
 class CapacityTest:
     """A running capacity test, as an asynchronous context manager. ``status`` fetches the cluster's status."""
 
-    def __init__(self, environment: Environment, visitors: Visitors, status: Ask) -> None:
+    def __init__(self, environment: Environment, visitors: Visitors, status: StatusReader) -> None:
         self._environment, self._visitors, self._status = environment, visitors, status
         self._wires: dict[str, Wire] = {}
 
@@ -66,7 +66,7 @@ class CapacityTest:
 
     async def find(self) -> Capacity:
         """Raise the rate until visitors wait too long, then narrow down the limit."""
-        return await self._find("", FIRST_PER_S)
+        return await self._find("", INITIAL_RATE_PER_S)
 
     async def find_without(self, host: str, first_per_s: float) -> Capacity:
         """Find the capacity with the services of ``host`` stopped. Then restart them and wait for health."""
@@ -80,14 +80,14 @@ class CapacityTest:
         while (rate := next_rate(steps, first_per_s)) is not None:
             step, usages = await self._hold(rate, without)
             steps.append(step)
-            self._environment.say(_in_words(step))
-            if step.kept and rate == knee(steps):
+            self._environment.say(_format_step(step))
+            if step.kept and rate == highest_served_rate(steps):
                 request_ms = sum(usage.used for usage in usages) / rate * 1000
             if not step.kept and (overload is None or rate <= overload[0].rate_per_s):
                 overload = step, usages
         if overload is None:
             raise LoadError("no rate was too much: this cannot be")
-        return Capacity(without, knee(steps), tuple(steps), bottleneck(*overload), request_ms)
+        return Capacity(without, highest_served_rate(steps), tuple(steps), find_bottleneck(*overload), request_ms)
 
     async def _hold(self, rate_per_s: float, without: str) -> tuple[Step, tuple[Usage, ...]]:
         finished, hosts = asyncio.Event(), [host for host in self._wires if host != without]
@@ -101,7 +101,7 @@ class CapacityTest:
         before = await agent.ask(wire, "usage", {})
         while not finished.is_set():
             samples.append(await self._activities(host, wire))
-        return usage_between(host, before, await agent.ask(wire, "usage", {}), merged(samples))
+        return usage_between(host, before, await agent.ask(wire, "usage", {}), average_activities(samples))
 
     async def _activities(self, host: str, wire: Wire) -> tuple[Activity, ...]:
         design = self._environment.design
@@ -109,21 +109,21 @@ class CapacityTest:
             (design.contexts[member], design.components[member.component].diagnostics.activity)
             for member in design.on(host)
         )
-        probes = [make_probe(context, LOOK_S) for context, make_probe in samplers if make_probe]
-        outputs = await asyncio.gather(*(wire.run(probe.argv, timeout_s=SILENCE_S) for probe in probes))
+        probes = [make_probe(context, SAMPLE_S) for context, make_probe in samplers if make_probe]
+        outputs = await asyncio.gather(*(wire.run(probe.argv, timeout_s=SAMPLE_TIMEOUT_S) for probe in probes))
         if not probes:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(SAMPLE_S)
         return tuple(
             activity for probe, output in zip(probes, outputs, strict=True) for activity in probe.read(output)
         )
 
     @asynccontextmanager
     async def _out_of_use(self, host: str) -> AsyncIterator[None]:
-        injector, stop = Injector(self._environment.connect), services_stopped(self._environment.design, host)
+        injector, stop = Injector(self._environment.connect), stop_services_injection(self._environment.design, host)
         self._environment.say(f"{host} goes out of use")
         try:
             # The name is unique, because a killed test may have left its own (harmless) undo timer on the host.
-            await injector.inject(stop, f"load-without-{host}-{time.time_ns()}", SWITCH_S)
+            await injector.inject(stop, f"load-without-{host}-{time.time_ns()}", AUTO_UNDO_S)
             await self._visitors.settle()
             yield
         finally:
@@ -135,11 +135,13 @@ class CapacityTest:
         started_s = time.monotonic()
         while not (status := await self._status()).good_after(time.monotonic() - started_s):
             if time.monotonic() - started_s > RECOVERY_TIMEOUT_S:
-                raise LoadError(f"the cluster is not healthy, so nothing can be measured: {what_is_wrong(status)}")
+                raise LoadError(
+                    f"the cluster is not healthy, so nothing can be measured: {summarize_problems(status)}"
+                )
             await asyncio.sleep(POLL_S)
 
 
-def services_stopped(design: Design, host: str) -> Injection:
+def stop_services_injection(design: Design, host: str) -> Injection:
     """Return an injection that cleanly stops a host's vital services, and starts them again when undone."""
     units = [
         part.name
@@ -151,7 +153,7 @@ def services_stopped(design: Design, host: str) -> Injection:
     return Injection(host, (("systemctl", "stop", *units),), (("systemctl", "start", *units),), ())
 
 
-def _in_words(step: Step) -> str:
+def _format_step(step: Step) -> str:
     latency = f"95 of 100 within {step.slow_s * 1000:.0f} ms" if step.slow_s else "no answer"
     failed = f", {step.failed} failed" if step.failed else ""
     return f"{step.rate_per_s:7.0f} a second: {latency}{failed}{'' if step.kept else '  too much'}"

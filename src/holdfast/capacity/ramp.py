@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 # The rate grows by this factor until a step fails. The search ends when the limit is known to within `PRECISION`.
-GROWTH, PRECISION = 1.6, 1.1
+GROWTH_FACTOR, PRECISION = 1.6, 1.1
 # A single failure may be chance: a rate counts as too high only after this many.
-TRIES = 3
+MAX_FAILURES = 3
 LOWEST_PER_S = 1.0
 
 
@@ -26,7 +26,7 @@ class Step:
     asking: float = 0.0
 
 
-def knee(steps: Sequence[Step]) -> float:
+def highest_served_rate(steps: Sequence[Step]) -> float:
     """Return the highest rate that was served in time; 0 when none was."""
     return max((step.rate_per_s for step in steps if step.kept), default=0.0)
 
@@ -35,12 +35,12 @@ def next_rate(steps: Sequence[Step], first_per_s: float) -> float | None:
     """Return the next rate to try (per second), or None when the search is finished."""
     if not steps:
         return first_per_s
-    best = knee(steps)
+    best = highest_served_rate(steps)
     failures = Counter(step.rate_per_s for step in steps if not step.kept and step.rate_per_s > best)
     if not failures:
-        return best * GROWTH
+        return best * GROWTH_FACTOR
     lowest = min(failures)
-    if failures[lowest] < TRIES:
+    if failures[lowest] < MAX_FAILURES:
         return lowest
     if not best:
         return lowest / 2 if lowest / 2 >= LOWEST_PER_S else None

@@ -38,7 +38,7 @@ def usage_between(
     interval_s = max(after["at_s"] - before["at_s"], 1e-3)
     available_cpu_s = interval_s * after["processors"]
     process_usage = {
-        pid: (process, (process["spent_s"] - _earlier(before, pid, process)) / interval_s)
+        pid: (process, (process["spent_s"] - _previous_cpu_s(before, pid, process)) / interval_s)
         for pid, process in after["processes"].items()
     }
     units: Counter[str] = Counter()
@@ -61,13 +61,13 @@ def usage_between(
     )
 
 
-def merged(samples: Sequence[tuple[Activity, ...]]) -> tuple[Activity, ...]:
+def average_activities(samples: Sequence[tuple[Activity, ...]]) -> tuple[Activity, ...]:
     """Average the session counts over samples of equal length. The activity with the most sessions is first."""
-    totals = summed(activity for sample in samples for activity in sample)
+    totals = sum_activities(activity for sample in samples for activity in sample)
     return tuple(replace(activity, sessions=activity.sessions / len(samples)) for activity in totals)
 
 
-def summed(activities: Iterable[Activity]) -> tuple[Activity, ...]:
+def sum_activities(activities: Iterable[Activity]) -> tuple[Activity, ...]:
     """Add up the sessions of equal activities. The activity with the most sessions is first."""
     sessions: dict[tuple[str, str], float] = {}
     for activity in activities:
@@ -76,7 +76,7 @@ def summed(activities: Iterable[Activity]) -> tuple[Activity, ...]:
     return tuple(Activity(*key, sessions[key]) for key in sorted(sessions, key=lambda key: -sessions[key]))
 
 
-def _earlier(before: Mapping[str, Any], pid: str, process: Mapping[str, Any]) -> float:
+def _previous_cpu_s(before: Mapping[str, Any], pid: str, process: Mapping[str, Any]) -> float:
     """Return the processor time of a process in the earlier sample, or 0 if it is new or its PID was reused."""
     previous = before["processes"].get(pid, {"spent_s": 0.0, "name": ""})
     return (

@@ -5,23 +5,23 @@ import time
 from functools import partial
 from uuid import uuid4
 
-from holdfast.capacity.fixed_rate import Tally, Visit, tally
+from holdfast.capacity.fixed_rate import Tally, Visit, tally_visits
 from holdfast.capacity.ramp import Step
 from holdfast.drills.clients import shop
-from holdfast.drills.clients.base import Issuer, LoadError
+from holdfast.drills.clients.base import LoadError, RequestScheduler
 from holdfast.drills.clients.customers import PAGES
 from holdfast.drills.history import Outcome
 from holdfast.drills.statistics import percentile
-from holdfast.wire.http import Door
+from holdfast.wire.http import HttpRequester
 
 # The duration of a step, and of its warm-up, in which caches and connections are still cold.
-HELD_S, WARM_S = 6.0, 2.0
-IN_TIME = 0.95
+STEP_DURATION_S, WARMUP_S = 6.0, 2.0
+REQUIRED_SHARE = 0.95
 # A step ends early if no request was served in time for this long.
-LOST_S = 1.5
+GIVE_UP_S = 1.5
 ORDER_EVERY, PRODUCTS = 10, 10
 POLL_S = 0.1
-SETTLED, SETTLED_WITHIN_S = 20, 60.0
+SETTLED_STREAK, SETTLE_TIMEOUT_S = 20, 60.0
 # People abandon a page after this time (Nielsen, Usability Engineering, 5.5).
 TIMEOUT_S = 10.0
 
@@ -29,7 +29,7 @@ TIMEOUT_S = 10.0
 class Visitors:
     """Visitors who read pages; in the sample shop, one in ten orders. ``limit_s`` is the acceptable latency."""
 
-    def __init__(self, door: Door, pages: tuple[str, ...], limit_s: float) -> None:
+    def __init__(self, door: HttpRequester, pages: tuple[str, ...], limit_s: float) -> None:
         self._door, self._pages, self._limit_s = door, pages, limit_s
         self._orders = False
         self._visits: list[Visit] = []
@@ -52,40 +52,40 @@ class Visitors:
         return "pages, and one order in ten requests" if self._orders else f"GET {', '.join(self._pages)}"
 
     async def settle(self) -> None:
-        """Wait until `SETTLED` consecutive requests are served in time. Raises LoadError on timeout."""
+        """Wait until `SETTLED_STREAK` consecutive requests are served in time. Raises LoadError on timeout."""
         started_s, in_a_row = time.monotonic(), 0
-        while in_a_row < SETTLED:
-            if time.monotonic() - started_s > SETTLED_WITHIN_S:
-                raise LoadError(f"visitors are not served in time after {SETTLED_WITHIN_S:g} s")
+        while in_a_row < SETTLED_STREAK:
+            if time.monotonic() - started_s > SETTLE_TIMEOUT_S:
+                raise LoadError(f"visitors are not served in time after {SETTLE_TIMEOUT_S:g} s")
             await self._visit(in_a_row, due_s := time.monotonic())
             in_a_row = in_a_row + 1 if self._served_s >= due_s else 0
             await asyncio.sleep(max(0.0, due_s + POLL_S - time.monotonic()))
 
     async def hold(self, rate_per_s: float, finished: asyncio.Event) -> Step:
         """Send requests at a rate for some seconds and judge the step. ``finished`` is set when that time is up."""
-        issuer, cpu_start_s, started_s = Issuer(), time.process_time(), time.monotonic()
-        self._visits, self._served_s = [], started_s + WARM_S
+        issuer, cpu_start_s, started_s = RequestScheduler(), time.process_time(), time.monotonic()
+        self._visits, self._served_s = [], started_s + WARMUP_S
         issuer.begin(rate_per_s, self._visit, started_s)
-        while (now_s := time.monotonic()) < started_s + HELD_S and now_s < self._served_s + LOST_S:
+        while (now_s := time.monotonic()) < started_s + STEP_DURATION_S and now_s < self._served_s + GIVE_UP_S:
             await asyncio.sleep(POLL_S)
         generator_cpu = (time.process_time() - cpu_start_s) / (time.monotonic() - started_s)
         finished.set()
         # Let pending requests finish before the next rate is tried.
         await issuer.stop(2 * self._limit_s, lambda: None)
-        return judged(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu)
+        return judge_step(rate_per_s, self._visits, started_s, self._limit_s, generator_cpu)
 
     async def stay(self, rate_per_s: float, duration_s: float) -> Tally:
         """Send requests at a rate for ``duration_s``, however well they are served, and return their tally."""
-        issuer, timeout_s = Issuer(), max(TIMEOUT_S, 4 * self._limit_s)
+        issuer, timeout_s = RequestScheduler(), max(TIMEOUT_S, 4 * self._limit_s)
         self._visits = []
         issuer.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
         await asyncio.sleep(duration_s)
-        await issuer.stop(timeout_s + LOST_S, lambda: None)
+        await issuer.stop(timeout_s + GIVE_UP_S, lambda: None)
         return self.seen()
 
     def seen(self) -> Tally:
         """Return the tally of the visits that have ended since the current rate began."""
-        return tally(self._visits, self._limit_s)
+        return tally_visits(self._visits, self._limit_s)
 
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
         timeout_s = timeout_s or 4 * self._limit_s
@@ -103,11 +103,11 @@ class Visitors:
             self._served_s = max(self._served_s, due_s + took_s)
 
 
-def judged(rate_per_s: float, visits: list[Visit], begun_s: float, limit_s: float, asking: float) -> Step:
+def judge_step(rate_per_s: float, visits: list[Visit], begun_s: float, limit_s: float, asking: float) -> Step:
     """Judge a rate by the visits after the warm-up: 95 % must succeed within ``limit_s``."""
-    counted = [visit for visit in visits if visit.due_s >= begun_s + WARM_S] or visits
+    counted = [visit for visit in visits if visit.due_s >= begun_s + WARMUP_S] or visits
     latencies_s = [visit.took_s for visit in counted if visit.took_s is not None]
     in_time = sum(latency_s <= limit_s for latency_s in latencies_s)
-    passed = bool(counted) and in_time >= IN_TIME * len(counted)
-    percentile_s = percentile(latencies_s, 100 * IN_TIME) or 0.0
+    passed = bool(counted) and in_time >= REQUIRED_SHARE * len(counted)
+    percentile_s = percentile(latencies_s, 100 * REQUIRED_SHARE) or 0.0
     return Step(rate_per_s, passed, percentile_s, len(counted) - len(latencies_s), asking)

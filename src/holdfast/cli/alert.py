@@ -4,7 +4,7 @@ import asyncio
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
 from holdfast.cli.terminal import Format, OutputOption, emit, say
-from holdfast.runner.runs import recorded
+from holdfast.runner.runs import record_run
 from holdfast.views.alerts import alerts_lines
 
 
@@ -21,6 +21,6 @@ def alert_list(
 def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -> None:
     """Send a test alert to all receivers. It resolves after a minute."""
     cluster = open_cluster(file, without=without)
-    with recorded(file, "alert test", cluster.design.digest):
+    with record_run(file, "alert test", cluster.design.digest):
         host = asyncio.run(cluster.try_alerts())
     say(f"all receivers accepted the test alert from {host}; it resolves within a minute")

@@ -13,7 +13,7 @@ from holdfast.cli.preflight import SkipPreflightOption
 from holdfast.cli.terminal import YesOption
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
-from holdfast.runner.plan import Plan, saved_plan
+from holdfast.runner.plan import Plan, parse_saved_plan
 
 
 def apply(
@@ -40,7 +40,7 @@ def apply(
 
 def _read_plan(path: Path) -> Plan:
     try:
-        return saved_plan(json.loads(path.read_text()))
+        return parse_saved_plan(json.loads(path.read_text()))
     except OSError as error:
         raise RunError(f"{path} cannot be read: {error.strerror}") from error
     except (ValueError, KeyError, TypeError, AttributeError) as error:

@@ -7,9 +7,9 @@ from typing import Any
 
 import typer
 
-from holdfast.audit.audit import audit as audited
-from holdfast.audit.lists import newest_lists
-from holdfast.audit.result import Audit, Severity, compared
+from holdfast.audit.audit import run_audit as audited
+from holdfast.audit.lists import load_newest_lists
+from holdfast.audit.result import Audit, Severity, compare_with_previous
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -22,10 +22,10 @@ from holdfast.cli.common import (
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.runs import RESULTS, past_runs, read_json, recorded
+from holdfast.runner.runs import RESULT_FILES, past_runs, read_json, record_run
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 
-RESULT = RESULTS["audit"]
+RESULT = RESULT_FILES["audit"]
 
 
 def audit(
@@ -40,10 +40,10 @@ def audit(
     known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS settings.
     Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
-    cluster, previous = open_cluster(file, without=without), _former(file)
+    cluster, previous = open_cluster(file, without=without), _read_previous_audit(file)
     stay_in_lab(file, cluster.design.spec)
-    with recorded(file, "audit", cluster.design.digest) as run:
-        result = compared(asyncio.run(_audit(cluster, lists)), previous)
+    with record_run(file, "audit", cluster.design.digest) as run:
+        result = compare_with_previous(asyncio.run(_run_audit(cluster, lists)), previous)
         run.write(RESULT, result.as_json())
         run.write_text("report.md", audit_markdown(result))
         run.write_text("report.html", audit_page(result))
@@ -52,14 +52,14 @@ def audit(
     raise typer.Exit(_exit_code(result))
 
 
-async def _audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
+async def _run_audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
     async with cluster.reachable() as fleet:
         say("scanning the servers from outside, from each other and locally; this takes about a minute")
-        lists = await newest_lists(cluster.file, lists_folder)
+        lists = await load_newest_lists(cluster.file, lists_folder)
         return await audited(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
 
 
-def _former(file: Path) -> dict[str, Any]:
+def _read_previous_audit(file: Path) -> dict[str, Any]:
     """Return the stored result of the last audit, or {} if there is none."""
     past = (read_json(Path(run.folder) / RESULT) for run in reversed(past_runs(file)) if run.verb == "audit")
     return next(filter(None, past), {})

@@ -20,7 +20,7 @@ from holdfast.cli.common import (
     site_in_charge,
     without_standby,
 )
-from holdfast.cli.terminal import Format, OutputOption, YesOption, complain, emit, say
+from holdfast.cli.terminal import Format, OutputOption, YesOption, emit, print_error, say
 from holdfast.model.backup import Backups
 from holdfast.model.errors import Exit, UsageError
 from holdfast.model.storage import folder_of
@@ -28,8 +28,8 @@ from holdfast.model.warnings import Code
 from holdfast.runner import gate
 from holdfast.runner.canary import try_canaries
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.fleet import unlisted
-from holdfast.runner.operation import back_up, prove
+from holdfast.runner.fleet import find_unlisted_backups
+from holdfast.runner.operation import plan_backup, plan_restore_tests
 from holdfast.views.backups import backups_lines
 
 FromOption = Annotated[
@@ -38,7 +38,7 @@ FromOption = Annotated[
 ]
 
 
-def other_folder(cluster: Cluster, source: str) -> str:
+def resolve_source_folder(cluster: Cluster, source: str) -> str:
     """Return the off-site folder that --from selects; "" for the site in charge. Raises UsageError, RunError."""
     if not source:
         return ""
@@ -60,7 +60,7 @@ def backup_list(
 ) -> None:
     """List each backup repository, with the period that can be restored and the space used."""
     cluster = without_standby(open_cluster(file, without=without))
-    backups = asyncio.run(cluster.backups(folder=other_folder(cluster, source)))
+    backups = asyncio.run(cluster.backups(folder=resolve_source_folder(cluster, source)))
     emit(output, _as_json(cluster, backups), backups_lines(backups))
 
 
@@ -73,7 +73,10 @@ def backup_check(
     """
     cluster = without_standby(open_cluster(file, without=without))
     backups = asyncio.run(cluster.backups(thorough=True))
-    canaries, missing = asyncio.run(try_canaries(cluster)), unlisted(cluster.design, cluster.without, backups)
+    canaries, missing = (
+        asyncio.run(try_canaries(cluster)),
+        find_unlisted_backups(cluster.design, cluster.without, backups),
+    )
     checked = {"unlisted": missing, "canaries": [asdict(canary) for canary in canaries]}
     emit(output, _as_json(cluster, backups) | checked, backups_lines(backups, canaries))
     faults = [f"{entry.database} on {entry.place}: {entry.shortfall}" for entry in backups if entry.shortfall]
@@ -81,7 +84,7 @@ def backup_check(
     if missing:
         faults.append(f"no repository lists a backup of: {', '.join(missing)}. Next: holdfast backup run")
     if faults or not backups:
-        complain("; ".join(faults) or "no backups")
+        print_error("; ".join(faults) or "no backups")
         raise typer.Exit(Exit.DEGRADED)
 
 
@@ -106,9 +109,9 @@ def backup_run(
         member for member in design.contexts if design.components[member.component].backups.back_up
     )
     readings = asyncio.run(cluster.observe(backup_members)) if backup_members else {}
-    leaders = frozenset(member for member in backup_members if gate.leads(design, member, readings))
+    leaders = frozenset(member for member in backup_members if gate.is_leader(design, member, readings))
     corrupt = frozenset(member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings)
-    operation = back_up(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt)
+    operation = plan_backup(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt)
     show_and_perform(cluster, operation, yes)
     say("done. Next: holdfast backup list")
 
@@ -126,6 +129,6 @@ def backup_prove(
     readings = {
         member: reading for member, reading in asyncio.run(cluster.status()).members if member in active.contexts
     }
-    operation = prove(active, datetime.now(UTC), readings)
+    operation = plan_restore_tests(active, datetime.now(UTC), readings)
     show_and_perform(cluster, operation, yes)
     say("done: the restore test passed. Next: holdfast backup list")

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from holdfast.cli.common import build_missing, note_newer_source, store
+from holdfast.cli.common import build_missing, store, warn_of_unreleased_source
 from holdfast.cli.preflight import require_fit
-from holdfast.cli.terminal import confirm, say, show, under_way
+from holdfast.cli.terminal import confirm, on_interrupt, say, show
 from holdfast.runner.cluster import Cluster, refuse_takeovers
 from holdfast.runner.errors import UnreachableError
 from holdfast.runner.operation import Operation
@@ -29,7 +29,7 @@ def apply_plan(
     spec = cluster.design.spec
     require_all_hosts(plan, "nothing was changed; --without leaves a host out")
     show(plan_lines(plan, diffs))
-    note_newer_source(cluster.file, spec)
+    warn_of_unreleased_source(cluster.file, spec)
     if spec.rotation:
         say("a rotation is not finished, so old secrets may still be valid: run holdfast rotate to finish it")
     if not skip_preflight:
@@ -53,8 +53,8 @@ def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool =
     """Confirm and carry out an operation that has already been shown."""
     _confirm(cluster, yes)
     build_missing(cluster)
-    with under_way(f"run holdfast {operation.command} again to continue, or see holdfast status"):
-        asyncio.run(cluster.carry_out(operation, lambda: _keep_first_release(cluster), take_over))
+    with on_interrupt(f"run holdfast {operation.command} again to continue, or see holdfast status"):
+        asyncio.run(cluster.carry_out(operation, lambda: _store_first_release(cluster), take_over))
 
 
 def show_and_perform(cluster: Cluster, operation: Operation, yes: bool) -> None:
@@ -80,7 +80,7 @@ def require_all_hosts(plan: Plan, consequence: str) -> None:
         raise UnreachableError("\n".join([*plan.unreachable.values(), consequence]))
 
 
-def _keep_first_release(cluster: Cluster) -> None:
+def _store_first_release(cluster: Cluster) -> None:
     """Store and pin the source directory as the first release of each layer that has no release yet."""
     releases = Releases.beside(cluster.file)
     new_sources = [source for source in cluster.design.spec.sources.values() if not releases.line(source.name)]

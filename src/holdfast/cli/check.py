@@ -18,14 +18,14 @@ from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, failure_findings, remedy, single_failures
 from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, explain, tree_of, weaknesses
 from holdfast.design.site_findings import site_findings
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Finding
 from holdfast.model.tree import Tree
 from holdfast.views.failures import failure_lines
 from holdfast.views.tables import explain_lines, findings_lines
 from holdfast.views.text import counted
 
-MANY_PLACES = 3
+MAX_REPEATED_FINDINGS = 3
 
 
 def check(
@@ -39,7 +39,7 @@ def check(
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)
     spec = design.spec
-    all_findings = findings(file, design)
+    all_findings = collect_findings(file, design)
     rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
@@ -70,7 +70,7 @@ def check(
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
 
 
-def findings(file: Path, design: Design) -> tuple[Finding, ...]:
+def collect_findings(file: Path, design: Design) -> tuple[Finding, ...]:
     """Return every weakness of a cluster file and its applications."""
     spec = design.spec
     site_design = design.at(spec.sites[0].name) if spec.sites else design
@@ -87,16 +87,16 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
 
     A finding that occurs in many places is reported once.
     """
-    for first, *duplicates in grouped(
-        ((finding.what, finding.remedy), finding) for finding in _in_sources(file, design)
+    for first, *duplicates in group_by_key(
+        ((finding.what, finding.remedy), finding) for finding in _scan_sources(file, design)
     ).values():
-        if len(duplicates) < MANY_PLACES:
+        if len(duplicates) < MAX_REPEATED_FINDINGS:
             yield from (first, *duplicates)
         else:
             yield replace(first, what=f"{first.what} (and in {len(duplicates)} more places)")
 
 
-def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
+def _scan_sources(file: Path, design: Design) -> Iterator[Finding]:
     spec = design.spec
     for name, source in spec.sources.items():
         weaknesses_of = design.components[design.serving(name)].releases.weaknesses
@@ -105,11 +105,11 @@ def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
             entries = tree_of(file, spec, source)
             names = tuple(path for path, _, mode in entries if mode != LINK_MODE)
             links = tuple(path for path, _, mode in entries if mode == LINK_MODE)
-            read = partial(_beginning, file.resolve().parent / source.path)
+            read = partial(_read_head, file.resolve().parent / source.path)
             yield from weaknesses_of(spec, spec.layers[name], Tree(names, read, links))
 
 
-def _beginning(root: Path, name: str) -> str:
+def _read_head(root: Path, name: str) -> str:
     """Return the first MAX_FILE_BYTES of a file as text, or "" if it cannot be read."""
     with suppress(OSError), (root / name).open("rb") as file:
         return file.read(MAX_FILE_BYTES).decode(errors="replace")

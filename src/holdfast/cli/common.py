@@ -11,24 +11,24 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.terminal import say, tell
+from holdfast.cli.terminal import print_event, say
 from holdfast.design.bind import BindError
 from holdfast.design.design import Design, make_design
 from holdfast.design.lab_copy import HEADING
-from holdfast.design.lab_exits import exits
-from holdfast.design.load import load, recipe_of, release_of, small_text, tree_of
-from holdfast.lab.owner import reached_from_outside
-from holdfast.lab.topology import OUTSIDE
+from holdfast.design.lab_exits import find_lab_exits
+from holdfast.design.load import load, read_small_text, recipe_of, release_of, tree_of
+from holdfast.lab.owner import uses_public_addresses
+from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import PICTURE, RUNBOOK
-from holdfast.model.recipe import contents
+from holdfast.model.recipe import split_release_name
 from holdfast.model.spec import Host, Source, Spec
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.lab_state import HOST_KEYS, has_lab, refuse_lab_state, refuse_real_state
 from holdfast.runner.releases import Releases
-from holdfast.runner.site_switch import in_charge, keepers
+from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers
 from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.svg import topology_template
@@ -55,21 +55,21 @@ TakeOverOption = Annotated[
 CLUSTER_FILE = Path("cluster.yaml")
 
 
-def note_newer_source(file: Path, spec: Spec) -> None:
+def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
     """Print a notice for each source directory that differs from the live release."""
     releases = Releases.beside(file)
     for source in spec.sources.values():
         if releases.line(source.name) and release_of(file, spec, source) != source.digest:
-            verb = f"holdfast release{release_word(spec, source.name)}"
+            verb = f"holdfast release{release_argument(spec, source.name)}"
             say(f"{source.path} is not the live release ({source.digest[:12]}): {verb} puts it live")
 
 
-def release_word(spec: Spec, layer: str) -> str:
+def release_argument(spec: Spec, layer: str) -> str:
     """Return the layer argument for ``holdfast release``, with a leading space; "" if there is one application."""
     return f" {layer}" if len(spec.sources) > 1 else ""
 
 
-def application(file: Path, spec: Spec, name: str, option: str = "--app") -> str:
+def resolve_application(file: Path, spec: Spec, name: str, option: str = "--app") -> str:
     """Return the layer name of the selected application. Raises UsageError if it is unknown or ambiguous."""
     known = [layer.name for layer in spec.of_kind("app")]
     if name in known or (not name and len(known) == 1):
@@ -85,15 +85,15 @@ def store(file: Path, spec: Spec, source: Source) -> None:
 
     A built release must exist already: its digest is not that of its source files.
     """
-    _refuse_change(file, spec, source)
-    source_part, recipe = contents(source.digest)[0], recipe_of(file, spec, source)
+    _require_unchanged_source(file, spec, source)
+    source_part, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
     if recipe and source_part in recipe.made(source.digest):
         Releases.beside(file).packed(source_part)
     else:
         Releases.beside(file).keep(source_part, lambda: tree_of(file, spec, source))
 
 
-def _refuse_change(file: Path, spec: Spec, source: Source) -> None:
+def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
     if release_of(file, spec, source) != source.digest:
         raise RunError(f"{source.path} has changed since the plan was shown; nothing was done: please try again")
 
@@ -105,7 +105,7 @@ def build_missing(cluster: Cluster) -> None:
         missing = releases.missing(source.digest)
         recipe = recipe_of(file, spec, source) if missing else None
         if recipe and not set(missing).isdisjoint(recipe.made(source.digest)):
-            _refuse_change(file, spec, source)
+            _require_unchanged_source(file, spec, source)
             say(f"building {source.path}: {recipe.what}")
             asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
 
@@ -153,7 +153,7 @@ def cluster_of(
 
     # Lazy and cached: most commands need neither value, and a plan reads them several times.
     rendered = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
-    return Cluster(file, design, vault, open_wire, tell, timeout_s, frozenset(without), rendered, reach)
+    return Cluster(file, design, vault, open_wire, print_event, timeout_s, frozenset(without), rendered, reach)
 
 
 def _runbook(spec: Spec) -> dict[str, str]:
@@ -169,7 +169,7 @@ def site_in_charge(cluster: Cluster) -> str:
     """Ask the servers which site is in charge; "" without sites. Raises RunError if no server reports one."""
     if not cluster.design.spec.sites:
         return ""
-    if site := in_charge(asyncio.run(cluster.observe(keepers(cluster.design)))):
+    if site := find_site_in_charge(asyncio.run(cluster.observe(find_term_keepers(cluster.design)))):
         return site
     raise RunError("no host says which site is in charge; holdfast status says why")
 
@@ -214,7 +214,7 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     address = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
     if is_lab(file):
         # Only the lab's own key is offered. While the lab is off, its addresses may lead to real servers.
-        name = server.public if reached_from_outside(folder) else ""
+        name = server.public if uses_public_addresses(folder) else ""
         return replace(address, key=folder / FOLDER / LAB_KEY_FILE, in_lab=True, name=name)
     return replace(
         address,
@@ -233,12 +233,12 @@ def is_lab(file: Path) -> bool:
     return has_lab(state_folder(file)) or is_lab_copy(file)
 
 
-def beyond_lab(file: Path, spec: Spec) -> tuple[str, ...]:
+def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
     """Return the public and floating addresses in a lab's file that lead to real servers; none without a lab.
 
     Raises LabError for a lab that plays a provider, unless called from its "outside" network namespace.
     """
-    if not is_lab(file) or reached_from_outside(file.resolve().parent):
+    if not is_lab(file) or uses_public_addresses(file.resolve().parent):
         return ()
     addresses = (*(host.public for host in spec.hosts), *(site.entry.vip for site in spec.by_site))
     networks = [site.network for site in spec.by_site]
@@ -251,7 +251,7 @@ def beyond_lab(file: Path, spec: Spec) -> tuple[str, ...]:
 
 def stay_in_lab(file: Path, spec: Spec) -> None:
     """Raise UsageError or LabError if scans or visitors that are meant for a lab would reach real servers."""
-    if real := beyond_lab(file, spec):
+    if real := addresses_outside_lab(file, spec):
         raise UsageError(
             f"{file}: this folder has a lab, but {', '.join(real)} would lead to real servers; after holdfast lab "
             "down, let the lab play their provider (holdfast lab up --network), or use a holdfast lab copy"
@@ -260,7 +260,7 @@ def stay_in_lab(file: Path, spec: Spec) -> None:
 
 def refuse_exits(file: Path, spec: Spec) -> None:
     """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
-    if lab_exits := tuple(exits(spec, lambda name: small_text(file.parent / name), OUTSIDE)):
+    if lab_exits := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
         raise UsageError(
             f"{file}: in a lab, {', and '.join(lab_exits)}: take that out, or use a holdfast lab copy; "
             "before you go on to real servers, run holdfast lab down"

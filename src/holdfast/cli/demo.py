@@ -13,24 +13,24 @@ import typer
 from holdfast.cli.changes import apply_plan
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_design
 from holdfast.cli.drill_environment import environment_of
-from holdfast.cli.drill_suite import play, scenario_named
+from holdfast.cli.drill_suite import find_scenario, run_single_drill
 from holdfast.cli.lab import new_lab
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
 from holdfast.drills.clients.base import CustomerPace
 from holdfast.drills.drill import DrillError, run_drill
-from holdfast.drills.priority import going_first
+from holdfast.drills.priority import raised_priority
 from holdfast.lab.computer import require_lab
 from holdfast.model.errors import Exit
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.lock import measuring
-from holdfast.views.report.story import DemoResult, result_of, story
+from holdfast.runner.lock import measurement_lock
+from holdfast.views.report.story import DemoResult, describe_demo, measure_demo
 
 EXAMPLE = Path(__file__).parents[1] / "demo-files"
-LED_LAYER = "database"
+DATABASE_LAYER = "database"
 # The narrated drill, and how long the machine stays off: long enough that the others must take over.
 POWER_CUT, OFF_S = "leader-power-off", 20.0
 # The closing drill: short, and a different fault from the first.
@@ -56,13 +56,15 @@ def demo(
     lab.up()
     cluster = cluster_of(file, design, timeout_s)
     apply_plan(cluster, asyncio.run(cluster.plan()), yes=True, diffs=False)
-    result = _power_cut(file, cluster)
-    emit(output, result.as_json(), "\n" + "\n".join(story(result)) + "\n")
+    result = _run_power_cut(file, cluster)
+    emit(output, result.as_json(), "\n" + "\n".join(describe_demo(result)) + "\n")
     code = Exit.OK if result.kept else Exit.UNKNOWN if result.kept is None else Exit.UNSAFE
     if output is Format.TEXT and code is Exit.OK:
         say("\nNow a drill: many kinds of clients, a fault with its evidence, and an exact checker.")
-        code = play(file, environment_of(file, design), scenario_named(design, LAST_DRILL), seed=1, output=output)
-    for line in _farewell(file, design):
+        code = run_single_drill(
+            file, environment_of(file, design), find_scenario(design, LAST_DRILL), seed=1, output=output
+        )
+    for line in _closing_lines(file, design):
         say(line)
     raise typer.Exit(code)
 
@@ -74,27 +76,27 @@ def write_example(folder: Path) -> None:
     say(f"wrote the example: {folder / CLUSTER_FILE}, and a shop in {folder / 'examples/shop'}")
 
 
-def _power_cut(file: Path, cluster: Cluster) -> DemoResult:
+def _run_power_cut(file: Path, cluster: Cluster) -> DemoResult:
     """Cut the database leader's power under customer load. Raises RunError if the drill cannot be run."""
     design, pace = cluster.design, CustomerPace()
-    scenario = scenario_named(design, POWER_CUT)
+    scenario = find_scenario(design, POWER_CUT)
     scenario = replace(scenario, faults=tuple(replace(fault, hold_s=OFF_S) for fault in scenario.faults))
     say(
         f"customers come in: {pace.reads_per_s:g} look at goods and {pace.writes_per_s:g} order every second, "
         "through the floating address"
     )
     try:
-        with measuring(file, "demo"), going_first():
+        with measurement_lock(file, "demo"), raised_priority():
             drill = asyncio.run(run_drill(environment_of(file, design), scenario, seed=1, shop_only=True))
         leader = leading_host(design, asyncio.run(cluster.status()))
-        return result_of(drill, leader, design.spec.promises.rto_s)
+        return measure_demo(drill, leader, design.spec.promises.rto_s)
     except DrillError as error:
         raise RunError(str(error)) from error
 
 
 def leading_host(design: Design, status: Status) -> str:
     """Return the host that leads the database layer, "" when none does."""
-    engine = design.serving(LED_LAYER)
+    engine = design.serving(DATABASE_LAYER)
     roles = design.components[engine].leading.roles
     leaders = (
         member.host for member, reading in status.members if member.component == engine and reading.role in roles
@@ -102,7 +104,7 @@ def leading_host(design: Design, status: Status) -> str:
     return next(leaders, "")
 
 
-def _farewell(file: Path, design: Design) -> tuple[str, ...]:
+def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
     file_option = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
     # sudo searches only the system's folders for programs.
     is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")

@@ -8,16 +8,16 @@ import typer
 
 from holdfast.cli.check import source_findings
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
-from holdfast.cli.measurements import move_of, records
+from holdfast.cli.measurements import estimate_move, read_run_records
 from holdfast.cli.terminal import say
 from holdfast.design.load import weaknesses
 from holdfast.design.planning.prices import load_prices
 from holdfast.design.planning.propose import assess
 from holdfast.design.planning.reading import load_answers
 from holdfast.model.errors import UsageError
-from holdfast.views.description.markdown import description
-from holdfast.views.description.page import page
-from holdfast.views.description.pictures import pictures
+from holdfast.views.description.markdown import render_description
+from holdfast.views.description.page import render_description_html
+from holdfast.views.description.pictures import draw_pictures
 from holdfast.views.description.subject import Subject
 
 HTML, MARKDOWN = ".html", ".md"
@@ -36,15 +36,15 @@ def describe(
     """
     if out and out.suffix not in (HTML, MARKDOWN):
         raise UsageError(f"{out}: give a name that ends in {HTML} or {MARKDOWN}")
-    subject = _subject(file, answers)
+    subject = _load_subject(file, answers)
     day = f"{datetime.now(UTC):%Y-%m-%d}"
     if not out:
-        typer.echo(description(subject, day), nl=False)
+        typer.echo(render_description(subject, day), nl=False)
         return
-    diagrams = pictures(subject, out.stem)
-    text = description(subject, day, diagrams)
+    diagrams = draw_pictures(subject, out.stem)
+    text = render_description(subject, day, diagrams)
     if out.suffix == HTML:
-        out.write_text(page(subject.spec.name, text, diagrams), encoding="utf-8")
+        out.write_text(render_description_html(subject.spec.name, text, diagrams), encoding="utf-8")
     else:
         out.write_text(text, encoding="utf-8")
         for diagram in diagrams:
@@ -52,11 +52,11 @@ def describe(
     say(f"written: {out}")
 
 
-def _subject(file: Path, answers_file: Path | None) -> Subject:
-    design, answers, past = open_design(file), load_answers(file, answers_file), tuple(records(file))
+def _load_subject(file: Path, answers_file: Path | None) -> Subject:
+    design, answers, past = open_design(file), load_answers(file, answers_file), tuple(read_run_records(file))
     apps = design.spec.of_kind("app")
     proposal = assess(answers, load_prices(file), design) if answers and apps else None
     # The answers do not break the data size down by application.
-    moves = {app.name: move_of(app.name, past, answers if len(apps) == 1 else None) for app in apps}
+    moves = {app.name: estimate_move(app.name, past, answers if len(apps) == 1 else None) for app in apps}
     findings = (*weaknesses(file, design.spec), *source_findings(file, design))
     return Subject(design, findings, proposal, past, moves)

@@ -13,12 +13,12 @@ from holdfast.design.cluster_status import HEALTHY
 from holdfast.model.logs import LogQuery
 from holdfast.runner.diagnosis import diagnose as diagnosed
 from holdfast.runner.errors import RunError
-from holdfast.views.diagnosis import diagnosis_lines, present_lines
+from holdfast.views.diagnosis import current_problem_lines, diagnosis_lines
 from holdfast.views.page import BLANK
 
 # The window searched for an outage: RECENT before now, or BEFORE and AFTER the time given with --at.
 RECENT, BEFORE, AFTER = timedelta(minutes=30), timedelta(minutes=5), timedelta(minutes=10)
-MOST_LINES = 200_000
+MAX_LOG_LINES = 200_000
 
 
 def diagnose(
@@ -39,9 +39,9 @@ def diagnose(
     cluster = cluster_of(file, design, without=without)
     status = None if moment else asyncio.run(cluster.status(thorough=True))
     data = {"schema_version": 1} | ({"now": status.as_json()} if status else {})
-    pages = [present_lines(status)] if status else []
+    pages = [current_problem_lines(status)] if status else []
     try:
-        lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, most=MOST_LINES)))
+        lines = asyncio.run(cluster.logs(LogQuery(since=since, until=until, most=MAX_LOG_LINES)))
     except RunError as error:
         if moment:
             raise

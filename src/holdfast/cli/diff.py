@@ -5,7 +5,7 @@ import asyncio
 import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
-from holdfast.cli.terminal import Format, OutputOption, complain, emit
+from holdfast.cli.terminal import Format, OutputOption, emit, print_error
 from holdfast.model.errors import Exit
 from holdfast.runner.plan import Plan
 from holdfast.views.changes import plan_lines
@@ -27,7 +27,7 @@ def diff(
     )
     emit(output, drift.as_json(), plan_lines(drift, diffs=True))
     if full_plan.unreachable:
-        complain("\n".join(full_plan.unreachable.values()))
+        print_error("\n".join(full_plan.unreachable.values()))
     if drift.changes:
         raise typer.Exit(Exit.DRIFT)
     raise typer.Exit(Exit.DEGRADED if full_plan.unreachable else Exit.OK)

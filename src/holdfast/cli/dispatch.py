@@ -13,7 +13,7 @@ from typing import Any
 import typer
 from typer.core import TyperArgument, TyperCommand, TyperGroup
 
-from holdfast.cli.terminal import end
+from holdfast.cli.terminal import report_error
 from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, VERBS
 from holdfast.model.errors import KnownError, StoppedError
 
@@ -42,16 +42,16 @@ class VerbGroup(TyperGroup):
     def __init__(self, words: str = "", takes_words: bool = False, **settings: Any) -> None:
         super().__init__(**settings)
         self.words, self.takes_words = words, takes_words
-        self.commands = {stub.name: stub for stub in _listed(words) if stub.name}
+        self.commands = {stub.name: stub for stub in _stub_commands(words) if stub.name}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
         """Load the called verb; ``commands`` holds only stubs for the help listing."""
         if args[0] not in self.commands and self.takes_words:
             # As in `release news`: the word is an argument of this verb, not a subcommand.
-            ctx.default_map = {self.name: _given(ctx)}
+            ctx.default_map = {self.name: _explicit_options(ctx)}
             return self.name, _function_command(self.words), args
         name, stub, rest = super().resolve_command(ctx, args)
-        return name, stub and command(f"{self.words} {name}".strip()), rest
+        return name, stub and load_command(f"{self.words} {name}".strip()), rest
 
     def invoke(self, ctx: Any) -> Any:
         """Run a verb. Expected errors end with a message and an exit code instead of a traceback."""
@@ -62,11 +62,11 @@ class VerbGroup(TyperGroup):
             # No verb is invoked while its module is still being loaded.
             verb = VERBS.get(f"{self.words} {ctx.invoked_subcommand}".strip())
             section = verb.section if verb else LOOK
-            raise end(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
+            raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:
             raise
         except (KnownError, OSError) as error:
-            raise end(error, ctx) from None
+            raise report_error(error, ctx) from None
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Return the options as the help shows them."""
@@ -77,12 +77,12 @@ class VerbGroup(TyperGroup):
         return list(self.commands)
 
 
-def _given(ctx: Any) -> dict[str, Any]:
+def _explicit_options(ctx: Any) -> dict[str, Any]:
     """Return the options that were written before a verb's own argument."""
     return {key: value for key, value in ctx.params.items() if ctx.get_parameter_source(key).name == "COMMANDLINE"}
 
 
-def _listed(verb_path: str) -> Iterator[TyperCommand]:
+def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:
     """Yield a stub with name and summary for each verb directly below ``verb_path``."""
     for name, verb in VERBS.items():
         parent, _, last = name.rpartition(" ")
@@ -90,7 +90,7 @@ def _listed(verb_path: str) -> Iterator[TyperCommand]:
             yield TyperCommand(last, help=verb.summary, rich_help_panel=None if verb_path else verb.section)
 
 
-def command(verb_path: str) -> Any:
+def load_command(verb_path: str) -> Any:
     """Load a verb: its options from the signature of its function, its help from the function's docstring."""
     verb, name = VERBS[verb_path], verb_path.rpartition(" ")[2]
     own_command = _function_command(verb_path) if verb.examples else None

@@ -6,7 +6,7 @@ import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.drill_environment import environment_of
-from holdfast.cli.drill_suite import SeedOption, chosen_seed, confirm_by_name, play, scenario_named
+from holdfast.cli.drill_suite import SeedOption, choose_seed, confirm_by_name, find_scenario, run_single_drill
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.design.design import plain
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
@@ -36,7 +36,7 @@ def drill_run(
 ) -> None:
     """Run one drill: put the cluster under load, inject the fault, undo it, and count what was lost."""
     design = open_design(file)
-    scenario = scenario_named(design, name)
+    scenario = find_scenario(design, name)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes)
-    raise typer.Exit(play(file, environment, scenario, chosen_seed(seed), output))
+    raise typer.Exit(run_single_drill(file, environment, scenario, choose_seed(seed), output))

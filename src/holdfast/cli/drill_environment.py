@@ -10,18 +10,18 @@ from holdfast.cli.common import address_of, authority_file, is_lab, stay_in_lab
 from holdfast.cli.drill_maintenance import maintenance_of
 from holdfast.cli.lab import lab_of
 from holdfast.cli.progress import Progress
-from holdfast.cli.terminal import under_way
+from holdfast.cli.terminal import on_interrupt
 from holdfast.design.design import Design
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.catalogue import faults_of
-from holdfast.drills.priority import going_first
+from holdfast.drills.priority import raised_priority
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab, lab_obstacle
 from holdfast.model.fault import HYPERVISOR
 from holdfast.runner import authority
 from holdfast.runner.errors import RunError
-from holdfast.runner.lock import measuring
-from holdfast.runner.runs import Run, recorded
+from holdfast.runner.lock import measurement_lock
+from holdfast.runner.runs import Run, record_run
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
@@ -31,7 +31,7 @@ from holdfast.wire.ssh import connect
 KEEPALIVE_TIMEOUT_S = 150.0
 
 
-def lab_under(file: Path, design: Design) -> Lab | None:
+def find_lab(file: Path, design: Design) -> Lab | None:
     """Return the lab that runs the machines of a cluster file, or None if they are real servers."""
     if lab_obstacle() is not None:
         return None
@@ -45,7 +45,7 @@ def environment_of(file: Path, design: Design) -> Environment:
     Raises RunError if the spec does not allow drills, VaultError, and the errors of `stay_in_lab`.
     """
     stay_in_lab(file, design.spec)
-    lab = lab_under(file, design)
+    lab = find_lab(file, design)
     if lab is None and not design.spec.drills_allowed and is_lab(file):
         raise RunError(lab_obstacle() or "the lab has no machines: holdfast lab up")
     if lab is None and not design.spec.drills_allowed:
@@ -82,7 +82,12 @@ def experiment(file: Path, verb: str, digest: str, interrupt_message: str) -> It
 
     ``interrupt_message`` is printed on Ctrl-C. Raises LockedError.
     """
-    with measuring(file, verb), under_way(interrupt_message), recorded(file, verb, digest) as run, going_first():
+    with (
+        measurement_lock(file, verb),
+        on_interrupt(interrupt_message),
+        record_run(file, verb, digest) as run,
+        raised_priority(),
+    ):
         yield run
 
 

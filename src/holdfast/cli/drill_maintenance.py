@@ -13,37 +13,39 @@ from holdfast.cli.common import cluster_of
 from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import source_digest, source_files
-from holdfast.drills.faults.targets import is_further, offering
-from holdfast.drills.maintenance import Maintenance, UnderWay
+from holdfast.drills.faults.targets import is_additional_layer, offering
+from holdfast.drills.maintenance import ChangeCallback, Maintenance
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SITE_FAILOVER, SITE_SWITCH, SWITCHOVER
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File
-from holdfast.model.recipe import contents, release_name
+from holdfast.model.recipe import release_name, split_release_name
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.gate import RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S
 from holdfast.runner.operation import switchover_of
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
-from holdfast.runner.site_switch import in_charge, keepers, switch
+from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
 
 # The bad release can never start, so a longer wait is pointless.
 BAD_RELEASE_TIMEOUT_S = 15.0
-NOTE = "holdfast-drill.txt"
-LIKE_BEFORE = "Made by a drill: the live version and this note.\n"
-CUT_OFF = "Made by a drill: a build that was cut off. The application is not in it.\n"
+MARKER_FILE = "holdfast-drill.txt"
+GOOD_RELEASE_TEXT = "Made by a drill: the live version and this note.\n"
+BAD_RELEASE_TEXT = "Made by a drill: a build that was cut off. The application is not in it.\n"
 # A comment in systemd unit files.
-MARK = b"# changed by a drill\n"
+DRIFT_COMMENT = b"# changed by a drill\n"
 
 
 def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
     """Return the maintenance actions that this cluster supports during a drill, by name."""
     application = _Application(file, design)
     actions: dict[str, Maintenance] = {}
-    if sql_members := tuple(member for member in offering(design, "sql") if not is_further(design, member.component)):
+    if sql_members := tuple(
+        member for member in offering(design, "sql") if not is_additional_layer(design, member.component)
+    ):
         actions[SWITCHOVER] = Maintenance(
-            lambda under_way: _switch_over(_heard(cluster_of(file, design), under_way), sql_members)
+            lambda under_way: _switch_over(_with_start_callback(cluster_of(file, design), under_way), sql_members)
         )
     if design.spec.sources:
         actions[RELEASE] = Maintenance(application.release, application.repair)
@@ -65,22 +67,22 @@ class _RoundTrip:
     lost: bool
     home: str = ""
 
-    async def there(self, under_way: UnderWay) -> None:
+    async def there(self, under_way: ChangeCallback) -> None:
         """Switch as ``holdfast site switch`` does, including its wait for unreachable hosts. Raises RunError."""
         design = self.cluster.design
-        readings = await self.cluster.observe(keepers(design))
-        self.home = in_charge(readings)
+        readings = await self.cluster.observe(find_term_keepers(design))
+        self.home = find_site_in_charge(readings)
         other = next(site.name for site in design.spec.sites if site.name != self.home)
         silent = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
-        cluster = _heard(replace(self.cluster, without=silent), under_way)
-        await cluster.carry_out(switch(design, other, self.lost, readings))
+        cluster = _with_start_callback(replace(self.cluster, without=silent), under_way)
+        await cluster.carry_out(plan_site_switch(design, other, self.lost, readings))
 
     async def back(self) -> None:
         """Put the original site back in charge. Raises RunError if the switch fails."""
         design = self.cluster.design
-        readings = await self.cluster.observe(keepers(design))
-        if self.home not in ("", in_charge(readings)):
-            await self.cluster.carry_out(switch(design, self.home, False, readings))
+        readings = await self.cluster.observe(find_term_keepers(design))
+        if self.home not in ("", find_site_in_charge(readings)):
+            await self.cluster.carry_out(plan_site_switch(design, self.home, False, readings))
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,30 +92,30 @@ class _Application:
     file: Path
     design: Design
 
-    async def release(self, under_way: UnderWay) -> str:
+    async def release(self, under_way: ChangeCallback) -> str:
         """Release the live version plus a marker file: the same application with a new digest."""
         await self._must_be_in_force()
         await self._bring(self._version(self._noted), RESTART_TIMEOUT_S, "release", under_way)
         return "the same application, released once more"
 
-    async def release_badly(self, under_way: UnderWay) -> str:
+    async def release_badly(self, under_way: ChangeCallback) -> str:
         """Release a version without the application in it. Raises RunError when it is not refused."""
         await self._must_be_in_force()
         try:
-            await self._bring(self._version(_cut_off), BAD_RELEASE_TIMEOUT_S, "release", under_way)
+            await self._bring(self._version(_write_truncated_build), BAD_RELEASE_TIMEOUT_S, "release", under_way)
         except GateError as error:
             await self._bring(self.design, RESTART_TIMEOUT_S, "rollback")
             return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
         raise RunError("a version without the application became healthy: its health check proves nothing")
 
-    async def apply(self, under_way: UnderWay) -> str:
+    async def apply(self, under_way: ChangeCallback) -> str:
         """Change a file of the application on every host by hand, then apply the same design."""
         await self._must_be_in_force()
         connect = cluster_of(self.file, self.design).connect
         for host, path in self.files().items():
             wire = await connect(host)
             try:
-                result = await wire.run(("tee", "--append", path), MARK)
+                result = await wire.run(("tee", "--append", path), DRIFT_COMMENT)
             finally:
                 await wire.close()
             if result.exit_code:
@@ -149,11 +151,11 @@ class _Application:
         return plan
 
     async def _bring(
-        self, design: Design, gate_timeout_s: float, verb: str, under_way: UnderWay = lambda: None
+        self, design: Design, gate_timeout_s: float, verb: str, under_way: ChangeCallback = lambda: None
     ) -> None:
         plan = await self._plan(design, gate_timeout_s)
         if not plan.empty:
-            await _heard(cluster_of(self.file, design, gate_timeout_s), under_way).apply(plan, verb)
+            await _with_start_callback(cluster_of(self.file, design, gate_timeout_s), under_way).apply(plan, verb)
 
     def _version(self, populate: Callable[[str, Path], None]) -> Design:
         """Return the design with each source replaced by the files that ``populate`` writes into a folder."""
@@ -169,14 +171,14 @@ class _Application:
             populate(digest, folder)
             new_digest = source_digest(folder)
             Releases.beside(self.file).keep(new_digest, lambda: source_files(folder))
-        return release_name(new_digest, contents(digest)[1])
+        return release_name(new_digest, split_release_name(digest)[1])
 
     def _noted(self, digest: str, folder: Path) -> None:
         Releases.beside(self.file).unpack(digest, folder)
-        (folder / NOTE).write_text(LIKE_BEFORE)
+        (folder / MARKER_FILE).write_text(GOOD_RELEASE_TEXT)
 
 
-def _heard(cluster: Cluster, under_way: UnderWay) -> Cluster:
+def _with_start_callback(cluster: Cluster, under_way: ChangeCallback) -> Cluster:
     """Return a copy of the cluster that calls ``under_way`` on every event, to signal that the change has begun."""
 
     def tell(event: Event) -> None:
@@ -188,10 +190,10 @@ def _heard(cluster: Cluster, under_way: UnderWay) -> Cluster:
 
 async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
     design = cluster.design
-    site = in_charge(await cluster.observe(keepers(design))) if design.spec.sites else ""
+    site = find_site_in_charge(await cluster.observe(find_term_keepers(design))) if design.spec.sites else ""
     site_members = design.at(site).of(members[0].component)
     await cluster.carry_out(switchover_of(design, members[0].component, "", await cluster.observe(site_members)))
 
 
-def _cut_off(_digest: str, folder: Path) -> None:
-    (folder / NOTE).write_text(CUT_OFF)
+def _write_truncated_build(_digest: str, folder: Path) -> None:
+    (folder / MARKER_FILE).write_text(BAD_RELEASE_TEXT)

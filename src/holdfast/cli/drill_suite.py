@@ -16,34 +16,36 @@ import typer
 
 from holdfast import __version__
 from holdfast.cli.drill_environment import engine_versions, experiment
-from holdfast.cli.terminal import Format, ask, emit, say, show
+from holdfast.cli.terminal import Format, emit, read_answer, say, show
 from holdfast.design.design import Design
-from holdfast.design.errors import nearest
+from holdfast.design.errors import closest_match
 from holdfast.drills.drill import DrillError, run_drill
-from holdfast.drills.environment import Environment, obstacle
+from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.judgement import record_of
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
 from holdfast.drills.record_json import as_json
-from holdfast.drills.scenario import Scenario, other_seed
+from holdfast.drills.scenario import Scenario, derive_drill_seed
 from holdfast.host import files
 from holdfast.model.errors import Exit, UsageError
 from holdfast.runner.errors import RunError
-from holdfast.runner.runs import RESULTS, Run
+from holdfast.runner.runs import RESULT_FILES, Run
 from holdfast.views.report import html, junit, markdown, summary
 from holdfast.views.svg import topology_svg
 
-HEALED = "the drill's faults are undone, at the latest by their timers; holdfast status shows whether all is well"
+INTERRUPT_MESSAGE = (
+    "the drill's faults are undone, at the latest by their timers; holdfast status shows whether all is well"
+)
 SeedOption = Annotated[
     int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the random choices of an earlier run.")
 ]
 
 
-def play(file: Path, environment: Environment, scenario: Scenario, seed: int, output: Format) -> Exit:
+def run_single_drill(file: Path, environment: Environment, scenario: Scenario, seed: int, output: Format) -> Exit:
     """Run one drill, print its summary, and return the exit code of its verdict. Raises RunError."""
-    if reason := obstacle(scenario, environment):
+    if reason := find_obstacle(scenario, environment):
         raise RunError(f"{scenario.name}: {reason}")
-    with experiment(file, "drill", environment.design.digest, HEALED) as run:
+    with experiment(file, "drill", environment.design.digest, INTERRUPT_MESSAGE) as run:
         suite = Suite("drill", file, seed, run)
         (record,) = asyncio.run(run_drills(environment, suite, (scenario,), ())).drills
     emit(output, as_json(record), summary(record))
@@ -51,16 +53,16 @@ def play(file: Path, environment: Environment, scenario: Scenario, seed: int, ou
     return exit_code(record.verdict)
 
 
-def chosen_seed(seed: int | None) -> int:
+def choose_seed(seed: int | None) -> int:
     """Return the given seed, or a random one."""
     return random.randrange(1_000_000) if seed is None else seed  # noqa: S311
 
 
-def scenario_named(design: Design, name: str) -> Scenario:
+def find_scenario(design: Design, name: str) -> Scenario:
     """Return a drill of a design by its name. Raises UsageError."""
     known = {scenario.name: scenario for scenario in scenarios(design)}
     if name not in known:
-        suggestion = nearest(name, known)
+        suggestion = closest_match(name, known)
         raise UsageError(
             f"no drill {name!r}; " + (f"did you mean {suggestion!r}?" if suggestion else "see holdfast drill list")
         )
@@ -74,7 +76,7 @@ def confirm_by_name(environment: Environment, yes: bool, what: str = "This break
     if not sys.stdin.isatty():
         raise RunError(f"{what}. These are real servers, and there is no terminal to confirm on: add --yes")
     name = environment.design.spec.name
-    if ask(f"{what}. Type its name ({name}) to continue") != name:
+    if read_answer(f"{what}. Type its name ({name}) to continue") != name:
         raise RunError("that is not its name; nothing was done")
 
 
@@ -90,7 +92,7 @@ class Suite:
 
     def seed_of(self, scenario: Scenario) -> int:
         """Return the seed of one of its drills."""
-        return self.seed if self.name == "drill" else other_seed(self.seed, scenario.name)
+        return self.seed if self.name == "drill" else derive_drill_seed(self.seed, scenario.name)
 
 
 async def run_drills(
@@ -100,17 +102,17 @@ async def run_drills(
     begun_s = time.monotonic()
     engines = await engine_versions(environment)
     records: list[DrillRecord] = []
-    proof = _proof(environment, suite, engines, 0.0, (), missing)
+    proof = _build_proof(environment, suite, engines, 0.0, (), missing)
     for scenario in playable:
-        records.append(await _one(environment, suite, scenario))
+        records.append(await _run_and_record(environment, suite, scenario))
         if suite.name != "drill" and suite.output is Format.TEXT:
             show(summary(records[-1]))
-        proof = _proof(environment, suite, engines, time.monotonic() - begun_s, tuple(records), missing)
+        proof = _build_proof(environment, suite, engines, time.monotonic() - begun_s, tuple(records), missing)
         _write_proof(suite.run, proof)
     return proof
 
 
-async def _one(environment: Environment, suite: Suite, scenario: Scenario) -> DrillRecord:
+async def _run_and_record(environment: Environment, suite: Suite, scenario: Scenario) -> DrillRecord:
     """Run one drill and save its record, journals and histories. Raises RunError if it could not be run."""
     begun, seed, folder = _now(), suite.seed_of(scenario), suite.run.folder / scenario.name
     environment.say(f"drill {scenario.name}: {scenario.title}")
@@ -121,8 +123,8 @@ async def _one(environment: Environment, suite: Suite, scenario: Scenario) -> Dr
     record = record_of(
         drill, environment.design, begun, f"holdfast drill run {scenario.name} --seed {seed} -f {suite.file}"
     )
-    _keep(folder, record, drill.seen.journals)
-    _write_lines(folder / "history.jsonl", drill.loads.histories)
+    _save_record(folder, record, drill.seen.journals)
+    _write_histories(folder / "history.jsonl", drill.loads.histories)
     return record
 
 
@@ -130,7 +132,7 @@ def _now() -> str:
     return datetime.now(UTC).isoformat(timespec="milliseconds")
 
 
-def _keep(folder: Path, record: DrillRecord, journals: Mapping[str, str]) -> None:
+def _save_record(folder: Path, record: DrillRecord, journals: Mapping[str, str]) -> None:
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     files.replace(folder.resolve() / "record.json", json.dumps(as_json(record), indent=1) + "\n")
     (folder / "journals").mkdir(exist_ok=True)
@@ -138,14 +140,14 @@ def _keep(folder: Path, record: DrillRecord, journals: Mapping[str, str]) -> Non
         (folder / "journals" / f"{member}.log").write_text(text)
 
 
-def _write_lines(path: Path, histories: Any) -> None:
+def _write_histories(path: Path, histories: Any) -> None:
     with path.open("w") as file:
         for name, history in histories.items():
             for operation in history:
                 file.write(json.dumps(asdict(operation) | {"path": name}) + "\n")
 
 
-def _proof(
+def _build_proof(
     environment: Environment,
     suite: Suite,
     engines: Mapping[str, str],
@@ -186,7 +188,7 @@ LIMITS = (
 
 
 def _write_proof(run: Run, proof: Proof) -> None:
-    run.write(RESULTS["prove"], as_json(proof))
+    run.write(RESULT_FILES["prove"], as_json(proof))
     for name, text in (("report.md", markdown(proof)), ("report.html", html(proof)), ("junit.xml", junit(proof))):
         run.write_text(name, text)
 

@@ -10,19 +10,26 @@ from typing import Annotated
 import typer
 
 from holdfast.cli import progress
-from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, open_cluster, without_standby
+from holdfast.cli.common import (
+    CLUSTER_FILE,
+    AppOption,
+    FileOption,
+    open_cluster,
+    resolve_application,
+    without_standby,
+)
 from holdfast.cli.terminal import say
 from holdfast.host import files
 from holdfast.host.packing import despite_deletions
 from holdfast.model.errors import UsageError
 from holdfast.model.progress import Meter, Progress, size_words
 from holdfast.model.spec import SiteOptions
-from holdfast.moving.database import Database, database_of, has_database
-from holdfast.moving.export import DUMP_FILE, FILES_FILE, compressed, make_portable, pack_command
-from holdfast.moving.uploads import size_of, upload_folders
+from holdfast.moving.database import Database, find_database, has_database
+from holdfast.moving.export import DUMP_FILE, FILES_FILE, make_portable, pack_command, stream_compressed
+from holdfast.moving.uploads import find_upload_folders, measure_archive
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.views.text import counted, listed
+from holdfast.views.text import counted, format_list
 from holdfast.wire.base import WireError
 
 
@@ -37,8 +44,8 @@ def export(
     """
     cluster = open_cluster(file)
     design = cluster.design
-    layer = application(file, design.spec, app)
-    database = database_of(design, layer) if has_database(design, layer) else None
+    layer = resolve_application(file, design.spec, app)
+    database = find_database(design, layer) if has_database(design, layer) else None
     folders = SiteOptions.of(design.spec.layers[layer]).files
     if not database and not folders:
         raise UsageError(f"layer {layer} has neither a database nor files: there is nothing to export")
@@ -47,14 +54,14 @@ def export(
     cluster = without_standby(cluster)
     with files.scratch(folder.resolve().parent) as scratch_folder:
         if database:
-            _dump(cluster, database, scratch_folder / DUMP_FILE)
+            _export_database(cluster, database, scratch_folder / DUMP_FILE)
         if folders:
-            _pack(cluster, layer, folders, scratch_folder / FILES_FILE)
+            _export_files(cluster, layer, folders, scratch_folder / FILES_FILE)
         files.move(scratch_folder, folder.resolve())
     say(f"done: {folder}/ has the data of {layer}. Its code is not in there: take that from your source")
 
 
-def _dump(cluster: Cluster, database: Database, target: Path) -> None:
+def _export_database(cluster: Cluster, database: Database, target: Path) -> None:
     component = cluster.design.serving(database.layer)
     roles = cluster.design.components[component].leading.roles
     readings = asyncio.run(cluster.status()).members
@@ -66,15 +73,15 @@ def _dump(cluster: Cluster, database: Database, target: Path) -> None:
     say(f"{target.name}: {counted(len(rows), 'table')}, {counted(sum(rows.values()), 'row')}")
 
 
-def _pack(cluster: Cluster, layer: str, folders: Sequence[str], target: Path) -> None:
-    say(f"packing {listed(folders)}")
-    locations = upload_folders(cluster.design, layer, folders[0])
+def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: Path) -> None:
+    say(f"packing {format_list(folders)}")
+    locations = find_upload_folders(cluster.design, layer, folders[0])
     commands = {location.member.host: pack_command(location, folders) for location in locations}
     host = despite_deletions(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
-    say(f"{target.name}: {counted(size_of(target).files, 'file')}")
-    unshared = [folder for folder in folders if not upload_folders(cluster.design, layer, folder)[0].is_shared]
+    say(f"{target.name}: {counted(measure_archive(target).files, 'file')}")
+    unshared = [folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared]
     if unshared and locations[1:]:
-        say(f"each host has its own {listed(unshared)}: these are the files of {host}")
+        say(f"each host has its own {format_list(unshared)}: these are the files of {host}")
 
 
 async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], target: Path) -> str:
@@ -86,7 +93,7 @@ async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], tar
         display, meter = progress.Progress(sys.stderr), Meter()
         try:
             with target.open("wb") as file:
-                async for chunk in compressed(fleet.wires[host], commands[host]):
+                async for chunk in stream_compressed(fleet.wires[host], commands[host]):
                     file.write(chunk)
                     meter.advances(Progress(file.tell()), time.monotonic())
                     if pace := meter.pace():

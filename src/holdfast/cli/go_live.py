@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from holdfast.audit import tls
-from holdfast.cli.check import findings
+from holdfast.cli.check import collect_findings
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -18,7 +18,7 @@ from holdfast.cli.common import (
     stay_in_lab,
     without_standby,
 )
-from holdfast.cli.measurements import records
+from holdfast.cli.measurements import read_run_records
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit, UsageError
 from holdfast.model.monitoring import PAGE_PORT
@@ -26,7 +26,7 @@ from holdfast.runner.canary import try_canaries
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import expected_backups
 from holdfast.views.description.subject import Subject
-from holdfast.views.go_live import ITEMS, Facts, Result, checklist, checklist_lines
+from holdfast.views.go_live import ITEMS, Facts, Result, checklist_lines, evaluate_checklist
 
 
 def go_live(
@@ -45,7 +45,7 @@ def go_live(
         raise UsageError(f"--skip {unknown[0]}: no such item; known: {', '.join(names)}")
     cluster = open_cluster(file)
     say("checking the file, the servers and the backups")
-    outcomes = checklist(_facts(cluster), skip or ())
+    outcomes = evaluate_checklist(_collect_facts(cluster), skip or ())
     items = [
         {"name": item.name, "goal": item.goal, **outcome._asdict(), "remedy": item.remedy}
         for item, outcome in outcomes
@@ -59,13 +59,13 @@ def go_live(
     raise typer.Exit(Exit.UNKNOWN if Result.UNKNOWN in results else Exit.OK)
 
 
-def _facts(cluster: Cluster) -> Facts:
+def _collect_facts(cluster: Cluster) -> Facts:
     file, design, in_lab = cluster.file, cluster.design, is_lab(cluster.file)
     # Results from a former lab in this folder do not apply to the real servers.
-    past = tuple(record for record in records(file) if record.run.lab == in_lab)
+    past = tuple(record for record in read_run_records(file) if record.run.lab == in_lab)
     active = cache(lambda: without_standby(cluster))
     return Facts(
-        Subject(design, findings(file, design), records=past),
+        Subject(design, collect_findings(file, design), records=past),
         datetime.now(UTC),
         status=lambda: asyncio.run(cluster.status(thorough=True)),
         plan=lambda: asyncio.run(cluster.plan()),
@@ -79,5 +79,5 @@ def _facts(cluster: Cluster) -> Facts:
 def _handshakes(cluster: Cluster) -> tuple[tls.Handshake, ...]:
     """Test TLS on each edge host directly: DNS may still point to the old site. The console is not for visitors."""
     stay_in_lab(cluster.file, cluster.design.spec)
-    edges = (endpoint for endpoint in tls.endpoints(cluster.design) if endpoint.port != PAGE_PORT)
-    return tls.handshake_all(edges, authority_file(cluster.file))
+    edges = (endpoint for endpoint in tls.public_endpoints(cluster.design) if endpoint.port != PAGE_PORT)
+    return tls.probe_endpoints(edges, authority_file(cluster.file))

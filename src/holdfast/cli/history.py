@@ -13,7 +13,7 @@ from holdfast.model.errors import UsageError
 from holdfast.runner import state
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.plan import saved_plan
+from holdfast.runner.plan import parse_saved_plan
 from holdfast.runner.runs import RunSummary, past_runs, read_json
 from holdfast.views.changes import plan_lines
 from holdfast.views.tables import history_lines
@@ -29,7 +29,7 @@ def history(
     if cluster.vault.is_new:
         say("this folder does not know the cluster: if it runs already, holdfast join gets its history")
     else:
-        asyncio.run(_catch_up(cluster))
+        asyncio.run(_pull_runs(cluster))
     past = past_runs(file)
     if not run:
         emit(output, {"schema_version": 1, "runs": [plain(summary) for summary in past]}, history_lines(past))
@@ -39,7 +39,7 @@ def history(
         raise UsageError(f"there is no run {run}: holdfast history lists them")
 
 
-async def _catch_up(cluster: Cluster) -> None:
+async def _pull_runs(cluster: Cluster) -> None:
     async with cluster.connected() as fleet:
         try:
             await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
@@ -51,4 +51,4 @@ def _show_run(run: RunSummary, output: Format) -> None:
     plan = read_json(Path(run.folder) / "plan.json")
     emit(output, {"schema_version": 1, "run": plain(run), "plan": plan or None}, history_lines((run,)))
     if plan and output is Format.TEXT:
-        show(plan_lines(saved_plan(plan), True))
+        show(plan_lines(parse_saved_plan(plan), True))

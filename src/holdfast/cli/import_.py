@@ -17,19 +17,19 @@ from holdfast.cli.common import (
     CLUSTER_FILE,
     AppOption,
     FileOption,
-    application,
     authority_file,
     cluster_of,
     open_cluster,
     open_design,
+    resolve_application,
     without_standby,
 )
-from holdfast.cli.measurements import move_of, records
+from holdfast.cli.measurements import estimate_move, read_run_records
 from holdfast.cli.progress import Progress
-from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
+from holdfast.cli.terminal import YesOption, confirm, on_interrupt, say, show
 from holdfast.design.design import Design
 from holdfast.design.planning.reading import load_answers
-from holdfast.model.dump import Contents
+from holdfast.model.dump import DumpContents
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import SiteOptions
 from holdfast.model.terms import HttpTerms
@@ -37,13 +37,13 @@ from holdfast.moving import transfer
 from holdfast.moving.database import (
     Access,
     Database,
-    Loaded,
-    contents_of,
-    converse,
-    database_of,
+    LoadResult,
+    find_database,
     has_database,
     load,
-    require_room,
+    read_dump_contents,
+    require_free_space,
+    run_script,
 )
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
@@ -51,43 +51,43 @@ from holdfast.moving.uploads import (
     OldUploads,
     Size,
     UploadFolder,
+    assign_to_folders,
     count,
-    distinct_folders,
     examine,
-    on_disk,
-    spread,
-    upload_folders,
+    find_distinct_folders,
+    find_upload_folders,
+    open_file_tree,
 )
 from holdfast.runner import authority, state
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import Operation, back_up
-from holdfast.runner.runs import RESULTS, recorded
+from holdfast.runner.operation import Operation, plan_backup
+from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER
 from holdfast.views.description.move import move_plan
-from holdfast.views.moving import arrival_lines, contents_words, pace_words
-from holdfast.views.report.markdown import folded
-from holdfast.views.text import clean, counted, listed
+from holdfast.views.moving import arrival_lines, describe_dump_contents, describe_pace
+from holdfast.views.report.markdown import wrap_blocks
+from holdfast.views.text import clean, counted, format_list
 
 COMMAND = "import"
-SHOW_S = 0.5
+PROGRESS_INTERVAL_S = 0.5
 ALL_OR_NOTHING = "tables and files are replaced only when all have arrived; run the same command to continue"
 
 
 @dataclass(frozen=True, slots=True)
-class Data:
+class DumpImport:
     """A dump to import and its target database. ``read_s`` is the time that checking the dump took."""
 
     dump: Path
-    contents: Contents
+    contents: DumpContents
     database: Database
     read_s: float
 
 
 @dataclass(frozen=True, slots=True)
-class Files:
+class FilesImport:
     """Files to import and their target folders."""
 
     tree: FileTree
@@ -95,7 +95,7 @@ class Files:
 
 
 @dataclass(frozen=True, slots=True)
-class Present:
+class ExistingData:
     """Describes the data that an import would replace. ``lacking`` lists tables and views missing from the dump."""
 
     tables: str
@@ -109,10 +109,10 @@ class Present:
 
 
 @dataclass(slots=True)
-class Arrived:
+class ImportResult:
     """The result and duration of an import. ``files`` maps each location to the size sent and the size present."""
 
-    loaded: Loaded = field(default_factory=lambda: Loaded({}))
+    loaded: LoadResult = field(default_factory=lambda: LoadResult({}))
     files: dict[str, tuple[Size, Size]] = field(default_factory=dict)
     dump_s: float = 0.0
     files_s: float = 0.0
@@ -142,50 +142,52 @@ def import_(
     if not (dump or files or plan):
         raise UsageError("nothing to import. Give a DUMP or --files FOLDER; holdfast import --plan shows the steps")
     design = open_design(file)
-    layer = application(file, design.spec, app)
+    layer = resolve_application(file, design.spec, app)
     # Do the cheap checks first.
-    database = dump and database_of(design, layer)
-    with files_for(file, design, layer, _uploads(design, layer, files, into) if files else {}) as uploads:
+    database = dump and find_database(design, layer)
+    with prepare_files(file, design, layer, _find_uploads(design, layer, files, into) if files else {}) as uploads:
         data = read_dump(dump, database) if dump and database else None
         if not plan:
-            bring(cluster_of(file, design), layer, data, uploads, replace, yes)
+            run_import(cluster_of(file, design), layer, data, uploads, replace, yes)
             return
         answers = load_answers(file)
         app_answers = answers if len(design.spec.of_kind("app")) == 1 else None
-        move = move_of(layer, records(file), app_answers, _sizes(data, uploads))
-        typer.echo(folded(move_plan(design, layer, move, answers)), nl=False)
+        move = estimate_move(layer, read_run_records(file), app_answers, _sizes(data, uploads))
+        typer.echo(wrap_blocks(move_plan(design, layer, move, answers)), nl=False)
         if data or uploads:
-            _try(file, design, data, uploads)
+            _dry_run(file, design, data, uploads)
 
 
-def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files], replace: bool, yes: bool) -> None:
+def run_import(
+    cluster: Cluster, layer: str, data: DumpImport | None, files: Sequence[FilesImport], replace: bool, yes: bool
+) -> None:
     """Confirm, import, and open the application. Raises UsageError, DumpError, RunError and WireError."""
     design = cluster.design
-    existing = asyncio.run(_look(cluster, data, files))
+    existing = asyncio.run(_inspect_target(cluster, data, files))
     if existing.words and not replace:
         raise UsageError("\n".join((*existing.words, "nothing was changed; --replace overwrites all of this")))
     for description in existing.words:
         say(f"{description}: they will be deleted")
-    _name_lacking(existing)
+    _warn_of_dropped_tables(existing)
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # The cluster is not locked during the prompt, so check again.
-    if not yes and len(asyncio.run(_look(cluster, data, files)).words) > len(existing.words):
+    if not yes and len(asyncio.run(_inspect_target(cluster, data, files)).words) > len(existing.words):
         raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the same command to see which")
-    with under_way(ALL_OR_NOTHING), recorded(cluster.file, COMMAND, design.digest) as run:
+    with on_interrupt(ALL_OR_NOTHING), record_run(cluster.file, COMMAND, design.digest) as run:
         if data and existing.tables and design.spec.of_kind("backup"):
             _back_up_data(without_standby(cluster), data.database.layer)
-        arrived = asyncio.run(_bring_data(cluster, data, replace)) if data else Arrived()
+        arrived = asyncio.run(_import_dump(cluster, data, replace)) if data else ImportResult()
         if existing.folders and design.spec.of_kind("backup"):
             _back_up_files(without_standby(cluster), layer)
         for upload in files:
-            asyncio.run(_bring_files(cluster, upload, arrived))
-        _tell(data, arrived)
+            asyncio.run(_import_files(cluster, upload, arrived))
+        _report_result(data, arrived)
         parts = zip(("dump", "files"), _sizes(data, files), (arrived.dump_s, arrived.files_s), strict=True)
         timings = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
-        run.write(RESULTS[COMMAND], {"schema_version": 1, "application": layer, **timings})
+        run.write(RESULT_FILES[COMMAND], {"schema_version": 1, "application": layer, **timings})
     if is_closed(design, layer):
         if data or not has_database(design, layer):
-            _open(cluster, layer, yes)
+            _open_to_visitors(cluster, layer, yes)
         else:
             say(f"{layer} stays closed until its database is imported")
     if files and design.spec.of_kind("backup"):
@@ -201,7 +203,7 @@ def is_closed(design: Design, layer: str) -> bool:
     return any(isinstance(offer.terms, HttpTerms) and offer.terms.closed for offer in offers)
 
 
-def _open(cluster: Cluster, layer: str, yes: bool) -> None:
+def _open_to_visitors(cluster: Cluster, layer: str, yes: bool) -> None:
     cluster.vault.note_import(layer)
     cluster.vault.save()
     say(f"opening {layer} to visitors; if this stops, holdfast apply does it")
@@ -209,29 +211,29 @@ def _open(cluster: Cluster, layer: str, yes: bool) -> None:
     apply_plan(opened, asyncio.run(opened.plan()), yes, diffs=False)
 
 
-def _try(file: Path, design: Design, data: Data | None, files: Sequence[Files]) -> None:
+def _dry_run(file: Path, design: Design, data: DumpImport | None, files: Sequence[FilesImport]) -> None:
     """Try the import without putting anything in place. Raises the same errors as a real import."""
     if read_layout(file.resolve().parent / FOLDER) is None:
         say("Only the database can tell whether it takes every statement: run this again after holdfast apply")
         return
     cluster = cluster_of(file, design)
-    existing = asyncio.run(_look(cluster, data, files))
+    existing = asyncio.run(_inspect_target(cluster, data, files))
     for description in existing.words:
         say(f"{description}: the import needs --replace")
-    _name_lacking(existing)
+    _warn_of_dropped_tables(existing)
     if data:
-        with under_way("the application's data was not changed"):
-            loaded = asyncio.run(_bring_data(cluster, data, bool(existing.tables), trial=True)).loaded
-        _tell(data, Arrived(loaded))
+        with on_interrupt("the application's data was not changed"):
+            loaded = asyncio.run(_import_dump(cluster, data, bool(existing.tables), trial=True)).loaded
+        _report_result(data, ImportResult(loaded))
         say("the database took the whole dump in a trial, which is removed again")
 
 
-def _name_lacking(present: Present) -> None:
+def _warn_of_dropped_tables(present: ExistingData) -> None:
     if present.lacking:
         say(f"not in the dump, so --replace deletes them and nothing takes their place: {', '.join(present.lacking)}")
 
 
-def _sizes(data: Data | None, files: Sequence[Files]) -> tuple[int, int]:
+def _sizes(data: DumpImport | None, files: Sequence[FilesImport]) -> tuple[int, int]:
     return data.dump.stat().st_size if data else 0, sum(upload.tree.size.size_bytes for upload in files)
 
 
@@ -241,7 +243,7 @@ def _back_up_data(cluster: Cluster, layer: str) -> None:
         repository for repository in asyncio.run(cluster.backups(thorough=True)) if repository.database == layer
     ]
     if all(repository.shortfall for repository in repositories):
-        steps = back_up(cluster.design, datetime.now(UTC), cluster.without).steps
+        steps = plan_backup(cluster.design, datetime.now(UTC), cluster.without).steps
         show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
     say(f"the present tables are in the backups: holdfast restore --layer {layer} --to {moment}")
@@ -251,57 +253,59 @@ def _back_up_files(cluster: Cluster, layer: str) -> None:
     """Back up the application's files now, because the hourly backup lacks the newest. Raises RunError."""
     spec = cluster.design.spec
     excluded = cluster.without | {host.name for host in spec.hosts if host.name not in spec.layers[layer].hosts}
-    steps = back_up(cluster.design, datetime.now(UTC), excluded, only_files=True).steps
+    steps = plan_backup(cluster.design, datetime.now(UTC), excluded, only_files=True).steps
     show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
     say(f"the present files are in the backups for two days: holdfast restore --layer {layer} --to {moment}")
 
 
-def read_dump(dump: Path, database: Database) -> Data:
+def read_dump(dump: Path, database: Database) -> DumpImport:
     """Read a whole dump and print a summary of its contents. Raises DumpError."""
     begun_s = time.monotonic()
-    with _pace("reading the dump", dump.stat().st_size) as on_progress:
-        contents = contents_of(InputFile(dump, on_progress), database)
-    for line in contents_words(dump.name, contents):
+    with _progress_callback("reading the dump", dump.stat().st_size) as on_progress:
+        contents = read_dump_contents(InputFile(dump, on_progress), database)
+    for line in describe_dump_contents(dump.name, contents):
         say(line)
-    return Data(dump, contents, database, time.monotonic() - begun_s)
+    return DumpImport(dump, contents, database, time.monotonic() - begun_s)
 
 
-def _uploads(design: Design, layer: str, path: Path, into: str) -> dict[str, OldUploads]:
+def _find_uploads(design: Design, layer: str, path: Path, into: str) -> dict[str, OldUploads]:
     """Map each target folder to its uploads. Raises UsageError if the target is ambiguous."""
     app_folders = SiteOptions.of(design.spec.layers[layer]).files
-    if app_folders[1:] and not into and (by_folder := spread(path, app_folders)):
+    if app_folders[1:] and not into and (by_folder := assign_to_folders(path, app_folders)):
         return by_folder
-    folder = upload_folders(design, layer, into)[0].folder
+    folder = find_upload_folders(design, layer, into)[0].folder
     return {folder: examine(path, folder)}
 
 
 @contextmanager
-def files_for(file: Path, design: Design, layer: str, uploads: Mapping[str, OldUploads]) -> Iterator[list[Files]]:
-    """Yield each folder's files with their targets, and print their number. Raises the errors of `on_disk`."""
+def prepare_files(
+    file: Path, design: Design, layer: str, uploads: Mapping[str, OldUploads]
+) -> Iterator[list[FilesImport]]:
+    """Yield each folder's files with their targets, and print their number. Raises the errors of `open_file_tree`."""
     with ExitStack() as unpacked:
         prepared = []
         for folder, old_uploads in uploads.items():
-            transfer.require_program()
+            transfer.require_rsync()
             say(f"{old_uploads.path}: {counted(old_uploads.size.files, 'file')} for {folder}")
             if old_uploads.links:
-                say(f"left out, as links or special files: {listed(old_uploads.links)}")
-            tree = unpacked.enter_context(on_disk(old_uploads, file.resolve().parent / FOLDER))
-            prepared.append(Files(tree, upload_folders(design, layer, folder)))
+                say(f"left out, as links or special files: {format_list(old_uploads.links)}")
+            tree = unpacked.enter_context(open_file_tree(old_uploads, file.resolve().parent / FOLDER))
+            prepared.append(FilesImport(tree, find_upload_folders(design, layer, folder)))
         yield prepared
 
 
 @contextmanager
-def _pace(label: str, total_bytes: int) -> Iterator[Callable[[int], None]]:
+def _progress_callback(label: str, total_bytes: int) -> Iterator[Callable[[int], None]]:
     """Yield a callback that takes the bytes done so far and periodically updates the progress line."""
     progress, begun_s, shown_s = Progress(sys.stderr), time.monotonic(), time.monotonic()
 
     def on_progress(done_bytes: int) -> None:
         nonlocal shown_s
         now_s = time.monotonic()
-        if now_s - shown_s >= SHOW_S:
+        if now_s - shown_s >= PROGRESS_INTERVAL_S:
             shown_s = now_s
-            progress.live(pace_words(label, done_bytes, total_bytes, now_s - begun_s))
+            progress.live(describe_pace(label, done_bytes, total_bytes, now_s - begun_s))
 
     try:
         yield on_progress
@@ -314,19 +318,19 @@ def _access(cluster: Cluster, fleet: Fleet, database: Database) -> Access:
     return Access(fleet, database, password, authority_file(cluster.file))
 
 
-async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> Present:
+async def _inspect_target(cluster: Cluster, data: DumpImport | None, files: Sequence[FilesImport]) -> ExistingData:
     """Return the data that would be replaced. Raises DumpError or RunError if the import does not fit beside it."""
     tables, folders, lacking = "", list[str](), list[str]()
     async with cluster.undisturbed(COMMAND) as fleet:
         # A stale state folder may consider a site closed that a colleague has opened.
-        stamps = (listing["stamp"] for listing in (await state.listings(fleet)).values())
+        stamps = (listing["stamp"] for listing in (await state.list_server_states(fleet)).values())
         state.refuse_stale(stamps, cluster.vault.path.parent)
         if data:
             database = data.database
-            await require_room(fleet, database, data.contents.size_bytes)
+            await require_free_space(fleet, database, data.contents.size_bytes)
             async with _access(cluster, fleet, database).as_application() as session:
-                if names := await converse(session, database.dumps.present(database.name)):
-                    table_summary = f"{counted(len(names), 'table')} of {database.layer} ({listed(names)})"
+                if names := await run_script(session, database.dumps.present(database.name)):
+                    table_summary = f"{counted(len(names), 'table')} of {database.layer} ({format_list(names)})"
                     tables = f"database {database.name} has {table_summary}"
                     # A dump may quote names that need no quotes.
                     dumped = {name.replace('"', "") for name in (*data.contents.rows, *data.contents.views)}
@@ -334,38 +338,38 @@ async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> 
         # Check space first: comparing folders writes a marker, which fails less clearly on a full disk.
         await transfer.require_space(fleet, [(place, upload.tree) for upload in files for place in upload.places])
         for upload in files:
-            for place in await distinct_folders(fleet, upload.places):
+            for place in await find_distinct_folders(fleet, upload.places):
                 if (size := await count(fleet.wires[place.member.host], place)).files:
                     folders.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
-    return Present(tables, tuple(folders), tuple(lacking))
+    return ExistingData(tables, tuple(folders), tuple(lacking))
 
 
-async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool = False) -> Arrived:
+async def _import_dump(cluster: Cluster, data: DumpImport, replace: bool, trial: bool = False) -> ImportResult:
     async with cluster.undisturbed(COMMAND) as fleet:
         begun_s = time.monotonic()
-        with _pace("loading the dump", data.dump.stat().st_size) as on_progress:
+        with _progress_callback("loading the dump", data.dump.stat().st_size) as on_progress:
             access = _access(cluster, fleet, data.database)
             loaded = await load(access, InputFile(data.dump, on_progress), data.contents.rows, replace, trial)
-    return Arrived(loaded, dump_s=data.read_s + time.monotonic() - begun_s)
+    return ImportResult(loaded, dump_s=data.read_s + time.monotonic() - begun_s)
 
 
-async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None:
+async def _import_files(cluster: Cluster, files: FilesImport, arrived: ImportResult) -> None:
     async with cluster.undisturbed(COMMAND) as fleet:
         begun_s, size = time.monotonic(), files.tree.size
-        for place in await distinct_folders(fleet, files.places):
+        for place in await find_distinct_folders(fleet, files.places):
             wire, location = fleet.wires[place.member.host], f"in {place.folder} on {place.member.host}"
-            changed = await transfer.changed_files(wire, place, files.tree)
+            changed = await transfer.find_changed_files(wire, place, files.tree)
             say(f"{changed.size.files:,} of {counted(size.files, 'file')} are new or changed {location}")
-            await transfer.deliver(wire, place, changed, transfer.Reporter(_pace, say))
+            await transfer.deliver(wire, place, changed, transfer.Reporter(_progress_callback, say))
             arrived.files[location] = size, await transfer.publish(wire, place, files.tree, changed)
         arrived.files_s += time.monotonic() - begun_s
 
 
-def _tell(data: Data | None, arrived: Arrived) -> None:
+def _report_result(data: DumpImport | None, arrived: ImportResult) -> None:
     """Report the imported rows and files. Raises RunError if the counts differ from those sent."""
     in_dump, counts = data.contents.rows if data else {}, arrived.loaded.rows
     sent = {table: rows for table, rows in in_dump.items() if table in counts}
-    show(arrival_lines(Contents(sent) if data else None, counts, arrived.files))
+    show(arrival_lines(DumpContents(sent) if data else None, counts, arrived.files))
     for table in (name for name in in_dump if in_dump[name] and name not in counts):
         say(f"left out, as the table belongs to an extension: {counted(in_dump[table], 'row')} of {table}")
     for statement in arrived.loaded.refused:

@@ -2,18 +2,20 @@
 
 import sys
 
-from holdfast.cli.terminal import complain, say
+from holdfast.cli.terminal import print_error, say
 from holdfast.design.planning.answers import Answers
-from holdfast.design.planning.choices import menu_lines
+from holdfast.design.planning.choices import format_menu
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.questions import NOT_ASKED, QUESTIONS
-from holdfast.design.planning.reading import checked, in_words, matters, understood
+from holdfast.design.planning.reading import format_answer, interpret_answers, is_relevant, validate_answer
 from holdfast.design.planning.verdict import deal_breakers
 from holdfast.model.errors import StoppedError
-from holdfast.model.fields import WordError
+from holdfast.model.fields import FieldError
 
 BACK = "back"
-_HOW = f"Choose by number or name. If you don't know, press Enter for the value in brackets. `{BACK}` goes back."
+_INSTRUCTIONS = (
+    f"Choose by number or name. If you don't know, press Enter for the value in brackets. `{BACK}` goes back."
+)
 
 
 def interview(given: dict[str, str], prices: Prices) -> Answers:
@@ -21,17 +23,17 @@ def interview(given: dict[str, str], prices: Prices) -> Answers:
 
     ``given`` holds earlier answers, which Enter keeps. Raises StoppedError on Ctrl-C and Ctrl-D.
     """
-    index, answers = 0, understood(given)
-    say(_HOW)
-    while index < len(keys := [key for key in QUESTIONS if key not in NOT_ASKED and matters(answers, key)]):
+    index, answers = 0, interpret_answers(given)
+    say(_INSTRUCTIONS)
+    while index < len(keys := [key for key in QUESTIONS if key not in NOT_ASKED and is_relevant(answers, key)]):
         key, question = keys[index], QUESTIONS[keys[index]]
         examples = [f"For example: {question.examples}"] if question.examples else []
-        say("\n  ".join((f"\n{index + 1}/{len(keys)} {question.text}", *menu_lines(question.menu), *examples)))
-        if not (answered := _answer(answers, key)):
+        say("\n  ".join((f"\n{index + 1}/{len(keys)} {question.text}", *format_menu(question.menu), *examples)))
+        if not (answered := _ask_question(answers, key)):
             index = max(0, index - 1)
             continue
         index, answers = index + 1, answered
-        meaning = answers if key == "database" and answers.databases else in_words(answers, key)
+        meaning = answers if key == "database" and answers.databases else format_answer(answers, key)
         unused = "".join(f"\n  Not used: {phrase}" for unused_key, phrase in answers.unused if unused_key == key)
         say(f"  {'Understood' if key in answers.given else 'Assumed'}: {meaning}{unused}")
         if any(deal_breaker.key == key for deal_breaker in deal_breakers(answers, prices)):
@@ -40,26 +42,30 @@ def interview(given: dict[str, str], prices: Prices) -> Answers:
     return answers
 
 
-def _answer(answers: Answers, key: str) -> Answers | None:
+def _ask_question(answers: Answers, key: str) -> Answers | None:
     """Ask until the answer is valid, and return the updated answers; None if the user goes back."""
-    while (text := _typed(f"  {key} [{in_words(answers, key)}]: ")).lower() != BACK:
+    while (text := _read_line(f"  {key} [{format_answer(answers, key)}]: ")).lower() != BACK:
         try:
-            return _changed(answers, key, checked(key, text)) if text else answers
-        except WordError as error:
-            complain(f"  {error}; {error.hint}".removesuffix("; ").partition(":\n")[0])
+            return _with_answer(answers, key, validate_answer(key, text)) if text else answers
+        except FieldError as error:
+            print_error(f"  {error}; {error.hint}".removesuffix("; ").partition(":\n")[0])
     return None
 
 
-def _changed(answers: Answers, key: str, text: str) -> Answers:
+def _with_answer(answers: Answers, key: str, text: str) -> Answers:
     """Replace one answer. Changing the software drops the database answer, which depends on it."""
     given = {**answers.given, key: text}
-    if key == "software" and "database" in given and in_words(understood({key: text}), key) != in_words(answers, key):
+    if (
+        key == "software"
+        and "database" in given
+        and format_answer(interpret_answers({key: text}), key) != format_answer(answers, key)
+    ):
         say(f"  Not used any more: {given.pop('database')}")
-    return understood(given)
+    return interpret_answers(given)
 
 
-def _typed(prompt: str) -> str:
-    """Read a line. Unlike `terminal.ask`, this distinguishes the end of input from an empty answer."""
+def _read_line(prompt: str) -> str:
+    """Read a line. Unlike `terminal.read_answer`, this distinguishes the end of input from an empty answer."""
     sys.stderr.write(prompt)
     try:
         return input().strip()

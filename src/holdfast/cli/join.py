@@ -40,7 +40,7 @@ def join(
     cluster = open_cluster(file)
     _pin_host_keys(file, cluster.design.spec)
     problem = "the recovery key is missing"
-    for key in _keys(cluster.vault):
+    for key in _candidate_keys(cluster.vault):
         try:
             state = asyncio.run(
                 pull_from_folder(copy, key, cluster.vault.path.parent) if copy else cluster.pull_state(key)
@@ -74,7 +74,7 @@ def _pin_host_keys(file: Path, spec: Spec) -> None:
         KnownKeys(host_address.known_keys).learn(host_address.address, keys[host_address.address])
 
 
-def _keys(vault: Vault) -> Iterator[str]:
+def _candidate_keys(vault: Vault) -> Iterator[str]:
     """Yield the recovery keys to try. The user is prompted only after all other keys have failed."""
     if given := os.environ.get(KEY_VARIABLE):
         yield given

@@ -8,21 +8,21 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, is_lab, is_lab_copy, open_design, refuse_exits, state_folder
-from holdfast.cli.terminal import Format, OutputOption, emit, say, under_way
+from holdfast.cli.terminal import Format, OutputOption, emit, on_interrupt, say
 from holdfast.design.design import Design, plain
-from holdfast.design.lab_copy import rewritten
+from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import cluster_text
 from holdfast.host import files
 from holdfast.lab import guest
 from holdfast.lab.disk import DEFAULT_SIZE_GB
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan, lab_obstacle
-from holdfast.lab.owner import lab_name, topology_of
+from holdfast.lab.owner import lab_name, read_topology
 from holdfast.lab.plan import Topology
 from holdfast.lab.topology import ENDPOINT
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
 from holdfast.runner import lab_state
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, make_private_folder
 from holdfast.wire.client import asyncssh
 
 NameArgument = Annotated[str, typer.Argument(help="The host's name in the cluster file.")]
@@ -40,17 +40,17 @@ def lab_up(
     ] = DEFAULT_SIZE_GB,
 ) -> None:
     """Make and start one Debian 13 machine for each host; what is there already stays."""
-    with under_way("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
+    with on_interrupt("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
         # Check before the lab's key is created: afterwards the folder cannot reach real servers.
-        _refuse_misfit(file, design.spec, topology)
+        _check_topology(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
     say(f"Next: {'holdfast lab outside, and there ' if lab.plan.plays_provider else ''}holdfast apply")
 
 
-def _refuse_misfit(file: Path, spec: Spec, topology: Topology) -> None:
+def _check_topology(file: Path, spec: Spec, topology: Topology) -> None:
     """Raise UsageError if the file would not work on this topology, or would reach the real provider."""
     if topology is Topology.PUBLIC and not spec.wireguard:
         raise UsageError(f"{file}: the network public has no private addresses: add `wireguard: true`")
@@ -81,7 +81,7 @@ def lab_copy(
     The copy has other addresses, keeps its backups on its own machines, alerts nobody, and asks for no public
     certificate. It has no data and no secrets of production.
     """
-    copy, target = rewritten(cluster_text(file), file.resolve(), network), folder / CLUSTER_FILE
+    copy, target = rewrite_for_lab(cluster_text(file), file.resolve(), network), folder / CLUSTER_FILE
     if any(folder.glob("*")) and not is_lab_copy(target):
         raise UsageError(f"{folder} is not empty, and holds no earlier copy: name a new folder")
     folder.mkdir(parents=True, exist_ok=True)
@@ -96,7 +96,7 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     The state of real servers is never touched.
     """
     folder = state_folder(file)
-    with under_way("run holdfast lab down again to continue"):
+    with on_interrupt("run holdfast lab down again to continue"):
         # Without a lab there is only state to set aside, which needs no root.
         if lab_state.has_lab(folder) or not lab_obstacle():
             lab_of(file, open_design(file)).down()
@@ -140,16 +140,16 @@ def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
 def lab_power_off(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Cut the power of machines at the same moment: like real ones, they lose what they have not flushed to disk."""
     lab_of(file, open_design(file)).power_off(*names)
-    say(f"{_are(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
+    say(f"{_names_with_verb(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
 
 
 def lab_power_on(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
     """Switch machines on again."""
     lab_of(file, open_design(file)).power_on(*names)
-    say(f"{_are(names)} on. Next: holdfast status")
+    say(f"{_names_with_verb(names)} on. Next: holdfast status")
 
 
-def _are(names: list[str]) -> str:
+def _names_with_verb(names: list[str]) -> str:
     return f"{', '.join(names)} {'are' if names[1:] else 'is'}"
 
 
@@ -165,7 +165,7 @@ def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology |
     refuse_exits(file, design.spec)
     path = _key_file(file)
     if not path.exists():
-        private_folder(path.parent)
+        make_private_folder(path.parent)
         key = asyncssh.generate_private_key("ssh-ed25519", comment="holdfast-lab")
         files.replace(path.resolve(), key.export_private_key("openssh"), 0o600)
     return lab_of(file, design, bare, topology)
@@ -179,7 +179,7 @@ def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | 
     spec, folder, path = design.spec, file.resolve().parent, _key_file(file)
     key = asyncssh.read_private_key(path).export_public_key("openssh").decode().strip() if path.exists() else ""
     name = lab_name(spec.name, folder, key)
-    topology = topology or topology_of(name)
+    topology = topology or read_topology(name)
     plain_lab = topology is Topology.PLAIN
     plan = LabPlan(
         name=name,

@@ -15,10 +15,10 @@ from holdfast.cli.common import (
     CLUSTER_FILE,
     AppOption,
     FileOption,
-    application,
     authority_file,
     cluster_of,
     open_design,
+    resolve_application,
 )
 from holdfast.cli.drill_environment import environment_of, experiment
 from holdfast.cli.drill_suite import confirm_by_name
@@ -30,13 +30,13 @@ from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError
 from holdfast.model.errors import UsageError
 from holdfast.runner.errors import RunError
-from holdfast.runner.runs import RESULTS, recorded
+from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.views.capacity import capacity_lines, tally_lines
 from holdfast.views.page import Page
 
 # Visitors share this many persistent connections. Otherwise a short delay causes a storm of new ones, and more delay.
 CONNECTIONS = 64
-FOR_S = 60.0
+DEFAULT_DURATION_S = 60.0
 
 
 def load(
@@ -55,7 +55,8 @@ def load(
         typer.Option("--rate", min=0.1, help="Hold this many requests a second instead, and count failures."),
     ] = None,
     for_s: Annotated[
-        float | None, typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {FOR_S:g} unless given.")
+        float | None,
+        typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {DEFAULT_DURATION_S:g} unless given."),
     ] = None,
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
@@ -70,7 +71,7 @@ def load(
     if for_s and not rate_per_s:
         raise UsageError("--for says how long a rate is held: give --rate, too")
     design = open_design(file)
-    target = _visited(file, design, app)
+    target = _target_application(file, design, app)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
     # With --rate the floating address may move during the test, which requires new connections.
@@ -81,7 +82,7 @@ def load(
         try:
             workload = await visitors.arrive()
             if rate_per_s:
-                tally = await _stay(visitors, rate_per_s, for_s or FOR_S)
+                tally = await _hold_rate(visitors, rate_per_s, for_s or DEFAULT_DURATION_S)
                 results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": plain(tally)}
                 return results, tally_lines(tally, workload, within_s)
             capacities = await _measure(file, environment, visitors, failures)
@@ -94,7 +95,7 @@ def load(
     stop_text = "the load test has stopped; holdfast status shows whether all is well"
     # A fixed rate may run alongside other commands; a search for the limit needs the cluster to itself.
     run_context = (
-        recorded(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, stop_text)
+        record_run(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, stop_text)
     )
     with run_context as run:
         try:
@@ -102,13 +103,13 @@ def load(
         except (LoadError, InjectionError) as error:
             raise RunError(str(error)) from error
         data = {"schema_version": 1, "cluster": design.spec.name, "application": target.name, "within_s": within_s}
-        run.write(RESULTS["load"], data | results)
+        run.write(RESULT_FILES["load"], data | results)
     emit(output, data | results, lines)
     if environment.hypervisor:
         say("The lab's machines share this computer's processors with the load generator. Real servers do more.")
 
 
-async def _stay(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
+async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
     """Hold a request rate. On Ctrl-C, print the failed and late requests so far."""
     say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
     try:
@@ -128,9 +129,9 @@ async def _measure(file: Path, environment: Environment, visitors: Visitors, fai
         return capacities
 
 
-def _visited(file: Path, design: Design, name: str) -> Application:
+def _target_application(file: Path, design: Design, name: str) -> Application:
     """Return the application to load. Raises UsageError if it is ambiguous or has no floating address."""
-    layer = application(file, design.spec, name)
+    layer = resolve_application(file, design.spec, name)
     for candidate in applications(design, authority_file(file)):
         if candidate.name == layer:
             return candidate

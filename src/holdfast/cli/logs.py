@@ -52,8 +52,8 @@ def logs(
         hosts=tuple(host or ()),
         units=(*(name if "." in name else f"{name}.service" for name in unit or ()), *units_of(design, app)),
         level=LEVELS.index(level),
-        since=_moment("--since", since, now),
-        until=_moment("--until", until, now),
+        since=_parse_time_or_age("--since", since, now),
+        until=_parse_time_or_age("--until", until, now),
         most=lines,
     )
     cluster = cluster_of(file, design, without=without)
@@ -87,7 +87,7 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     return units
 
 
-def _moment(option: str, text: str, now: datetime) -> datetime | None:
+def _parse_time_or_age(option: str, text: str, now: datetime) -> datetime | None:
     """Parse a time, or an age such as ``15m``; None for empty text."""
     if not text:
         return None

@@ -5,20 +5,20 @@ from pathlib import Path
 
 from holdfast.design.planning.answers import Answers
 from holdfast.moving.plan import Move, Rehearsal, Transfer
-from holdfast.runner.runs import RESULTS, past_runs, read_json
+from holdfast.runner.runs import RESULT_FILES, past_runs, read_json
 from holdfast.views.description.subject import Record
 
 # Dumps are compressed and have no indexes, but one smaller than this share of the data was only a sample.
-SAMPLE = 0.02
+SAMPLE_THRESHOLD = 0.02
 
 
-def records(file: Path) -> Iterator[Record]:
+def read_run_records(file: Path) -> Iterator[Record]:
     """Yield every run with its results, oldest first."""
     for run in past_runs(file):
-        yield Record(run, read_json(Path(run.folder) / RESULTS[run.verb]) if run.verb in RESULTS else {})
+        yield Record(run, read_json(Path(run.folder) / RESULT_FILES[run.verb]) if run.verb in RESULT_FILES else {})
 
 
-def move_of(
+def estimate_move(
     application: str, past: Iterable[Record], answers: Answers | None, sizes: tuple[int, int] = (0, 0)
 ) -> Move:
     """Estimate the move of an application. ``sizes`` are the bytes of the given dump and uploads, 0 for none."""
@@ -28,13 +28,16 @@ def move_of(
         if record.run.verb == "import" and not record.run.lab and record.results.get("application") == application
     ]
     data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.on_disk) if answers else (0, 0)
-    return Move(_transfer(imports, "dump", sizes[0], data_gb), _transfer(imports, "files", sizes[1], uploads_gb))
+    return Move(
+        _estimate_transfer(imports, "dump", sizes[0], data_gb),
+        _estimate_transfer(imports, "files", sizes[1], uploads_gb),
+    )
 
 
-def _transfer(imports: Iterable[Record], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
+def _estimate_transfer(imports: Iterable[Record], part: str, actual_bytes: int, answered_gb: float) -> Transfer:
     expected_bytes = actual_bytes or answered_gb * 1e9
     rehearsals = (Rehearsal(record.day, **record.results[part]) for record in imports if part in record.results)
-    full_size = [rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= SAMPLE * expected_bytes]
+    full_size = [rehearsal for rehearsal in rehearsals if rehearsal.size_bytes >= SAMPLE_THRESHOLD * expected_bytes]
     if not full_size:
         return Transfer(expected_bytes)
     # The size of a database does not predict the size of its dump, whereas uploads keep their size.

@@ -23,7 +23,7 @@ def files_owned_by_user() -> Iterator[None]:
     State folders are given back whole, since a killed command or version 1.0.0 may have left root's files in them.
     Does nothing unless this process is root and that user is not.
     """
-    uid, gid = _user() if os.geteuid() == 0 else (0, 0)
+    uid, gid = _target_user() if os.geteuid() == 0 else (0, 0)
     if not uid:
         yield
         return
@@ -42,10 +42,10 @@ def files_owned_by_user() -> Iterator[None]:
         for path in sorted(created):
             # Temporary files are gone by now, and some file systems have no owners.
             with suppress(OSError):
-                _hand_over(path, uid, gid)
+                _chown_tree(path, uid, gid)
 
 
-def _user() -> tuple[int, int]:
+def _target_user() -> tuple[int, int]:
     folder = Path().stat()
     return int(os.environ.get("SUDO_UID") or folder.st_uid), int(os.environ.get("SUDO_GID") or folder.st_gid)
 
@@ -63,7 +63,7 @@ def _created_path(event: str, arguments: tuple[Any, ...]) -> Path | None:
     return path.parent.resolve() / path.name if event == "os.rename" or not os.path.lexists(path) else None
 
 
-def _hand_over(path: Path, uid: int, gid: int) -> None:
+def _chown_tree(path: Path, uid: int, gid: int) -> None:
     """Give a file or tree to a user, provided that the user could have created it there. Follows no symlinks."""
 
     def change_owner(name: str, folder_fd: int) -> None:

@@ -10,25 +10,25 @@ from typing import Annotated, Any
 import typer
 from pydantic import TypeAdapter, ValidationError
 
-from holdfast.audit.exposure import tell_exposure
-from holdfast.audit.lists import Lists, newest_lists
+from holdfast.audit.exposure import send_exposure
+from holdfast.audit.lists import VulnerabilityLists, load_newest_lists
 from holdfast.cli.changes import perform
-from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, application, open_cluster
-from holdfast.cli.drill_environment import lab_under
+from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, open_cluster, resolve_application
+from holdfast.cli.drill_environment import find_lab
 from holdfast.cli.terminal import YesOption, say, show
-from holdfast.lab.processes import running
+from holdfast.lab.processes import find_running_machines
 from holdfast.model.errors import UsageError
 from holdfast.model.event import Event
 from holdfast.model.updates import TIMEOUT_S, Order, Pending
 from holdfast.runner import patching
-from holdfast.runner.agent import AskError
+from holdfast.runner.agent import HelperError
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import each_host, observe
+from holdfast.runner.fleet import observe, run_on_hosts
 from holdfast.runner.operation import Operation, Patch
-from holdfast.runner.plan import redacted
+from holdfast.runner.plan import redact_secrets
 from holdfast.views.changes import step_lines
-from holdfast.views.text import clean, counted, listed
+from holdfast.views.text import clean, counted, format_list
 from holdfast.wire.base import Wire
 
 _PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
@@ -65,15 +65,15 @@ def patch(
     if invalid := [name for name in names if not _PACKAGE.fullmatch(name)]:
         raise UsageError(f"{invalid[0]!r} is not the name of a Debian package, such as openssl")
     cluster = _with_reboots(open_cluster(file))
-    ignored = tuple(application(file, cluster.design.spec, name, "--despite") for name in despite or ())
-    vuln_lists = Lists() if rollback else asyncio.run(newest_lists(file, lists))
+    ignored = tuple(resolve_application(file, cluster.design.spec, name, "--despite") for name in despite or ())
+    vuln_lists = VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, lists))
     for name, reason in vuln_lists.why.items():
         since = f" since {vuln_lists.of[name]:%Y-%m-%d}" if name in vuln_lists.of else ""
         say(f"no data on exploited or remote vulnerabilities{since} ({reason})")
     order = Order(
         datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=timeout_s, despite=ignored
     )
-    steps = asyncio.run(_plan(cluster, order, names, everything, vuln_lists))
+    steps = asyncio.run(_plan_patches(cluster, order, names, everything, vuln_lists))
     for step in steps:
         show(step_lines(step))
     if not steps:
@@ -87,40 +87,42 @@ def patch(
 
 def _with_reboots(cluster: Cluster) -> Cluster:
     """Simulate reboots in a lab, whose machines power off instead: switch them on again when connecting."""
-    lab = lab_under(cluster.file, cluster.design)
+    lab = find_lab(cluster.file, cluster.design)
     if lab is None:
         return cluster
-    were_on = running(lab.plan.name).keys()
+    were_on = find_running_machines(lab.plan.name).keys()
 
     async def connect(host: str) -> Wire:
-        if host in were_on and host not in running(lab.plan.name):
+        if host in were_on and host not in find_running_machines(lab.plan.name):
             await asyncio.to_thread(lab.power_on, host)
         return await cluster.connect(host)
 
     return replace(cluster, connect=connect)
 
 
-async def _plan(
-    cluster: Cluster, order: Order, names: tuple[str, ...], everything: bool, lists: Lists
+async def _plan_patches(
+    cluster: Cluster, order: Order, names: tuple[str, ...], everything: bool, lists: VulnerabilityLists
 ) -> tuple[Patch, ...]:
     """Ask every host for its pending updates, and plan the steps. Raises UnreachableError, RunError, UsageError."""
 
     async def ask(host: str, wire: Wire) -> Pending:
         try:
-            exposure = await tell_exposure(wire, lists)
-            answer = await patching.ask(wire, "pending", {"names": names, "all": everything, "back": order.back})
+            exposure = await send_exposure(wire, lists)
+            answer = await patching.call_patcher(
+                wire, "pending", {"names": names, "all": everything, "back": order.back}
+            )
             updates = TypeAdapter(Pending).validate_json(answer)
         except ValidationError as error:
-            raise AskError("its answer cannot be read; holdfast apply brings it up to date") from error
-        _warn(host, updates, exposure)
+            raise HelperError("its answer cannot be read; holdfast apply brings it up to date") from error
+        _warn_of_exposure(host, updates, exposure)
         return updates
 
-    await _let_finish(cluster, order.back)
+    await _follow_running_patches(cluster, order.back)
     say("asking the hosts about their packages")
     async with cluster.connected() as fleet:
         if fleet.unreachable:
             raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS]))
-        pending, failures = await each_host(fleet, ask)
+        pending, failures = await run_on_hosts(fleet, ask)
         if failures:
             raise RunError(
                 "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
@@ -129,30 +131,32 @@ async def _plan(
             name for name in names if all(name in host_updates.absent for host_updates in pending.values())
         ]:
             raise UsageError(f"no host has a package called {', '.join(unknown)}; nothing was changed")
-        return patching.steps(cluster.design, pending, await observe(cluster.design, fleet), order)
+        return patching.plan_patch_steps(cluster.design, pending, await observe(cluster.design, fleet), order)
 
 
-async def _let_finish(cluster: Cluster, back: bool) -> None:
+async def _follow_running_patches(cluster: Cluster, back: bool) -> None:
     """Wait for hosts that are being patched already. Raises RunError if one fails, unless rolling ``back``."""
     hidden = cluster.vault.hidden()
 
     def tell(event: Event) -> None:
-        cluster.tell(replace(event, text=redacted(event.text, hidden)))
+        cluster.tell(replace(event, text=redact_secrets(event.text, hidden)))
 
     # Without the lock: scheduled patch runs would wait for it.
     async with cluster.connected() as fleet:
-        hosts = await patching.at_work(fleet)
+        hosts = await patching.find_patching_hosts(fleet)
         if hosts:
             say(f"patching is under way on {', '.join(hosts)}: following it first")
         failures = await asyncio.gather(*(patching.follow(fleet, host, cluster.connect, tell) for host in hosts))
     if any(failures) and not back:
-        raise RunError(redacted("\n".join(filter(None, failures)), hidden))
+        raise RunError(redact_secrets("\n".join(filter(None, failures)), hidden))
 
 
-def _warn(host: str, pending: Pending, exposure: Mapping[str, Any]) -> None:
+def _warn_of_exposure(host: str, pending: Pending, exposure: Mapping[str, Any]) -> None:
     for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
         if sources := [
-            f"{source} ({listed(exposed[kind], limit=3)})" for source, exposed in exposure.items() if exposed[kind]
+            f"{source} ({format_list(exposed[kind], limit=3)})"
+            for source, exposed in exposure.items()
+            if exposed[kind]
         ]:
             say(clean(f"{host}: {label}: {', '.join(sources)}"))
     if pending.held:

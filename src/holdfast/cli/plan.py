@@ -7,9 +7,16 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, note_newer_source, open_design
+from holdfast.cli.common import (
+    CLUSTER_FILE,
+    FileOption,
+    WithoutOption,
+    cluster_of,
+    open_design,
+    warn_of_unreleased_source,
+)
 from holdfast.cli.preflight import require_fit
-from holdfast.cli.terminal import Format, OutputOption, complain, emit, say
+from holdfast.cli.terminal import Format, OutputOption, emit, print_error, say
 from holdfast.model.errors import Exit
 from holdfast.views.changes import plan_lines
 
@@ -35,11 +42,11 @@ def plan(
     if not cluster_plan.unreachable:
         require_fit(cluster, cluster_plan)
     emit(output, cluster_plan.as_json(), plan_lines(cluster_plan, diffs, verbose))
-    note_newer_source(file, design.spec)
+    warn_of_unreleased_source(file, design.spec)
     if cluster_plan.unreachable:
-        complain("\n".join(cluster_plan.unreachable.values()))
+        print_error("\n".join(cluster_plan.unreachable.values()))
         if save is not None:
-            complain(f"{save} is not written: apply needs every host; --without leaves one out")
+            print_error(f"{save} is not written: apply needs every host; --without leaves one out")
         raise typer.Exit(Exit.DEGRADED)
     if save is not None:
         save.write_text(json.dumps(cluster_plan.as_json(), indent=1) + "\n")

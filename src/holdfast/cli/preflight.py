@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, beyond_lab, open_cluster
-from holdfast.cli.terminal import Format, OutputOption, emit, say, talk
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, addresses_outside_lab, open_cluster
+from holdfast.cli.terminal import Format, OutputOption, emit, say, stderr_console
 from holdfast.model.errors import Exit, KnownError
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.plan import Plan
@@ -15,7 +15,7 @@ from holdfast.runner.preflight.examine import examine
 from holdfast.runner.preflight.findings import Check, Preflight
 from holdfast.runner.transition import read_layout
 from holdfast.views.preflight import preflight_lines
-from holdfast.views.text import listed
+from holdfast.views.text import format_list
 
 SkipPreflightOption = Annotated[
     bool,
@@ -45,13 +45,13 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
     """Examine the hosts that a plan would change for the first time, if there are any. Raises UnfitError."""
     if not plan.new_hosts:
         return
-    say(f"examining the new servers: {listed(plan.new_hosts)}")
+    say(f"examining the new servers: {format_list(plan.new_hosts)}")
     result = asyncio.run(_examine(cluster))
     # The plan lists these itself, and --take-over may allow them.
     result = replace(
         result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check is not Check.TAKEOVER)
     )
-    talk.print(preflight_lines(result), soft_wrap=True, markup=False)
+    stderr_console.print(preflight_lines(result), soft_wrap=True, markup=False)
     if result.refuses:
         raise UnfitError(
             "nothing was changed; mend what was refused, and see with holdfast preflight if that helped. "
@@ -61,6 +61,6 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
 
 async def _examine(cluster: Cluster) -> Preflight:
     is_first_apply = read_layout(cluster.vault.path.parent) is None and not cluster.without
-    real_addresses = beyond_lab(cluster.file, cluster.design.spec)
+    real_addresses = addresses_outside_lab(cluster.file, cluster.design.spec)
     async with cluster.connected() as fleet:
         return await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)

@@ -8,17 +8,17 @@ import typer
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.drill_environment import environment_of, experiment
 from holdfast.cli.drill_suite import (
-    HEALED,
+    INTERRUPT_MESSAGE,
     SeedOption,
     Suite,
-    chosen_seed,
+    choose_seed,
     confirm_by_name,
     exit_code,
+    find_scenario,
     run_drills,
-    scenario_named,
 )
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit, say
-from holdfast.drills.environment import obstacle
+from holdfast.drills.environment import find_obstacle
 from holdfast.drills.faults.catalogue import scenarios, unsupported
 from holdfast.drills.record import Unsupported, worst
 from holdfast.drills.record_json import as_json
@@ -35,12 +35,12 @@ def prove(
 ) -> None:
     """Run the standard suite of drills and write the report: Markdown, one HTML page, JUnit, JSON."""
     design = open_design(file)
-    selected = tuple(scenario_named(design, name) for name in only or ()) or tuple(
+    selected = tuple(find_scenario(design, name) for name in only or ()) or tuple(
         scenario for scenario in scenarios(design) if full or scenario.fast
     )
     environment = environment_of(file, design)
     confirm_by_name(environment, yes)
-    obstacles = {scenario.name: reason for scenario in selected if (reason := obstacle(scenario, environment))}
+    obstacles = {scenario.name: reason for scenario in selected if (reason := find_obstacle(scenario, environment))}
     missing = (
         *unsupported(design),
         *(
@@ -49,8 +49,8 @@ def prove(
             if scenario.name in obstacles
         ),
     )
-    with experiment(file, "prove", design.digest, HEALED) as run:
-        suite = Suite("full" if full else "fast", file, chosen_seed(seed), run, output)
+    with experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
+        suite = Suite("full" if full else "fast", file, choose_seed(seed), run, output)
         playable = tuple(scenario for scenario in selected if scenario.name not in obstacles)
         proof = asyncio.run(run_drills(environment, suite, playable, missing))
     emit(output, as_json(proof), matrix(proof))

@@ -17,12 +17,12 @@ from holdfast.cli.common import (
     WithoutOption,
     build_missing,
     cluster_of,
-    release_word,
+    release_argument,
     store,
     without_standby,
 )
-from holdfast.cli.run import run_as
-from holdfast.cli.terminal import YesOption, complain, confirm, say, show, under_way
+from holdfast.cli.run import run_as_application
+from holdfast.cli.terminal import YesOption, confirm, on_interrupt, print_error, say, show
 from holdfast.design.design import make_design
 from holdfast.design.load import load, release_of
 from holdfast.model.errors import Exit, UsageError
@@ -36,7 +36,7 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.releases import RELEASES_KEPT, Releases
 from holdfast.views.changes import plan_lines
 
-Line = tuple[str, ...]
+ReleaseHistory = tuple[str, ...]
 NameArgument = Annotated[str, typer.Argument(help="The application, when the file has several.", show_default=False)]
 
 
@@ -58,14 +58,14 @@ def release(
 def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
     """Release the current contents of an application's source directory, after confirmation."""
     spec = load(file)
-    source = _source(file, spec, name)
+    source = _select_source(file, spec, name)
     new_source = replace(source, digest=release_of(file, spec, source))
-    old_history, app_argument = Releases.beside(file).line(source.name), release_word(spec, source.name)
+    old_history, app_argument = Releases.beside(file).line(source.name), release_argument(spec, source.name)
     other_releases = (digest for digest in old_history if digest != new_source.digest)
     history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
-    cluster = _cluster_at(file, spec, source.name, history, timeout_s)
+    cluster = _cluster_with_release(file, spec, source.name, history, timeout_s)
     hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
-    _roll(cluster, source.name, old_history, history, lambda: store(file, spec, new_source), hint, yes)
+    _roll_out(cluster, source.name, old_history, history, lambda: store(file, spec, new_source), hint, yes)
 
 
 def release_rollback(
@@ -77,21 +77,21 @@ def release_rollback(
 ) -> None:
     """Roll back to the previous release."""
     spec = load(file)
-    layer = _source(file, spec, name).name
+    layer = _select_source(file, spec, name).name
     releases = Releases.beside(file)
     old_history = releases.before_rollback(layer)
     if not (history := old_history[:-1]):
         raise RunError("there is no earlier release to go back to")
     prefix = "continuing the rollback to" if releases.line(layer) == history else "the previous release is"
     say(f"{prefix} {history[-1][:12]}")
-    hint = f"run holdfast release rollback{release_word(spec, layer)} again to continue"
-    cluster = _cluster_at(file, spec, layer, history, timeout_s, without)
-    _roll(cluster, layer, old_history, history, lambda: releases.begin_rollback(layer), hint, yes)
+    hint = f"run holdfast release rollback{release_argument(spec, layer)} again to continue"
+    cluster = _cluster_with_release(file, spec, layer, history, timeout_s, without)
+    _roll_out(cluster, layer, old_history, history, lambda: releases.begin_rollback(layer), hint, yes)
     for host in sorted(cluster.without):
         say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
 
 
-def _source(file: Path, spec: Spec, name: str) -> Source:
+def _select_source(file: Path, spec: Spec, name: str) -> Source:
     """Return the source of the application ``name``, or of the only application if ``name`` is empty.
 
     Raises RunError if no layer has a source, and UsageError if the name is unknown or needed.
@@ -106,16 +106,27 @@ def _source(file: Path, spec: Spec, name: str) -> Source:
     return spec.sources[name or app_names]
 
 
-def _cluster_at(
-    file: Path, spec: Spec, layer: str, history: Line, timeout_s: float, without: Sequence[str] | None = None
+def _cluster_with_release(
+    file: Path,
+    spec: Spec,
+    layer: str,
+    history: ReleaseHistory,
+    timeout_s: float,
+    without: Sequence[str] | None = None,
 ) -> Cluster:
     """Return the cluster as designed with the last release of ``history`` live in a layer."""
     sources = {**spec.sources, layer: replace(spec.sources[layer], digest=history[-1])}
     return cluster_of(file, make_design(replace(spec, sources=sources)), timeout_s, without)
 
 
-def _roll(
-    cluster: Cluster, layer: str, old_history: Line, history: Line, prepare: Callable[[], None], hint: str, yes: bool
+def _roll_out(
+    cluster: Cluster,
+    layer: str,
+    old_history: ReleaseHistory,
+    history: ReleaseHistory,
+    prepare: Callable[[], None],
+    hint: str,
+    yes: bool,
 ) -> None:
     """Show the plan, confirm, and roll out the last release of ``history``. Restore ``old_history`` on failure.
 
@@ -124,7 +135,7 @@ def _roll(
     releases = Releases.beside(cluster.file)
     plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
     require_all_hosts(plan, "nothing was released")
-    _refuse_more_than_release(cluster, layer, plan)
+    _refuse_unrelated_changes(cluster, layer, plan)
     is_selected = False
 
     def select_release() -> None:
@@ -144,20 +155,20 @@ def _roll(
         return
     show(plan_lines(plan, diffs=False))
     migrates = any(change.migrates for change in plan.changes)
-    if stall := migrates and asyncio.run(_migration_stall(cluster, layer)):
+    if stall := migrates and asyncio.run(_describe_migration_stall(cluster, layer)):
         say(stall)
     spec = cluster.design.spec
     subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
     build_missing(cluster)
-    with under_way(f"{hint}; a running before_release will finish"):
+    with on_interrupt(f"{hint}; a running before_release will finish"):
         try:
             asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
         except RunError as error:
             if not is_selected or history == old_history:
                 raise
-            complain(str(error))
-            _go_back(cluster, layer, old_history)
+            print_error(str(error))
+            _roll_back(cluster, layer, old_history)
             raise typer.Exit(Exit.ERROR) from None
     _purge_cache(cluster, layer)
     releases.end_rollback(layer)
@@ -169,11 +180,11 @@ def _purge_cache(cluster: Cluster, layer: str) -> None:
     design, component = cluster.design, cluster.design.serving(layer)
     if argv := design.components[component].releases.purge_cache(design.spec.layers[layer]):
         say("the release is live; purging the page cache")
-        if asyncio.run(run_as(without_standby(cluster), component, argv)):
-            complain("some old pages may be left: delete the cache in the site's admin pages")
+        if asyncio.run(run_as_application(without_standby(cluster), component, argv)):
+            print_error("some old pages may be left: delete the cache in the site's admin pages")
 
 
-async def _migration_stall(cluster: Cluster, layer: str) -> str:
+async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
     """Describe how long an application's migration would block all writes; "" if its database blocks none."""
     design = cluster.design
     for binding in design.contexts[design.of(design.serving(layer))[0]].bound(SqlTerms)[:1]:
@@ -186,7 +197,7 @@ async def _migration_stall(cluster: Cluster, layer: str) -> str:
     return ""
 
 
-def _refuse_more_than_release(cluster: Cluster, layer: str, plan: Plan) -> None:
+def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
     app_component = cluster.design.serving(layer)
     # Changes that interrupt nothing are allowed: a new worker needs its firewall rule.
     interrupted = (change.member for change in plan.changes if change.is_intrusive)
@@ -195,12 +206,12 @@ def _refuse_more_than_release(cluster: Cluster, layer: str, plan: Plan) -> None:
         raise RunError(f"there are other changes to make first ({', '.join(other_members)}): holdfast apply")
 
 
-def _go_back(cluster: Cluster, layer: str, history: Line) -> None:
+def _roll_back(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
     if not history:
         raise RunError("there is no earlier release to go back to")
-    complain(f"going back to {history[-1][:12]}")
+    print_error(f"going back to {history[-1][:12]}")
     Releases.beside(cluster.file).put(layer, history)
-    previous = _cluster_at(
+    previous = _cluster_with_release(
         cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.without)
     )
     asyncio.run(previous.apply(asyncio.run(previous.plan()), "rollback"))

@@ -7,15 +7,15 @@ from functools import partial
 
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.wire.base import Wire, WireError, once
+from holdfast.wire.base import Wire, WireError, single_chunk
 
 # Arguments: a marker, then the command. Prints the merged stdout and stderr, then the marker with the exit code.
-WITH_CODE = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'
-Argv = Callable[[tuple[str, ...]], tuple[str, ...]]
+EXIT_CODE_SCRIPT = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'
+ArgvWrapper = Callable[[tuple[str, ...]], tuple[str, ...]]
 
 
 @asynccontextmanager
-async def as_application(cluster: Cluster, component: str) -> AsyncIterator[tuple[Wire, Argv]]:
+async def connect_to_application(cluster: Cluster, component: str) -> AsyncIterator[tuple[Wire, ArgvWrapper]]:
     """Connect to the first reachable host of an application. Raises RunError if no host answers.
 
     Yields the connection, and a function that wraps an argv so that it runs in the application's environment.
@@ -35,10 +35,10 @@ async def as_application(cluster: Cluster, component: str) -> AsyncIterator[tupl
     raise RunError("\n".join(reasons))
 
 
-async def follow(wire: Wire, command: Sequence[str], on_lines: Callable[[Sequence[str]], None]) -> int | None:
+async def stream_command(wire: Wire, command: Sequence[str], on_lines: Callable[[Sequence[str]], None]) -> int | None:
     """Run a command and pass its output to ``on_lines``. Return its exit code, or None if none was reported."""
     marker, exit_code, blank_lines = secrets.token_hex(16), None, list[str]()
-    async for line in wire.lines(("sh", "-c", WITH_CODE, "holdfast", marker, *command), once(b"")):
+    async for line in wire.lines(("sh", "-c", EXIT_CODE_SCRIPT, "holdfast", marker, *command), single_chunk(b"")):
         if line.startswith(marker):
             exit_code = int(line.removeprefix(marker))
         elif line:

@@ -4,7 +4,7 @@ import asyncio
 
 from holdfast.cli.changes import require_all_hosts
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
-from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
+from holdfast.cli.terminal import YesOption, confirm, on_interrupt, say, show
 from holdfast.runner.errors import RunError
 from holdfast.views.changes import removal_lines
 
@@ -22,7 +22,7 @@ def remove(file: FileOption = CLUSTER_FILE, yes: YesOption = False, without: Wit
         raise RunError(f"{file} has other hosts than the cluster: apply it or undo the edit; nothing was removed")
     show(removal_lines(design, cluster.without))
     confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
-    with under_way("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
+    with on_interrupt("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
         asyncio.run(cluster.remove())
     say(f"done: cluster {design.spec.name} is off its servers")
     say(f"Keep {cluster.vault.path.parent}: it has the passwords of the data and the key of the backups")

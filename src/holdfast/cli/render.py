@@ -7,7 +7,7 @@ import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.terminal import say
-from holdfast.design.render import rendered
+from holdfast.design.render import render_design
 from holdfast.runner.errors import RunError
 
 
@@ -17,7 +17,7 @@ def render(
     """Write every config file of the design in plain form into a new or empty folder."""
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise RunError(f"{folder} is not an empty folder: give one that is, or a new one")
-    files = rendered(open_design(file))
+    files = render_design(open_design(file))
     for name, text in files.items():
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -17,7 +17,7 @@ from holdfast.cli.common import (
 )
 from holdfast.cli.preflight import SkipPreflightOption
 from holdfast.cli.terminal import YesOption, confirm, say
-from holdfast.design.cluster_status import irreplaceable
+from holdfast.design.cluster_status import replacement_obstacles
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate, rebuild
@@ -27,7 +27,7 @@ from holdfast.runner.transition import forget_layout
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Address
 from holdfast.wire.known_keys import KnownKeys
-from holdfast.wire.ssh import HostKey, shown_key
+from holdfast.wire.ssh import HostKey, fetch_host_key
 
 
 def replace(
@@ -69,7 +69,7 @@ def replace(
         data_origin = "their members rejoin the cluster and copy the data from the others"
     for host in hosts:
         address = address_of(file, design.spec, host)
-        accept_host_key(address, asyncio.run(shown_key(address)), host_key or [], yes)
+        accept_host_key(address, asyncio.run(fetch_host_key(address)), host_key or [], yes)
         say(f"{host} gets {', '.join(member.component for member in design.on(host))}")
     say(data_origin)
     cluster = cluster_of(file, design, timeout_s)
@@ -99,7 +99,7 @@ def refuse_irreplaceable(design: Design, hosts: list[str], remaining: Cluster) -
     if standby_hosts == set(hosts) and status.serving:
         # The whole standby site is rebuilt as a copy of the site in charge.
         return
-    if reasons := [reason for host in hosts for reason in irreplaceable(design, host, readings)]:
+    if reasons := [reason for host in hosts for reason in replacement_obstacles(design, host, readings)]:
         hint = "bring the other members back first, or the old machine; nothing was changed"
         raise RunError("\n".join((f"{', '.join(hosts)} cannot be replaced now:", *reasons, hint)))
 

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.backup import FromOption, other_folder
+from holdfast.cli.backup import FromOption, resolve_source_folder
 from holdfast.cli.changes import perform, show_and_confirm, show_and_perform
 from holdfast.cli.common import (
     CLUSTER_FILE,
@@ -22,8 +22,8 @@ from holdfast.cli.common import (
     parse_time,
     without_standby,
 )
-from holdfast.cli.restore_releases import KEEP, release_steps
-from holdfast.cli.survivor import continue_from
+from holdfast.cli.restore_releases import KEEP_RELEASE_FLAG, release_steps
+from holdfast.cli.survivor import continue_from_survivor
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
 from holdfast.model.backup import Backups
@@ -40,19 +40,19 @@ from holdfast.runner.operation import (
     NO_BACKUPS,
     MatchRelease,
     Operation,
-    open_copy,
-    refuse_moved_lead,
-    restoration,
-    restore_files,
-    restore_part,
+    plan_file_restore,
+    plan_partial_restore,
+    plan_restore,
+    plan_restored_copy,
+    refuse_changed_leader,
 )
 from holdfast.views.changes import step_lines
-from holdfast.wire.ssh import ssh_command
+from holdfast.wire.ssh import format_ssh_command
 
 KeepReleaseOption = Annotated[
     bool,
     typer.Option(
-        KEEP,
+        KEEP_RELEASE_FLAG,
         help="Keep the current release and rerun its before_release, instead of restoring the matching release.",
     ),
 ]
@@ -108,15 +108,15 @@ def restore(
     if survivor:
         if any((to, before_drop, latest, undo, beside, table, database, missing, source, layer != "database")):
             raise UsageError("--survivor continues with all that this host has: it takes no target and no layer")
-        continue_from(survivor, file, timeout_s, yes)
+        continue_from_survivor(survivor, file, timeout_s, yes)
         return
-    target_spec, target_args = _wanted(to, before_drop, latest, undo, datetime.now().astimezone())
+    target_spec, target_args = _parse_target(to, before_drop, latest, undo, datetime.now().astimezone())
     if beside and (table or database):
         raise UsageError("--beside makes a copy of everything: leave out --table and --database")
     design = open_design(file)
     cluster = without_standby(cluster_of(file, design, timeout_s, without))
-    target_spec, target_args = _in_folder(target_spec, target_args, source, other_folder(cluster, source))
-    if files := restore_files(design, layer, target_spec, missing, datetime.now(UTC), cluster.without):
+    target_spec, target_args = _add_folder(target_spec, target_args, source, resolve_source_folder(cluster, source))
+    if files := plan_file_restore(design, layer, target_spec, missing, datetime.now(UTC), cluster.without):
         if beside or table or database or target_spec == BEFORE_DROP:
             raise UsageError(f"{layer} has files: say --to, --latest or --undo, and --missing if only some are gone")
         command = ("restore", "--layer", layer, *target_args, *(("--missing",) if missing else ()))
@@ -129,7 +129,7 @@ def restore(
         return
     if missing:
         raise UsageError(f"--missing is for files, and {layer} is not an application with files")
-    command_args = ("restore", "--layer", layer, *target_args, *((KEEP,) if keep_release else ()))
+    command_args = ("restore", "--layer", layer, *target_args, *((KEEP_RELEASE_FLAG,) if keep_release else ()))
     _restore_data(
         cluster, layer, command_args, target_spec, beside, (database, table), keep_release, without_undo, yes
     )
@@ -150,17 +150,17 @@ def _restore_data(
 
     ``part`` is (database, table); either may be "". ``command_args`` is the command line without these options.
     """
-    design, engine = cluster.design, _engine(cluster.design, layer)
+    design, engine = cluster.design, _find_recovery_engine(cluster.design, layer)
     if other_layers := [
         other.name for other in design.spec.of_kind("database") if design.serving(other.name) != engine
     ]:
         say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
     # The leader archives its newest WAL or binlog first.
     repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
-    sources = _sources(cluster, layer, target_spec, repositories)
+    sources = _find_repositories(cluster, layer, target_spec, repositories)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
     targets = asyncio.run(cluster.search(engine, target_spec, readings))
-    for doubt in doubts(targets[-1].at, sources):
+    for doubt in restore_warnings(targets[-1].at, sources):
         say(doubt)
     if beside:
         _restore_beside(cluster, engine, shlex.join((*command_args, "--beside")), targets[-1], readings, yes)
@@ -178,24 +178,24 @@ def _restore_data(
         refuse_irreversible(repositories)
     match_steps = release_steps(cluster, engine, targets[-1].at, keep_release)
     targets = tuple(replace(target, without_undo=without_undo) for target in targets)
-    target, operation = restoration(
+    target, operation = plan_restore(
         design, engine, shlex.join(command_args), targets, readings, cluster.without, match_steps
     )
     if guarantees := design.components[engine].rules.guarantees:
         engine_guarantees = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
         for limit in engine_guarantees.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
             say(limit)
-    say(consequence(target, layer))
+    say(describe_consequence(target, layer))
     show_and_confirm(cluster, operation, yes)
     if not target.begun:
         # The search and the confirmation may have taken minutes.
-        refuse_moved_lead(design, engine, readings, asyncio.run(cluster.observe(tuple(design.of(engine)))))
+        refuse_changed_leader(design, engine, readings, asyncio.run(cluster.observe(tuple(design.of(engine)))))
     perform(cluster, operation, yes=True)
     undo_command = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
     say(f"done: {layer} is restored. To undo this: {undo_command}. Next: holdfast status")
 
 
-def _sources(cluster: Cluster, layer: str, target_spec: str, local_repos: list[Backups]) -> list[Backups]:
+def _find_repositories(cluster: Cluster, layer: str, target_spec: str, local_repos: list[Backups]) -> list[Backups]:
     """Return the repositories that a restore reads. Raises RunError when the recovery target is not in them."""
     moment, _, folder = target_spec.partition("@")
     if not folder:
@@ -209,7 +209,9 @@ def _sources(cluster: Cluster, layer: str, target_spec: str, local_repos: list[B
     # Unlike this site's repositories, these do not reach up to the present.
     newest = max(repo.newest for repo in folder_repos if repo.newest)
     if moment != LATEST and datetime.fromisoformat(moment) > newest:
-        raise RunError(f"the backups in {folder} end at {local_and_utc(newest)}: choose an earlier time, or --latest")
+        raise RunError(
+            f"the backups in {folder} end at {format_local_and_utc(newest)}: choose an earlier time, or --latest"
+        )
     return folder_repos
 
 
@@ -232,12 +234,12 @@ def _restore_beside(
     cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
     refuse_unfinished(target)
-    copy = open_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
-    say(f"the copy is of {described(target)}")
+    copy = plan_restored_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
+    say(f"the copy is of {describe_recovery_target(target)}")
     show(step_lines(copy.task))
     perform(cluster, Operation(command, (copy.task,)), yes)
     address = address_of(cluster.file, cluster.design.spec, copy.task.member.host)
-    say(f"done: the copy is running. Connect to it with\n  {ssh_command(address, copy.enter)}")
+    say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy.enter)}")
 
 
 def _restore_part(
@@ -251,8 +253,8 @@ def _restore_part(
     yes: bool,
 ) -> None:
     refuse_unfinished(target)
-    task = restore_part(cluster.design, engine, target, part, datetime.now(UTC), readings)
-    say(f"as it was at {described(target)}")
+    task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
+    say(f"as it was at {describe_recovery_target(target)}")
     show_and_perform(cluster, Operation(command, (task, *match_steps)), yes)
 
 
@@ -262,7 +264,7 @@ def refuse_unfinished(target: RecoveryTarget) -> None:
         raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
 
 
-def _wanted(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime) -> tuple[str, tuple[str, ...]]:
+def _parse_target(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime) -> tuple[str, tuple[str, ...]]:
     """Return the recovery target in the form that engines take, and as command-line arguments."""
     keywords = [
         keyword for keyword, is_given in ((BEFORE_DROP, before_drop), (LATEST, latest), (UNDO, undo)) if is_given
@@ -275,16 +277,16 @@ def _wanted(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime)
     return timestamp, ("--to", timestamp)
 
 
-def _in_folder(
+def _add_folder(
     target_spec: str, target_args: tuple[str, ...], source: str, folder: str
 ) -> tuple[str, tuple[str, ...]]:
-    """Extend both results of `_wanted` with another site's backup folder, if one is given."""
+    """Extend both results of `_parse_target` with another site's backup folder, if one is given."""
     if folder and target_spec in (UNDO, BEFORE_DROP):
         raise UsageError("--from goes with --to or --latest")
     return (f"{target_spec}@{folder}", (*target_args, "--from", source)) if folder else (target_spec, target_args)
 
 
-def _engine(design: Design, layer: str) -> str:
+def _find_recovery_engine(design: Design, layer: str) -> str:
     engine = design.serving(layer)
     if not engine or design.components[engine].recovery is None:
         restorable = [name for name in design.spec.layers if design.components[design.serving(name)].recovery]
@@ -301,11 +303,11 @@ def refuse_unreachable(wanted: str, places: list[Backups], hint: str = "") -> No
         raise RunError("\n".join(f"{repo.place} has no backup: {repo.problem}" for repo in places) + hint)
     if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
         raise RunError(
-            f"the oldest backup is from {local_and_utc(min(oldest))}: nothing before it can be restored{hint}"
+            f"the oldest backup is from {format_local_and_utc(min(oldest))}: nothing before it can be restored{hint}"
         )
 
 
-def doubts(at: datetime | None, repositories: list[Backups]) -> list[str]:
+def restore_warnings(at: datetime | None, repositories: list[Backups]) -> list[str]:
     """Return reasons why a restore to ``at`` (None: the newest state) may fail or miss commits.
 
     A gap is only a warning: one repository may fill another's gap, and only the replay shows whether it does.
@@ -315,9 +317,9 @@ def doubts(at: datetime | None, repositories: list[Backups]) -> list[str]:
         for repo in repositories
         if not repo.backups
     ]
-    gaps = [_gap_begin(at, repo) for repo in repositories if repo.oldest and (at is None or repo.oldest <= at)]
+    gaps = [_find_gap_start(at, repo) for repo in repositories if repo.oldest and (at is None or repo.oldest <= at)]
     if gaps and all(gaps):
-        last_gap_start = local_and_utc(max(filter(None, gaps)))
+        last_gap_start = format_local_and_utc(max(filter(None, gaps)))
         remedy = f"choose {last_gap_start} or earlier, or a time after the next backup"
         warnings.append(
             f"every repository has a gap before the recovery target, so this will probably fail: {remedy}"
@@ -325,7 +327,7 @@ def doubts(at: datetime | None, repositories: list[Backups]) -> list[str]:
     return warnings
 
 
-def _gap_begin(at: datetime | None, repository: Backups) -> datetime | None:
+def _find_gap_start(at: datetime | None, repository: Backups) -> datetime | None:
     """Return the start of the repository's gap that contains ``at``, or None if no gap does."""
     if repository.is_cut and repository.newest and (at is None or at > repository.newest):
         return repository.newest
@@ -342,33 +344,34 @@ def refuse_irreversible(repositories: list[Backups]) -> None:
         raise RunError("\n".join((message, *reasons, "run holdfast backup run first, or add --without-undo")))
 
 
-def consequence(target: RecoveryTarget, layer: str) -> str:
+def describe_consequence(target: RecoveryTarget, layer: str) -> str:
     """Describe the recovery target, and the writes that restoring to it removes."""
-    prefix = f"continuing the restore begun at {local_and_utc(target.begun)}: " if target.begun else ""
-    summary = f"{prefix}{layer} goes back to {described(target)}"
+    prefix = f"continuing the restore begun at {format_local_and_utc(target.begun)}: " if target.begun else ""
+    summary = f"{prefix}{layer} goes back to {describe_recovery_target(target)}"
     if target.at is None:
         return summary
     age = datetime.now(UTC) - target.at
     return (
-        f"{summary}\nwhat was written since then ({_long(age.total_seconds())}) will be removed; the backups keep it"
+        f"{summary}\n"
+        f"what was written since then ({_format_duration(age.total_seconds())}) will be removed; the backups keep it"
     )
 
 
-def described(target: RecoveryTarget) -> str:
+def describe_recovery_target(target: RecoveryTarget) -> str:
     """Describe a recovery target for the operator."""
     if target.at is None:
         return "the newest state that the backups have"
-    return local_and_utc(target.at) + (f", right before {target.what}" if target.what else "")
+    return format_local_and_utc(target.at) + (f", right before {target.what}" if target.what else "")
 
 
-def local_and_utc(moment: datetime) -> str:
+def format_local_and_utc(moment: datetime) -> str:
     """Format a time in this computer's time zone, and also in UTC if that differs."""
     local, utc = moment.astimezone(), moment.astimezone(UTC)
     local_text = f"{local:%Y-%m-%d %H:%M:%S.%f %Z}"
     return local_text if local.utcoffset() == utc.utcoffset() else f"{local_text} ({utc:%H:%M:%S} UTC)"
 
 
-def _long(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     if seconds < 120:
         return f"{seconds:.0f} seconds"
     return f"{seconds / 60:.0f} minutes" if seconds < 7200 else f"{seconds / 3600:.1f} hours"

@@ -10,7 +10,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.operation import MatchRelease
 from holdfast.runner.releases import Releases
 
-KEEP = "--keep-release"
+KEEP_RELEASE_FLAG = "--keep-release"
 
 
 def release_steps(cluster: Cluster, data_component: str, at: datetime | None, keep: bool) -> tuple[MatchRelease, ...]:
@@ -20,14 +20,17 @@ def release_steps(cluster: Cluster, data_component: str, at: datetime | None, ke
     """
     return tuple(
         MatchRelease(
-            component, release, _way_back(cluster, layer, keep), _consequence(cluster, component, layer, at, keep)
+            component,
+            release,
+            _make_rollback(cluster, layer, keep),
+            _describe_effect(cluster, component, layer, at, keep),
         )
-        for component, layer in _applications(cluster.design, data_component)
+        for component, layer in _find_applications(cluster.design, data_component)
         if (release := cluster.design.spec.sources[layer].digest)
     )
 
 
-def _applications(design: Design, data_component: str) -> Iterator[tuple[str, str]]:
+def _find_applications(design: Design, data_component: str) -> Iterator[tuple[str, str]]:
     """Yield the component name and layer name of each application whose data is in ``data_component``."""
     layer_names = {}
     for member, context in design.contexts.items():
@@ -38,7 +41,7 @@ def _applications(design: Design, data_component: str) -> Iterator[tuple[str, st
     yield from layer_names.items()
 
 
-def _way_back(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], Design | None]:
+def _make_rollback(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], Design | None]:
     """Return a function that selects an earlier release and returns its design, or None if that is not possible."""
     releases, spec = Releases.beside(cluster.file), cluster.design.spec
 
@@ -53,13 +56,13 @@ def _way_back(cluster: Cluster, layer: str, keep: bool) -> Callable[[str], Desig
     return roll_back_to
 
 
-def _consequence(cluster: Cluster, component: str, layer: str, at: datetime | None, keep: bool) -> str:
+def _describe_effect(cluster: Cluster, component: str, layer: str, at: datetime | None, keep: bool) -> str:
     """Describe how the restore affects an application's release."""
     prepared_at = asyncio.run(cluster.prepared(component)) if at else {}
-    return in_words(layer, prepared_at, at, Releases.beside(cluster.file).line(layer), keep)
+    return describe_release_match(layer, prepared_at, at, Releases.beside(cluster.file).line(layer), keep)
 
 
-def in_words(
+def describe_release_match(
     layer: str, prepared_at: Mapping[str, datetime], at: datetime | None, history: tuple[str, ...], keep: bool
 ) -> str:
     """Describe which releases went live after ``at``, and which release matches the restored data."""
@@ -81,4 +84,7 @@ def in_words(
         return f"{prefix}; the current one, {history[-1][:12]}, matches the data"
     if keep or matching not in history:
         return f"{prefix}: {rerun}"
-    return f"{prefix}: {layer} goes back to {matching[:12]}, which matches the data ({KEEP}: it stays, and {rerun})"
+    return (
+        f"{prefix}: {layer} goes back to {matching[:12]}, which matches the data "
+        f"({KEEP_RELEASE_FLAG}: it stays, and {rerun})"
+    )

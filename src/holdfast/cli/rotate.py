@@ -10,7 +10,7 @@ import typer
 
 from holdfast.cli.changes import require_all_hosts
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_cluster
-from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
+from holdfast.cli.terminal import YesOption, confirm, on_interrupt, say, show
 from holdfast.design.design import Design
 from holdfast.host.certificates import LIFETIME, RENEW_BEFORE
 from holdfast.model.errors import UsageError
@@ -21,7 +21,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.views.changes import plan_lines
 
-GO_ON = "run holdfast rotate again to continue; old secrets stay valid until it finishes"
+RESUME_HINT = "run holdfast rotate again to continue; old secrets stay valid until it finishes"
 
 
 def rotate(
@@ -53,7 +53,7 @@ def rotate(
         if is_first_run:
             raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")
         show(plan_lines(pending_plan, False))
-    show("\n".join(_forecast(cluster, new_key)))
+    show("\n".join(_describe_rotation(cluster, new_key)))
     confirm(f"Rotate the secrets of cluster {cluster.design.spec.name}?", yes)
     if new_key:
         # This comes first: the old key must never decrypt a copy of the state that has the new secrets.
@@ -64,29 +64,29 @@ def rotate(
         return replace(cluster_of(file, design, timeout_s), vault=cluster.vault)
 
     try:
-        with under_way(GO_ON):
+        with on_interrupt(RESUME_HINT):
             asyncio.run(rotation.rotate(cluster, pending_plan, cluster_for))
     except RunError as error:
-        raise RunError(f"{error}\n{GO_ON}") from error
-    say("\n".join(_afterwards(cluster, keep_recovery_key)))
+        raise RunError(f"{error}\n{RESUME_HINT}") from error
+    say("\n".join(_describe_result(cluster, keep_recovery_key)))
 
 
-def _forecast(cluster: Cluster, new_key: bool) -> Iterator[str]:
+def _describe_rotation(cluster: Cluster, new_key: bool) -> Iterator[str]:
     design = cluster.design
     yield f"replaced: {len(design.certificates())} certificates and their CAs" + ", the recovery key" * new_key
     if passwords := [secret.name for secret in design.secrets() if secret.rotates]:
         yield f"  passwords: {', '.join(passwords)}"
     if design.key_pairs():
         yield "  the WireGuard key of each host"
-    for phase, components in rotation.restarts(design).items():
-        yield rotation.AIMS[phase]
+    for phase, components in rotation.list_restarts_by_phase(design).items():
+        yield rotation.PHASE_DESCRIPTIONS[phase]
         if components:
             yield f"  restarts one member at a time, a leader after a switchover: {', '.join(components)}"
-    yield from _left_alone(cluster)
+    yield from _describe_kept_secrets(cluster)
 
 
-def _left_alone(cluster: Cluster) -> Iterator[str]:
-    for name, reason in dict(rotation.left_alone(cluster)).items():
+def _describe_kept_secrets(cluster: Cluster) -> Iterator[str]:
+    for name, reason in dict(rotation.list_unrotated_secrets(cluster)).items():
         yield f"not replaced: {name}: {reason}"
     if operators := cluster.design.spec.ssh.operators:
         yield f"not replaced: the SSH keys of {', '.join(operators)}: change ssh.operators, then holdfast apply"
@@ -94,9 +94,9 @@ def _left_alone(cluster: Cluster) -> Iterator[str]:
         yield "not replaced: SSH keys. Whoever can log in can read the new secrets: list who may in ssh.operators"
 
 
-def _afterwards(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:
+def _describe_result(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:
     yield "done: the old passwords and certificates are refused"
-    yield from _left_alone(cluster)
+    yield from _describe_kept_secrets(cluster)
     if any(certificate.browsers for certificate in cluster.design.certificates()):
         days, path = (LIFETIME - RENEW_BEFORE).days, authority_file(cluster.file)
         yield f"Browsers that trust the old CA work for up to {days} more days: replace it there with {path}"

@@ -8,7 +8,7 @@ import typer
 from holdfast.model.errors import UsageError
 from holdfast.views.runbook import anchor, runbook_page, section_text, sections
 
-START = ("first-steps", "what-not-to-do")
+DEFAULT_SECTIONS = ("first-steps", "what-not-to-do")
 
 
 def runbook(
@@ -23,11 +23,11 @@ def runbook(
     """
     if html and topic:
         raise UsageError("--html prints the whole runbook: leave out the topic")
-    names = _matching(" ".join(topic)) if topic else START
+    names = _find_sections(" ".join(topic)) if topic else DEFAULT_SECTIONS
     typer.echo(runbook_page() if html else "\n".join(map(section_text, names)), nl=False)
 
 
-def _matching(topic: str) -> tuple[str, ...]:
+def _find_sections(topic: str) -> tuple[str, ...]:
     """Return the section named ``topic``, or else all sections with its words in their heading. Raises UsageError."""
     slug = anchor(topic)
     if slug in sections():

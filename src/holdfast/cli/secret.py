@@ -8,13 +8,13 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, cluster_of, open_design, resolve_application
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import given
 
 NameArgument = Annotated[str, typer.Argument(help="The variable, in capital letters.")]
-NEXT = "holdfast apply rolls it out to the servers, one at a time"
+APPLY_HINT = "holdfast apply rolls it out to the servers, one at a time"
 
 
 def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
@@ -25,18 +25,18 @@ def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUST
     value = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
     if not value.strip() or "\0" in value:
         raise UsageError(f"no value was given for {name}: nothing was changed")
-    layer = _keep(file, app, name, value.rstrip("\r\n"))
-    say(f"{layer} gets {name}: {NEXT}")
+    layer = _store_secret(file, app, name, value.rstrip("\r\n"))
+    say(f"{layer} gets {name}: {APPLY_HINT}")
 
 
 def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
     """Remove a variable that was set with `secret set`."""
     design = open_design(file)
-    layer = application(file, design.spec, app)
+    layer = resolve_application(file, design.spec, app)
     if name not in design.spec.given.get(layer, ()):
         raise UsageError(f"{layer} has no {name} of yours: holdfast secret list")
-    _keep(file, app, name, "")
-    say(f"{layer} loses {name}: {NEXT}")
+    _store_secret(file, app, name, "")
+    say(f"{layer} loses {name}: {APPLY_HINT}")
 
 
 def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -47,10 +47,10 @@ def secret_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.T
     emit(output, data, "\n".join(lines) or "none was given")
 
 
-def _keep(file: Path, app: str, name: str, value: str) -> str:
+def _store_secret(file: Path, app: str, name: str, value: str) -> str:
     """Store a secret in the vault, or remove it if ``value`` is "". Return the layer's name. Raises UsageError."""
     design = open_design(file)
-    layer = application(file, design.spec, app)
+    layer = resolve_application(file, design.spec, app)
     if not re.fullmatch("[A-Z_][A-Z0-9_]*", name):
         raise UsageError(
             f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"

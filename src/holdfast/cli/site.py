@@ -14,7 +14,12 @@ from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
-from holdfast.runner.site_switch import backup_starts, keepers, start_backups, switch
+from holdfast.runner.site_switch import (
+    build_backup_start_commands,
+    find_term_keepers,
+    plan_site_switch,
+    start_backups,
+)
 from holdfast.runner.transition import read_layout
 
 
@@ -43,18 +48,20 @@ def site_switch(
         raise RunError(
             "a change of hosts is not finished on all hosts: run holdfast apply first; nothing was changed"
         )
-    readings = asyncio.run(cluster.observe(keepers(design)))
+    readings = asyncio.run(cluster.observe(find_term_keepers(design)))
     unreachable = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
     milestones = {
         f"gave up on {', '.join(sorted(unreachable))}" if unreachable else "all hosts answered": time.monotonic()
     }
-    operation = switch(design, to, bool(lost), readings, lambda name: milestones.setdefault(name, time.monotonic()))
+    operation = plan_site_switch(
+        design, to, bool(lost), readings, lambda name: milestones.setdefault(name, time.monotonic())
+    )
     show_and_perform(replace(cluster, without=unreachable), operation, yes)
     say(
         "since the command began: "
         + "; ".join(f"{at_s - started_s:.1f} s {name}" for name, at_s in milestones.items())
     )
-    if backup_starts(site := design.at(to)):
+    if build_backup_start_commands(site := design.at(to)):
         delayed_hosts = asyncio.run(start_backups(site, cluster.connect, unreachable))
         say(
             f"backups on {', '.join(delayed_hosts)} wait for their timers"

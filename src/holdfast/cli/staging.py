@@ -19,29 +19,29 @@ from holdfast.cli.common import (
     AppOption,
     FileOption,
     TimeoutOption,
-    application,
     authority_file,
     cluster_of,
     open_cluster,
-    release_word,
+    release_argument,
+    resolve_application,
 )
 from holdfast.cli.release import release_source
 from holdfast.cli.restore import refuse_unfinished, refuse_unreachable
-from holdfast.cli.run import run_as
-from holdfast.cli.terminal import Format, OutputOption, YesOption, confirm, emit, say, show, under_way
+from holdfast.cli.run import run_as_application
+from holdfast.cli.terminal import Format, OutputOption, YesOption, confirm, emit, on_interrupt, say, show
 from holdfast.components.staging import tasks
-from holdfast.components.staging.build import obstacle, originals
+from holdfast.components.staging.build import find_obstacle, production_domains
 from holdfast.components.staging.names import Names
 from holdfast.design.design import make_design
 from holdfast.design.load import load, private_files, recipe_of, release_of
-from holdfast.design.transition import phases_of
+from holdfast.design.transition import plan_phases
 from holdfast.model.errors import UsageError
 from holdfast.model.fields import DOMAIN
 from holdfast.model.member import Member
 from holdfast.model.restore import LATEST
 from holdfast.model.spec import Layer, SiteOptions, Spec
 from holdfast.model.sql import SqlTerms
-from holdfast.model.staging import STAGED, VISITOR, Staging
+from holdfast.model.staging import STAGING_PREFIX, VISITOR_USER, Staging
 from holdfast.moving import promotion
 from holdfast.moving.promotion import Change, Listing
 from holdfast.runner import gate
@@ -49,12 +49,12 @@ from holdfast.runner.agent import run_data_command
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.mail import Relays, relay_hosts
-from holdfast.runner.operation import Operation, dumps, least_busy
+from holdfast.runner.operation import Operation, build_dump_commands, pick_least_busy_host
 from holdfast.runner.plan import Plan
 from holdfast.runner.transition import read_layout
 from holdfast.views.changes import plan_lines, step_lines
 from holdfast.views.staging import change_lines
-from holdfast.wire.base import Wire, once
+from holdfast.wire.base import Wire, single_chunk
 
 
 def staging_create(
@@ -68,38 +68,41 @@ def staging_create(
     It is behind a password, its mail is caught, its jobs rest, and its code is writable. An earlier copy is replaced.
     """
     requested_at, spec = datetime.now(UTC), load(file)
-    site = spec.layers[application(file, spec, app)]
-    if reason := obstacle(spec, site):
+    site = spec.layers[resolve_application(file, spec, app)]
+    if reason := find_obstacle(spec, site):
         raise UsageError(reason)
-    domain, existing = _domain(spec, site, name), spec.stagings.get(site.name)
-    host, dump = _host_and_dump(cluster_of(file, make_design(spec)), site)
-    cluster = _with(file, spec, site, Staging(domain, host))
-    plan = _plan(cluster)
-    task = tasks.fill(cluster.design.contexts[Member(Names(site).member, host)], dump, requested_at)
+    domain, existing = _choose_domain(spec, site, name), spec.stagings.get(site.name)
+    host, dump = _choose_host_and_dump(cluster_of(file, make_design(spec)), site)
+    cluster = _cluster_with_staging(file, spec, site, Staging(domain, host))
+    plan = _plan_and_show(cluster)
+    task = tasks.fill_task(cluster.design.contexts[Member(Names(site).member, host)], dump, requested_at)
     show(step_lines(task))
     if existing:
         say(f"all that was changed on {existing.domain} and not promoted is lost: holdfast staging status lists it")
     old_authority = authority_file(file).read_text()
-    perform(cluster, Operation(_verb(spec, site, "create"), (task,) if plan.empty else (plan, task)), yes)
+    perform(cluster, Operation(_format_command(spec, site, "create"), (task,) if plan.empty else (plan, task)), yes)
     if authority_file(file).read_text() != old_authority and not spec.entry.acme:
         say(f"{authority_file(file)} covers the new name now: whoever has imported it must import it again")
-    say(f"done: https://{domain}/ is the copy, once DNS leads there. Next: holdfast {_verb(spec, site, 'login')}")
+    say(
+        f"done: https://{domain}/ is the copy, once DNS leads there. "
+        f"Next: holdfast {_format_command(spec, site, 'login')}"
+    )
 
 
 def staging_login(app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
     """Print the address of the copy, and the user and password that its visitors need."""
-    cluster, site, staging = _open(file, app)
+    cluster, site, staging = _open_staging(file, app)
     password = cluster.vault.values_for(cluster.design, datetime.now(UTC))[Names(site).password]
-    show(f"https://{staging.domain}/  user {VISITOR}, password {password}")
+    show(f"https://{staging.domain}/  user {VISITOR_USER}, password {password}")
 
 
 def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
     """Show how old the copy's data are, and which files of its code have changed."""
-    cluster, site, staging = _open(file, app)
+    cluster, site, staging = _open_staging(file, app)
     member = Member(Names(site).member, staging.host)
-    listing = asyncio.run(_listing(cluster, site, staging))
+    listing = asyncio.run(_fetch_listing(cluster, site, staging))
     created_s = float(asyncio.run(cluster.observe((member,)))[member].facts.get("made", 0))
-    created, changes = datetime.fromtimestamp(created_s, UTC), promotion.changes(listing)
+    created, changes = datetime.fromtimestamp(created_s, UTC), promotion.list_changes(listing)
     data = {"schema_version": 1, "domain": staging.domain, "host": staging.host, "made": created.isoformat()}
     change_data = [{"name": change.name, "kind": change.kind, "left_out": change.left_out} for change in changes]
     heading = (
@@ -120,12 +123,12 @@ def staging_update(
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Update WordPress, its plugins and its themes on the copy."""
-    cluster, site, _ = _open(file, app)
-    if not (argv := tasks.update(site, tuple(plugins or ()))):
+    cluster, site, _ = _open_staging(file, app)
+    if not (argv := tasks.update_command(site, tuple(plugins or ()))):
         raise UsageError(f"{site.name} is no PHP site: run its own updater with holdfast staging run")
-    if exit_code := asyncio.run(run_as(cluster, Names(site).member, argv)):
+    if exit_code := asyncio.run(run_as_application(cluster, Names(site).member, argv)):
         raise typer.Exit(exit_code)
-    say(f"Try the copy. Next: holdfast {_verb(cluster.design.spec, site, 'promote')}")
+    say(f"Try the copy. Next: holdfast {_format_command(cluster.design.spec, site, 'promote')}")
 
 
 def staging_run(
@@ -134,8 +137,8 @@ def staging_run(
     file: FileOption = CLUSTER_FILE,
 ) -> None:
     """Run a command with the copy's files, environment and user. Its output and exit code are the command's."""
-    cluster, site, _ = _open(file, app)
-    raise typer.Exit(asyncio.run(run_as(cluster, Names(site).member, tuple(command))))
+    cluster, site, _ = _open_staging(file, app)
+    raise typer.Exit(asyncio.run(run_as_application(cluster, Names(site).member, tuple(command))))
 
 
 def staging_promote(
@@ -149,61 +152,63 @@ def staging_promote(
 
     The copy's database and uploads stay where they are. Hidden files and links are left out.
     """
-    cluster, site, staging = _open(file, app)
+    cluster, site, staging = _open_staging(file, app)
     spec = cluster.design.spec
     source = spec.sources[site.name]
     folder = (file.resolve().parent / source.path).resolve()
-    changes = promotion.changes(asyncio.run(_listing(cluster, site, staging)), paths or ())
+    changes = promotion.list_changes(asyncio.run(_fetch_listing(cluster, site, staging)), paths or ())
     if paths and not changes:
-        raise UsageError(f"nothing to promote in {', '.join(paths)}: see holdfast {_verb(spec, site, 'status')}")
+        raise UsageError(
+            f"nothing to promote in {', '.join(paths)}: see holdfast {_format_command(spec, site, 'status')}"
+        )
     promotable = [change for change in changes if not change.left_out]
     show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
     recipe = recipe_of(file, spec, source)
     if conflicts := [
-        *promotion.conflicts(folder, promotable, private_files(file, spec), bool(recipe and recipe.finish))
+        *promotion.find_conflicts(folder, promotable, private_files(file, spec), bool(recipe and recipe.finish))
     ]:
         remedy = "name the paths that you want, or make a new copy"
         raise RunError(
             "\n  ".join((f"these changes do not fit {source.path}, so nothing was promoted; {remedy}:", *conflicts))
         )
-    promotion.require_room(folder, promotable)
+    promotion.require_free_space(folder, promotable)
     if release_of(file, spec, source) != source.digest:
         say(f"{source.path} differs from the live release already: those changes are released, too")
     if promotable:
         confirm(f"Write these changes into {source.path}?", yes)
-        with under_way(f"run holdfast {_verb(spec, site, 'promote')} again to continue"):
-            asyncio.run(_take(cluster, site, staging, promotable, folder))
+        with on_interrupt(f"run holdfast {_format_command(spec, site, 'promote')} again to continue"):
+            asyncio.run(_promote_changes(cluster, site, staging, promotable, folder))
     release_source(file, site.name, yes, timeout_s)
     if promotable:
-        say(f"To go back: holdfast release rollback{release_word(spec, site.name)}")
+        say(f"To go back: holdfast release rollback{release_argument(spec, site.name)}")
 
 
 def staging_remove(app: AppOption = "", file: FileOption = CLUSTER_FILE, yes: YesOption = False) -> None:
     """Remove the copy, with its code, files, database, caught mail, user and passwords."""
     spec = load(file)
-    site = spec.layers[application(file, spec, app)]
-    cluster, command = _with(file, spec, site, None), _verb(spec, site, "remove")
+    site = spec.layers[resolve_application(file, spec, app)]
+    cluster, command = _cluster_with_staging(file, spec, site, None), _format_command(spec, site, "remove")
     for name in cluster.vault.unused(cluster.design):
         if name.startswith(Names(site).secrets):
             cluster.vault.give(name, "")
-    plan = _plan(cluster)
+    plan = _plan_and_show(cluster)
     confirm(f"Remove the staging copy of {site.name}, and all that was not promoted?", yes)
-    with under_way(f"run holdfast {command} again to continue"):
+    with on_interrupt(f"run holdfast {command} again to continue"):
         # Stop the copy first: an apply removes its firewall rules long before it stops its units.
-        asyncio.run(_on_all_hosts(cluster, command, tasks.halt(site)))
+        asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(site)))
         # There is no relay if the copy's host is gone, or was never set up.
         with suppress(RunError):
             asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), site))
         perform(cluster, Operation(command, (plan,)), yes=True)
-        asyncio.run(_on_all_hosts(cluster, command, tasks.purge(site)))
+        asyncio.run(_run_on_all_hosts(cluster, command, tasks.purge_command(site)))
     say(f"done: {site.name} has no staging copy")
 
 
-def _verb(spec: Spec, site: Layer, verb: str) -> str:
+def _format_command(spec: Spec, site: Layer, verb: str) -> str:
     return f"staging {verb}" + (f" --app {site.name}" if len(spec.of_kind("app")) > 1 else "")
 
 
-def _domain(spec: Spec, site: Layer, name: str) -> str:
+def _choose_domain(spec: Spec, site: Layer, name: str) -> str:
     """Return the copy's domain: ``name``, else its current one, else a subdomain of the application's domain."""
     existing, domains = spec.stagings.get(site.name), SiteOptions.of(site).domains
     default = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
@@ -213,12 +218,12 @@ def _domain(spec: Spec, site: Layer, name: str) -> str:
         raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
     other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != site.name})
     # The edge rewrites production links into links to the copy, matching them by prefix.
-    if domain in (*other_spec.domains, spec.entry.visited_as) or domain.startswith(originals(spec, site)):
+    if domain in (*other_spec.domains, spec.entry.visited_as) or domain.startswith(production_domains(spec, site)):
         raise UsageError(f"{domain} is, or begins with, a name of production: give another --name")
     return domain
 
 
-def _host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str, ...]]:
+def _choose_host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str, ...]]:
     """Return the host for the copy, and the command that dumps the database there. Raises RunError."""
     design, existing = cluster.design, cluster.design.spec.stagings.get(site.name)
     readings = asyncio.run(cluster.observe(design.members))
@@ -231,26 +236,30 @@ def _host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str, ...]]
         refuse_unfinished(target)
         dump_by_host = {
             host: argv
-            for host, argv in dumps(design, engine, target, binding.need.account).items()
+            for host, argv in build_dump_commands(design, engine, target, binding.need.account).items()
             if host in dump_by_host
         }
         if not dump_by_host:
             raise RunError(f"staging needs a host that has both {site.name} and {layer}, and there is none")
     if existing and existing.host in site.hosts and existing.host not in dump_by_host:
         raise RunError(f"{existing.host} has the copy, but no database any more: run holdfast staging remove first")
-    host = existing.host if existing and existing.host in dump_by_host else least_busy(design, dump_by_host, readings)
+    host = (
+        existing.host
+        if existing and existing.host in dump_by_host
+        else pick_least_busy_host(design, dump_by_host, readings)
+    )
     return host, dump_by_host[host]
 
 
-def _with(file: Path, spec: Spec, site: Layer, staging: Staging | None) -> Cluster:
+def _cluster_with_staging(file: Path, spec: Spec, site: Layer, staging: Staging | None) -> Cluster:
     """Return the cluster with the given staging copy (None: without). The vault is saved when a change begins."""
     stagings = {name: copy for name, copy in {**spec.stagings, site.name: staging}.items() if copy}
     cluster = cluster_of(file, make_design(replace(spec, stagings=stagings)))
-    cluster.vault.give(STAGED + site.name, staging.noted if staging else "")
+    cluster.vault.give(STAGING_PREFIX + site.name, staging.noted if staging else "")
     return cluster
 
 
-def _plan(cluster: Cluster) -> Plan:
+def _plan_and_show(cluster: Cluster) -> Plan:
     """Make and show the plan. Raises RunError if it could affect customers, which staging must never do."""
     if cluster.vault.is_new:
         raise RunError("this folder knows no running cluster: holdfast apply, or holdfast join")
@@ -273,48 +282,54 @@ def _plan(cluster: Cluster) -> Plan:
 def _has_moves(cluster: Cluster) -> bool:
     """Return whether members would join or leave even without a change to any staging copy."""
     layout = read_layout(cluster.vault.path.parent)
-    return bool(layout and phases_of(layout, make_design(load(cluster.file)), frozenset()))
+    return bool(layout and plan_phases(layout, make_design(load(cluster.file)), frozenset()))
 
 
-def _open(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
+def _open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
     """Return the cluster, the selected application, and its staging copy. Raises UsageError if it has no copy."""
     cluster = open_cluster(file)
     spec = cluster.design.spec
-    site = spec.layers[application(file, spec, app)]
+    site = spec.layers[resolve_application(file, spec, app)]
     if site.name not in spec.stagings or not cluster.design.of(Names(site).member):
-        raise UsageError(f"{site.name} has no staging copy: holdfast {_verb(spec, site, 'create')} makes one")
+        raise UsageError(
+            f"{site.name} has no staging copy: holdfast {_format_command(spec, site, 'create')} makes one"
+        )
     return cluster, site, spec.stagings[site.name]
 
 
-async def _ask(wire: Wire, site: Layer, verb: str, stdin: bytes = b"") -> str:
+async def _run_tool(wire: Wire, site: Layer, verb: str, stdin: bytes = b"") -> str:
     result = await run_data_command(wire, Names(site).tool(verb), stdin.decode())
     if result.exit_code:
         raise RunError(f"the copy of {site.name}: {result.stderr.strip() or 'no answer'}")
     return result.stdout
 
 
-async def _listing(cluster: Cluster, site: Layer, staging: Staging) -> Listing:
+async def _fetch_listing(cluster: Cluster, site: Layer, staging: Staging) -> Listing:
     wire = await cluster.connect(staging.host)
     try:
-        listing = promotion.read_listing(await _ask(wire, site, "list"))
+        listing = promotion.read_listing(await _run_tool(wire, site, "list"))
     finally:
         await wire.close()
     if not listing.before:
-        raise RunError(f"the copy is empty: holdfast {_verb(cluster.design.spec, site, 'create')} fills it")
+        raise RunError(f"the copy is empty: holdfast {_format_command(cluster.design.spec, site, 'create')} fills it")
     return listing
 
 
-async def _take(cluster: Cluster, site: Layer, staging: Staging, promotable: Sequence[Change], source: Path) -> None:
+async def _promote_changes(
+    cluster: Cluster, site: Layer, staging: Staging, promotable: Sequence[Change], source: Path
+) -> None:
     """Fetch all changes, write them into the source directory, and then mark them as promoted on the copy."""
     wire, to_fetch = await cluster.connect(staging.host), [change for change in promotable if change.now]
-    lines = wire.lines(Names(site).tool("send"), once(json.dumps([change.name for change in to_fetch]).encode()))
+    lines = wire.lines(
+        Names(site).tool("send"), single_chunk(json.dumps([change.name for change in to_fetch]).encode())
+    )
     try:
         with TemporaryDirectory(dir=cluster.vault.path.parent) as folder:
             async with aclosing(lines):
                 await promotion.receive(lines, to_fetch, Path(folder))
             # In a thread, so that the connection stays alive.
-            await asyncio.to_thread(promotion.put, source, promotable, Path(folder))
-        await _ask(wire, site, "note", promotion.noted(promotable))
+            await asyncio.to_thread(promotion.apply_changes, source, promotable, Path(folder))
+        await _run_tool(wire, site, "note", promotion.encode_promoted(promotable))
     finally:
         await wire.close()
 
@@ -327,7 +342,7 @@ async def _drop_mail(cluster: Cluster, site: Layer) -> None:
         )
 
 
-async def _on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:
+async def _run_on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:
     """Run ``argv`` on every host, because after an interruption the copy's host is no longer known."""
     async with cluster.undisturbed(command) as fleet:
         results = await asyncio.gather(*(run_data_command(wire, argv) for wire in fleet.wires.values()))

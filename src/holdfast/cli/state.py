@@ -1,7 +1,7 @@
 """The ``state key`` command: print the recovery key."""
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster
-from holdfast.cli.terminal import out, say
+from holdfast.cli.terminal import say, stdout_console
 from holdfast.runner.errors import RunError
 
 
@@ -11,7 +11,7 @@ def state_key(file: FileOption = CLUSTER_FILE) -> None:
     if vault.is_new:
         raise RunError(f"{vault.path} is not there: the first apply makes the key")
     recovery_key = vault.recovery_key
-    out.print(recovery_key, markup=False, highlight=False)
+    stdout_console.print(recovery_key, markup=False, highlight=False)
     if vault.changed:
         # The key was just generated, because an older version set this cluster up.
         vault.save()

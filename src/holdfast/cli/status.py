@@ -8,14 +8,14 @@ import typer
 from rich.live import Live
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
-from holdfast.cli.terminal import Format, OutputOption, emit, out
+from holdfast.cli.terminal import Format, OutputOption, emit, stdout_console
 from holdfast.design import cluster_status
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
 from holdfast.views.status import StatusView
 
 WATCH_PAUSE_S = 1.0
-HEALTH_CODES = {
+HEALTH_EXIT_CODES = {
     cluster_status.HEALTHY: Exit.OK,
     cluster_status.DEGRADED: Exit.DEGRADED,
     cluster_status.DOWN: Exit.DEGRADED,
@@ -36,17 +36,17 @@ def status(
         _watch(cluster, output)
     snapshot = asyncio.run(cluster.status())
     emit(output, snapshot.as_json(), StatusView(snapshot))
-    raise typer.Exit(HEALTH_CODES[snapshot.health])
+    raise typer.Exit(HEALTH_EXIT_CODES[snapshot.health])
 
 
 def _watch(cluster: Cluster, output: Format) -> NoReturn:
     """Refresh the status until Ctrl-C: in place on a terminal, otherwise by printing it repeatedly."""
-    if output is Format.JSON or not out.is_terminal:
+    if output is Format.JSON or not stdout_console.is_terminal:
         while True:
             snapshot = asyncio.run(cluster.status())
             emit(output, snapshot.as_json(), StatusView(snapshot))
             time.sleep(WATCH_PAUSE_S)
-    with Live(console=out, auto_refresh=False, screen=True) as live:
+    with Live(console=stdout_console, auto_refresh=False, screen=True) as live:
         while True:
             live.update(StatusView(asyncio.run(cluster.status())), refresh=True)
             time.sleep(WATCH_PAUSE_S)

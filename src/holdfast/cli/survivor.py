@@ -10,7 +10,7 @@ from pathlib import Path
 
 from holdfast.cli.changes import perform, require_all_hosts
 from holdfast.cli.common import cluster_of, open_cluster
-from holdfast.cli.terminal import confirm, say, under_way
+from holdfast.cli.terminal import confirm, on_interrupt, say
 from holdfast.design.design import make_design
 from holdfast.design.layout import Layout
 from holdfast.design.load import cluster_text
@@ -23,17 +23,17 @@ from holdfast.model.errors import UsageError
 from holdfast.model.storage import folder_of
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.operation import Operation, backup_tasks
-from holdfast.runner.survivor import assess, command_for, departure_of, detach, give_up
+from holdfast.runner.survivor import assess, detach, format_command, give_up, make_departure_phase
 from holdfast.runner.transition import read_layout
 
 
-def continue_from(survivor: str, file: Path, timeout_s: float, yes: bool) -> None:
+def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: bool) -> None:
     """Give up all other hosts, and leave a cluster of one server. A second run continues an interrupted one."""
-    cluster, command = open_cluster(file, timeout_s), command_for(survivor)
-    layout = _checked_layout(cluster, survivor)
+    cluster, command = open_cluster(file, timeout_s), format_command(survivor)
+    layout = _read_valid_layout(cluster, survivor)
     if len(layout.hosts) > 1:
-        _decide(cluster, layout, survivor, yes)
-    with under_way(f"run holdfast {command} again to continue"):
+        _confirm_and_give_up(cluster, layout, survivor, yes)
+    with on_interrupt(f"run holdfast {command} again to continue"):
         cluster = open_cluster(file, timeout_s)
         if len(layout.hosts) > 1:
             asyncio.run(detach(cluster, layout))
@@ -49,7 +49,7 @@ def continue_from(survivor: str, file: Path, timeout_s: float, yes: bool) -> Non
     say(f"done: {survivor} is a cluster of one server. To grow, add two empty servers to {file}, and apply")
 
 
-def _checked_layout(cluster: Cluster, survivor: str) -> Layout:
+def _read_valid_layout(cluster: Cluster, survivor: str) -> Layout:
     """Return the cluster's layout. Raises UsageError if it cannot continue from this host."""
     spec, layout = cluster.design.spec, read_layout(cluster.vault.path.parent)
     if not cluster.file.is_file():
@@ -63,26 +63,26 @@ def _checked_layout(cluster: Cluster, survivor: str) -> Layout:
     if survivor not in host_names:
         raise UsageError(f"--survivor {survivor}: no such host in the cluster; known: {', '.join(host_names)}")
     if layout.survivor not in ("", survivor):
-        raise UsageError(f"{survivor} was given up: run holdfast {command_for(layout.survivor)} to continue")
+        raise UsageError(f"{survivor} was given up: run holdfast {format_command(layout.survivor)} to continue")
     if len(layout.hosts) == 1 and len(spec.hosts) > 1:
         raise UsageError(f"{survivor} is the only host already: holdfast apply adds the others")
     return layout
 
 
-def _decide(cluster: Cluster, layout: Layout, survivor: str, yes: bool) -> None:
+def _confirm_and_give_up(cluster: Cluster, layout: Layout, survivor: str, yes: bool) -> None:
     """Confirm the possible losses (unless an earlier run did), record the decision, and rewrite the cluster file."""
     file, spec = cluster.file, cluster.design.spec
     old_text = cluster_text(file)
     new_text = rewrite_for_survivor(old_text, spec, survivor, max(layout.site_number, layout.last_folder) + 1)
     survivor_spec = parse(new_text, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
-    phase = departure_of(layout, make_design(replace(survivor_spec, sources=spec.sources, given=spec.given)))
+    phase = make_departure_phase(layout, make_design(replace(survivor_spec, sources=spec.sources, given=spec.given)))
     lost = ", ".join(host.name for host in phase.released)
     if not layout.survivor:
         say(f"checking that {lost} do not answer, and comparing {survivor} with the backups")
         others = [host.name for host in spec.hosts if host.name != survivor]
         losses = asyncio.run(assess(cluster_of(file, cluster.design, without=others), phase))
         diff = unified_diff(old_text.splitlines(), new_text.splitlines(), str(file), str(file), n=0, lineterm="")
-        for line in (*diff, "", *losses, *_consequences(cluster, phase)):
+        for line in (*diff, "", *losses, *_describe_consequences(cluster, phase)):
             say(line)
         confirm(f"Give up {lost} for good, and continue from {survivor}?", yes)
     give_up(cluster, phase)
@@ -94,7 +94,7 @@ def _decide(cluster: Cluster, layout: Layout, survivor: str, yes: bool) -> None:
         say(f"{file} has only {survivor} now; the former file is {backup_path.name}")
 
 
-def _consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
+def _describe_consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
     """Yield the consequences that the engines' own reports do not cover."""
     lost, design = {host.name for host in phase.released}, phase.after
     lost_archives = (name for name, places in phase.start.archives.items() if lost.issuperset(places))

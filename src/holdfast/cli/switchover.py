@@ -28,7 +28,7 @@ def switchover(
 ) -> None:
     """Move the leader to another host (a planned switchover)."""
     design = open_design(file)
-    component = _leading_engine(design, layer)
+    component = _find_switchover_engine(design, layer)
     cluster = cluster_of(file, design, timeout_s)
     site = site_in_charge(cluster)
     members = design.at(site).of(component)
@@ -36,7 +36,7 @@ def switchover(
     if to and to not in hosts:
         site_prefix = site and f"at {site}, which is in charge, "
         raise RunError(f"{site_prefix}{component} does not run on {to}; it runs on {', '.join(hosts)}")
-    operation = asyncio.run(due_switchover(cluster, members, to))
+    operation = asyncio.run(plan_switchover(cluster, members, to))
     for step in operation.steps:
         show(step_lines(step))
     if operation.steps:
@@ -45,7 +45,7 @@ def switchover(
     say(f"{', '.join(member.name for member in leaders) or 'nobody'} leads now. Next: holdfast status")
 
 
-async def due_switchover(cluster: Cluster, members: tuple[Member, ...], to: str) -> Operation:
+async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], to: str) -> Operation:
     """Return the operation that remains to be done. If an interrupted switchover is still running, wait for it.
 
     Raises RunError, LockedError, UnreachableError.
@@ -64,7 +64,7 @@ async def due_switchover(cluster: Cluster, members: tuple[Member, ...], to: str)
     return switchover_of(design, component, to, readings)
 
 
-def _leading_engine(design: Design, layer: str) -> str:
+def _find_switchover_engine(design: Design, layer: str) -> str:
     engine = design.serving(layer)
     if not engine or design.components[engine].leading.switchover is None:
         switchable = [

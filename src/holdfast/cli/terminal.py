@@ -22,7 +22,7 @@ class Format(StrEnum):
     JSON = "json"
 
 
-def _remember(context: typer.Context, output_format: Format) -> Format:
+def _remember_format(context: typer.Context, output_format: Format) -> Format:
     """Store the output format, so that errors are printed in it too, wherever they are caught."""
     context.meta[Format.__name__] = output_format
     return output_format
@@ -30,28 +30,30 @@ def _remember(context: typer.Context, output_format: Format) -> Format:
 
 OutputOption = Annotated[
     Format,
-    typer.Option("--output", "-o", callback=_remember, is_eager=True, help="Text for people or JSON for programs."),
+    typer.Option(
+        "--output", "-o", callback=_remember_format, is_eager=True, help="Text for people or JSON for programs."
+    ),
 ]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 
-out = Console()
-talk = Console(stderr=True, highlight=False)
-_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+stdout_console = Console()
+stderr_console = Console(stderr=True, highlight=False)
+_CONTROL_CHARS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
-def harmless(text: str) -> str:
+def strip_control_chars(text: str) -> str:
     """Remove control characters except newline and tab: text quoted from servers must not control the terminal."""
-    return _CONTROL.sub("", text)
+    return _CONTROL_CHARS.sub("", text)
 
 
-def complain(text: str) -> None:
+def print_error(text: str) -> None:
     """Print an error on stderr, without interpreting markup."""
-    talk.print(harmless(text), style="red", markup=False, soft_wrap=True)
+    stderr_console.print(strip_control_chars(text), style="red", markup=False, soft_wrap=True)
 
 
 def say(text: str) -> None:
     """Print a message for the operator on stderr."""
-    talk.print(harmless(text), markup=False, soft_wrap=True)
+    stderr_console.print(strip_control_chars(text), markup=False, soft_wrap=True)
 
 
 def emit(output_format: Format, data: Any, renderable: RenderableType) -> None:
@@ -66,17 +68,17 @@ def emit(output_format: Format, data: Any, renderable: RenderableType) -> None:
 
 def show(renderable: RenderableType) -> None:
     """Print human-readable output on stdout."""
-    out.print(renderable, soft_wrap=True, markup=False, highlight=False)
+    stdout_console.print(renderable, soft_wrap=True, markup=False, highlight=False)
 
 
-def tell(event: Event) -> None:
+def print_event(event: Event) -> None:
     """Print an event. A waiting event replaces the previous line on a terminal, and is omitted elsewhere."""
-    if not talk.is_terminal:
+    if not stderr_console.is_terminal:
         if not event.waiting:
             say(event.text)
         return
     clear = "\x1b[1A\x1b[2K" if event.waiting else ""
-    sys.stderr.write(clear + harmless(event.text)[: talk.width - 1] + "\n")
+    sys.stderr.write(clear + strip_control_chars(event.text)[: stderr_console.width - 1] + "\n")
 
 
 def confirm(question: str, yes: bool) -> None:
@@ -89,7 +91,7 @@ def confirm(question: str, yes: bool) -> None:
     if not sys.stdin.isatty():
         raise KnownError(f"{question} There is no terminal to confirm on, so nothing was changed; add --yes.")
     try:
-        answer = ask(f"{question} [y/N]")
+        answer = read_answer(f"{question} [y/N]")
     except KeyboardInterrupt:
         raise StoppedError("interrupted; nothing was changed") from None
     if answer.lower() not in ("y", "yes"):
@@ -97,7 +99,7 @@ def confirm(question: str, yes: bool) -> None:
         raise typer.Exit(Exit.ERROR)
 
 
-def ask(question: str) -> str:
+def read_answer(question: str) -> str:
     """Prompt the operator and return the answer; "" at the end of input."""
     sys.stderr.write(f"{question}: ")
     sys.stderr.flush()
@@ -105,7 +107,7 @@ def ask(question: str) -> str:
 
 
 @contextmanager
-def under_way(resume_hint: str) -> Iterator[None]:
+def on_interrupt(resume_hint: str) -> Iterator[None]:
     """Turn Ctrl-C inside the block into a StoppedError that explains how to continue."""
     try:
         yield
@@ -113,19 +115,19 @@ def under_way(resume_hint: str) -> Iterator[None]:
         raise StoppedError(f"interrupted; {resume_hint}") from None
 
 
-def end(error: KnownError | OSError, context: typer.Context) -> typer.Exit:
+def report_error(error: KnownError | OSError, context: typer.Context) -> typer.Exit:
     """Print the error that ended a command, also as JSON if requested, and return the matching exit."""
-    known_error = error if isinstance(error, KnownError) else _known(error)
-    if known_error.exit is Exit.INTERRUPTED and talk.is_terminal:
+    known_error = error if isinstance(error, KnownError) else _to_known_error(error)
+    if known_error.exit is Exit.INTERRUPTED and stderr_console.is_terminal:
         # The terminal has written ^C at the end of the line.
         say("")
-    complain(str(known_error))
+    print_error(str(known_error))
     if context.meta.get(Format.__name__) is Format.JSON and known_error.exit is not Exit.INTERRUPTED:
         emit(Format.JSON, {"schema_version": 1, "errors": known_error.faults()}, "")
     return typer.Exit(known_error.exit)
 
 
-def _known(error: OSError) -> KnownError:
+def _to_known_error(error: OSError) -> KnownError:
     if error.filename:
         return KnownError(f"{error.filename}: {(error.strerror or str(error)).lower()}")
     return KnownError(str(error))

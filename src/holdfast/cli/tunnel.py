@@ -12,21 +12,21 @@ from holdfast.cli.common import (
     CLUSTER_FILE,
     AppOption,
     FileOption,
-    application,
     authority_file,
     cluster_of,
     keep_open,
     open_design,
+    resolve_application,
 )
-from holdfast.cli.remote_command import as_application
-from holdfast.cli.terminal import out, say
+from holdfast.cli.remote_command import connect_to_application
+from holdfast.cli.terminal import say, stdout_console
 from holdfast.model.errors import UsageError
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.wire.base import Wire
 
 # The environment variables that give an application the URLs of its database and cache.
-VARIABLES = {"database": "DATABASE_URL", "cache": "CACHE_URL"}
+URL_VARIABLES = {"database": "DATABASE_URL", "cache": "CACHE_URL"}
 
 
 def tunnel(
@@ -40,22 +40,22 @@ def tunnel(
     Without a command the URL is printed, with its password, and works until Ctrl-C. A command finds it in
     DATABASE_URL or CACHE_URL, and the tunnel closes when it exits.
     """
-    if what not in VARIABLES:
+    if what not in URL_VARIABLES:
         raise UsageError(f"{what!r} is neither database nor cache: holdfast tunnel database -- {what}")
     design = open_design(file)
-    layer, cluster = application(file, design.spec, app), cluster_of(file, design)
-    raise typer.Exit(asyncio.run(_lead(cluster, design.serving(layer), VARIABLES[what], command or [])))
+    layer, cluster = resolve_application(file, design.spec, app), cluster_of(file, design)
+    raise typer.Exit(asyncio.run(_open_tunnel(cluster, design.serving(layer), URL_VARIABLES[what], command or [])))
 
 
-async def _lead(cluster: Cluster, component: str, variable: str, command: list[str]) -> int:
+async def _open_tunnel(cluster: Cluster, component: str, variable: str, command: list[str]) -> int:
     """Open the tunnel through one of the application's hosts; return the command's exit code. Raises RunError."""
-    async with as_application(cluster, component) as (wire, wrap_argv):
+    async with connect_to_application(cluster, component) as (wire, wrap_argv):
         result = await wire.run(wrap_argv(("printenv", variable)))
         if result.exit_code:
             raise RunError(f"the application has no {variable}: {result.stderr.strip() or 'there is no such layer'}")
         remote = urlsplit(url := result.stdout.strip())
         port = await wire.forward(remote.port or 0, remote.hostname or "127.0.0.1")
-        return await _use(wire, local_url(url, port, authority_file(cluster.file)), variable, command)
+        return await _use_tunnel(wire, local_url(url, port, authority_file(cluster.file)), variable, command)
 
 
 def local_url(url: str, port: int, authority: Path) -> str:
@@ -73,14 +73,14 @@ def local_url(url: str, port: int, authority: Path) -> str:
     )
 
 
-async def _use(wire: Wire, url: str, variable: str, command: list[str]) -> int:
+async def _use_tunnel(wire: Wire, url: str, variable: str, command: list[str]) -> int:
     if command:
         try:
             process = await asyncio.create_subprocess_exec(*command, env={**os.environ, variable: url})
         except OSError as error:
             raise RunError(f"{command[0]}: {error.strerror}") from None
         return await process.wait()
-    out.print(url, markup=False, highlight=False, soft_wrap=True)
+    stdout_console.print(url, markup=False, highlight=False, soft_wrap=True)
     say("press Ctrl-C to close the tunnel")
     await keep_open(wire)
     return 0

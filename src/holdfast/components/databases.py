@@ -18,8 +18,8 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
     def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         provided = guarantees(spec, layer)
         findings = (
-            *_weaknesses(spec, provided),
-            *_trusted(spec, layer, provided),
+            *_find_durability_weaknesses(spec, provided),
+            *_find_isolation_weaknesses(spec, layer, provided),
             *engine_rules.weaknesses(spec, layer),
         )
         if not spec.of_kind("backup"):
@@ -32,9 +32,9 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
         provided = guarantees(spec, layer)
         return (
             *engine_rules.check(spec, layer),
-            *_too_slow(spec, provided),
-            *_unguarded(spec, layer, provided),
-            *_exposed(spec, layer, provided),
+            *_check_rto(spec, provided),
+            *_check_migration_guard(spec, layer, provided),
+            *_check_isolation(spec, layer, provided),
         )
 
     return replace(
@@ -46,47 +46,49 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
     )
 
 
-def _too_slow(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
+def _check_rto(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
     failover_s, promised_s = provided.failover_s, spec.promises.rto_s
     if len(provided.copies) > 1 and promised_s < failover_s:
         message = f"rto is {promised_s:g} s, but writes stop for up to {failover_s:g} s when the leader's host dies"
         yield Problem(("promises", "rto"), message, f"promise {failover_s:g}s or more{provided.sooner}")
 
 
-def _unguarded(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
+def _check_migration_guard(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
     """Yield a problem for each application that sets ``longest_lock`` although the engine cannot enforce it."""
-    for layer in _applications(spec, database) if Feature.MIGRATION_GUARD in provided.lacks else ():
+    for layer in _applications_using(spec, database) if Feature.MIGRATION_GUARD in provided.lacks else ():
         if "longest_lock" in layer.options.model_fields_set:
             message = f"longest_lock has no effect. {provided.lacks[Feature.MIGRATION_GUARD]}".removesuffix(".")
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
 
 
-def _applications(spec: Spec, database: Layer) -> list[Layer]:
+def _applications_using(spec: Spec, database: Layer) -> list[Layer]:
     return [app for app in spec.of_kind("app") if getattr(app.options, "database", "") in ("", database.name)]
 
 
-def _not_isolated(spec: Spec, database: Layer, provided: Guarantees) -> str:
+def _describe_missing_isolation(spec: Spec, database: Layer, provided: Guarantees) -> str:
     """Return a message naming the applications that share a database without isolation, or "" if none do."""
     names, reason = (
-        [app.name for app in _applications(spec, database)],
+        [app.name for app in _applications_using(spec, database)],
         provided.lacks.get(Feature.ISOLATION),
     )
     subject = f"{len(names)} applications" if names[3:] else " and ".join(names)
     return f"{subject} share {database.name}. {reason}".removesuffix(".") if reason and names[1:] else ""
 
 
-def _exposed(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
-    if (message := _not_isolated(spec, database, provided)) and not getattr(database.options, "mutual_trust", False):
+def _check_isolation(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Problem]:
+    if (message := _describe_missing_isolation(spec, database, provided)) and not getattr(
+        database.options, "mutual_trust", False
+    ):
         hint = "write mutual_trust: true to accept that, or give all but one another database (or database: none)"
         yield Problem(("layers", database.name), message, hint, on_key=True)
 
 
-def _trusted(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Finding]:
-    if message := _not_isolated(spec, database, provided):
+def _find_isolation_weaknesses(spec: Spec, database: Layer, provided: Guarantees) -> Iterator[Finding]:
+    if message := _describe_missing_isolation(spec, database, provided):
         yield Finding(message, f"layers.{database.name}", "give sites of different owners a cluster each")
 
 
-def _weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Finding]:
+def _find_durability_weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Finding]:
     zones = {spec.host(name).zone for name in provided.copies}
     if len(provided.copies) == 1:
         (host,) = provided.copies
@@ -114,7 +116,7 @@ def _notes(spec: Spec, provided: Guarantees) -> Iterator[Note]:
         yield from (Note(topic, text) for text in provided.limits(*features) if is_relevant)
 
 
-def restored_first(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:
+def choose_first_restore_host(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:
     """Return the host to restore first: preferably not the leader, and preferably healthy."""
     is_unhealthy = {context.host.name: readings[context.member].state is not State.OK for context in contexts}
     return min(is_unhealthy, key=lambda host: (host == leader, is_unhealthy[host], host))

@@ -9,12 +9,12 @@ from collections.abc import Callable, Container
 from holdfast.model.component import Context
 from holdfast.model.fault import Argv, Evidence, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 
 Injections = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
 # systemd logs an exit a moment after it happens; older entries belong to another drill.
 _RECENT = "--since=-20s"
-_STATES = """
+_PRINT_PROCESS_STATES = """
 group=$(systemctl show --property=ControlGroup --value "$1")
 main=$(systemctl show --property=MainPID --value "$1")
 [ -n "$group" ] || exit 1
@@ -30,11 +30,11 @@ _STOP_TRANSIENT = """
 systemctl stop "$1" 2>/dev/null
 ! systemctl --quiet is-active "$1"
 """
-_KEEP = """
+_SAVE_FILE = """
 set -eu
 [ -e "$1.before-drill" ] || cp -p "$1" "$1.before-drill"
 """
-_PUT_BACK = """
+_RESTORE_FILE = """
 set -eu
 [ -e "$1.before-drill" ] || exit 0
 cat "$1.before-drill" > "$1"
@@ -46,7 +46,7 @@ set -eu
 fresh=$(openssl x509 -in "$1.before-drill" -signkey "$2" -not_before 20240101000000Z -not_after 20240102000000Z)
 printf '%s\\n' "$fresh" > "$1"
 """
-_SERVED = """
+_CHECK_SERVED_CERTIFICATE = """
 address=$1
 shift
 openssl s_client -connect "$address" "$@" < /dev/null 2> /dev/null | openssl x509 -noout -checkend 0 -enddate
@@ -63,7 +63,7 @@ set -eu
 length=$(df -B1 --output=used,avail /var/lib | awk -v to="$2" 'END { printf "%.0f", ($1 + $2) * to / 100 - $1 }')
 [ "$length" -le 0 ] || fallocate --length "$length" "$1"
 """
-_FLOODED = """
+_CHECK_FLOOD = """
 grep -qF "$2" "$1" && df --output=pcent /var/lib | tr -dc 0-9
 """
 
@@ -71,20 +71,22 @@ grep -qF "$2" "$1" && df --output=pcent /var/lib | tr -dc 0-9
 def kill_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
     """Kill a unit's processes with SIGKILL; with ``whom="main"``, only its main process."""
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGKILL", unit)
-    return Injection(host, (inject,), (), (_manager_said(unit, "status=9/KILL", f"{unit} was killed by signal 9"),))
+    return Injection(
+        host, (inject,), (), (_journal_evidence(unit, "status=9/KILL", f"{unit} was killed by signal 9"),)
+    )
 
 
 def restart_unit(host: str, unit: str) -> Injection:
     """Restart a unit as an operator would."""
     inject = ("systemctl", "restart", "--no-block", unit)
-    return Injection(host, (inject,), (), (_manager_said(unit, "Stopp", f"{unit} was stopped for its restart"),))
+    return Injection(host, (inject,), (), (_journal_evidence(unit, "Stopp", f"{unit} was stopped for its restart"),))
 
 
 def hang_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
     """Freeze a unit's processes with SIGSTOP; their ports and connections stay open."""
     inject = ("systemctl", "kill", f"--kill-whom={whom}", "--signal=SIGSTOP", unit)
-    evidence = Evidence(shell(_STATES, unit, whom), _all_stopped(f"of {unit}"))
-    return Injection(host, (inject,), (shell(_CONTINUE, unit, whom),), (evidence,))
+    evidence = Evidence(shell_argv(_PRINT_PROCESS_STATES, unit, whom), _expect_all_stopped(f"of {unit}"))
+    return Injection(host, (inject,), (shell_argv(_CONTINUE, unit, whom),), (evidence,))
 
 
 def keep_down(host: str, unit: str) -> Injection:
@@ -93,14 +95,14 @@ def keep_down(host: str, unit: str) -> Injection:
     # No --no-block: a unit that systemd was just restarting must be stopped when the command returns.
     stop = ("systemctl", "stop", unit)
     start = ("systemctl", "start", "--no-block", unit)
-    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), _is_down(unit))
+    evidence = Evidence(("systemctl", "show", "--property=ActiveState", "--value", unit), _expect_down(unit))
     return Injection(host, (kill, stop), (start,), (evidence,))
 
 
-def run_beside(host: str, unit: str, options: tuple[str, ...], argv: Argv, evidence: Evidence) -> Injection:
+def run_transient_unit(host: str, unit: str, options: tuple[str, ...], argv: Argv, evidence: Evidence) -> Injection:
     """Run a program in a transient unit until the fault is healed."""
     start = ("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, "--", *argv)
-    return Injection(host, (start,), (shell(_STOP_TRANSIENT, unit),), (evidence,))
+    return Injection(host, (start,), (shell_argv(_STOP_TRANSIENT, unit),), (evidence,))
 
 
 def fill_disk(host: str, percent: float, argv: Argv, marker: str, sentence: str, *after: Argv) -> Injection:
@@ -113,8 +115,10 @@ def fill_disk(host: str, percent: float, argv: Argv, marker: str, sentence: str,
         return "" if output.exit_code else f"{sentence}, and the disk of {host} is {int(output.stdout)} % full"
 
     options = (f"--property=StandardOutput=truncate:{_FLOOD_OUTPUT}", "--property=Nice=10")
-    flood = run_beside(host, _FLOOD_UNIT, options, argv, Evidence(shell(_FLOODED, _FLOOD_OUTPUT, marker), read))
-    inject = (shell(_ADD_BALLAST, _BALLAST, str(percent)), *flood.inject)
+    flood = run_transient_unit(
+        host, _FLOOD_UNIT, options, argv, Evidence(shell_argv(_CHECK_FLOOD, _FLOOD_OUTPUT, marker), read)
+    )
+    inject = (shell_argv(_ADD_BALLAST, _BALLAST, str(percent)), *flood.inject)
     return Injection(host, inject, (*flood.heal, ("rm", "--force", _BALLAST, _FLOOD_OUTPUT), *after), flood.evidence)
 
 
@@ -127,13 +131,15 @@ def swap_file(
     host: str, path: str, change: tuple[Argv, ...], after: tuple[Argv, ...], evidence: Evidence
 ) -> Injection:
     """Save a file as ``PATH.before-drill`` and run ``change``; healing restores the file, then runs ``after``."""
-    return Injection(host, (shell(_KEEP, path), *change), (shell(_PUT_BACK, path), *after), (evidence,))
+    return Injection(
+        host, (shell_argv(_SAVE_FILE, path), *change), (shell_argv(_RESTORE_FILE, path), *after), (evidence,)
+    )
 
 
 def expire_certificate(host: str, path: str, key: str, reload: tuple[Argv, ...], *served: str) -> Injection:
     """Replace a certificate with an expired one. ``served``: its address, then options for ``openssl s_client``."""
-    evidence = Evidence(shell(_SERVED, *served), _expired(served[0]))
-    return swap_file(host, path, (shell(_EXPIRE, path, key), *reload), reload, evidence)
+    evidence = Evidence(shell_argv(_CHECK_SERVED_CERTIFICATE, *served), _expect_expired(served[0]))
+    return swap_file(host, path, (shell_argv(_EXPIRE, path, key), *reload), reload, evidence)
 
 
 def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]) -> Injection:
@@ -142,9 +148,11 @@ def drop_packets(host: str, tag: str, incoming: tuple[str, ...], outgoing: tuple
     Every rule that drops must have a counter. ``tag`` names the table, so that two injections do not collide.
     """
     table = f"holdfast_drill_{tag}"
-    chains = "".join(_chain(hook, rules) for hook, rules in (("input", incoming), ("output", outgoing)) if rules)
-    inject = ("nft", f"{_no_table(table)}; table inet {table} {{ {chains} }};")
-    return Injection(host, (inject,), (("nft", _no_table(table)),), (packets_dropped(table),))
+    chains = "".join(
+        _format_chain(hook, rules) for hook, rules in (("input", incoming), ("output", outgoing)) if rules
+    )
+    inject = ("nft", f"{_delete_table_script(table)}; table inet {table} {{ {chains} }};")
+    return Injection(host, (inject,), (("nft", _delete_table_script(table)),), (packets_dropped(table),))
 
 
 def packets_dropped(table: str, family: str = "inet") -> Evidence:
@@ -152,12 +160,12 @@ def packets_dropped(table: str, family: str = "inet") -> Evidence:
     return Evidence(("nft", "--json", "list", "table", family, table), read_dropped)
 
 
-def _chain(hook: str, rules: tuple[str, ...]) -> str:
+def _format_chain(hook: str, rules: tuple[str, ...]) -> str:
     # This priority precedes connection tracking, and so all other rules.
     return f"chain {hook} {{ type filter hook {hook} priority -300; policy accept; {'; '.join(rules)}; }}; "
 
 
-def _no_table(table: str) -> str:
+def _delete_table_script(table: str) -> str:
     return f"add table inet {table}; delete table inet {table}"
 
 
@@ -170,17 +178,17 @@ def read_dropped(output: Output) -> str:
     return f"{dropped:,} packets dropped" if dropped else ""
 
 
-def said(marker: str, sentence: str) -> Callable[[Output], str]:
+def expect_output(marker: str, sentence: str) -> Callable[[Output], str]:
     """Return an evidence reader that reports ``sentence`` if the command succeeded and printed ``marker``."""
     return lambda output: sentence if output.exit_code == 0 and marker in output.stdout else ""
 
 
-def _manager_said(unit: str, marker: str, sentence: str) -> Evidence:
+def _journal_evidence(unit: str, marker: str, sentence: str) -> Evidence:
     argv = ("journalctl", "--quiet", "--no-pager", "--output=cat", _RECENT, "_PID=1", f"UNIT={unit}")
-    return Evidence(argv, said(marker, sentence))
+    return Evidence(argv, expect_output(marker, sentence))
 
 
-def _all_stopped(of_unit: str) -> Callable[[Output], str]:
+def _expect_all_stopped(of_unit: str) -> Callable[[Output], str]:
     def read(output: Output) -> str:
         states = [state for state in output.stdout.split() if state != "Z"]
         stopped = bool(states) and all(state == "T" for state in states)
@@ -189,7 +197,7 @@ def _all_stopped(of_unit: str) -> Callable[[Output], str]:
     return read
 
 
-def _is_down(unit: str) -> Callable[[Output], str]:
+def _expect_down(unit: str) -> Callable[[Output], str]:
     def read(output: Output) -> str:
         state = output.stdout.strip()
         return f"{unit} is {state}" if state in ("inactive", "failed") and not output.exit_code else ""
@@ -197,7 +205,7 @@ def _is_down(unit: str) -> Callable[[Output], str]:
     return read
 
 
-def _expired(address: str) -> Callable[[Output], str]:
+def _expect_expired(address: str) -> Callable[[Output], str]:
     def read(output: Output) -> str:
         _, separator, date = output.stdout.partition("notAfter=")
         expired = bool(separator) and output.exit_code == 1

@@ -13,7 +13,7 @@ from holdfast.model.spec import Layer, Spec
 from holdfast.model.terms import Terms
 
 # Parts that belong to one member, unlike packages and directories. Identical users and files may be shared too.
-_CLAIMED = (Archive, File, Link, Step, Unit, User)
+_EXCLUSIVE_PARTS = (Archive, File, Link, Step, Unit, User)
 
 Instances = Mapping[str, Instance]
 Declarations = Mapping[Member, Declaration]
@@ -26,9 +26,9 @@ class BindError(KnownError):
 def place(spec: Spec, components: Mapping[str, Component]) -> Instances:
     """Return the component instances that have at least one host, keyed and sorted by name."""
     instances = (
-        Instance(_named(component, layer), component, layer, tuple(sorted(component.place(spec, layer))))
+        Instance(_instance_name(component, layer), component, layer, tuple(sorted(component.place(spec, layer))))
         for component in components.values()
-        for layer in _served(spec, component)
+        for layer in _served_layers(spec, component)
     )
     return {
         instance.name: instance
@@ -37,7 +37,7 @@ def place(spec: Spec, components: Mapping[str, Component]) -> Instances:
     }
 
 
-def joined(sites: Iterable[Instances]) -> Instances:
+def merge_instances(sites: Iterable[Instances]) -> Instances:
     """Merge the instances of all sites: each gets the hosts of every site, and the layer of the first."""
     merged: dict[str, Instance] = {}
     for site_instance in (instance for site in sites for instance in site.values()):
@@ -46,7 +46,7 @@ def joined(sites: Iterable[Instances]) -> Instances:
     return dict(sorted(merged.items()))
 
 
-def _served(spec: Spec, component: Component) -> tuple[Layer, ...]:
+def _served_layers(spec: Spec, component: Component) -> tuple[Layer, ...]:
     if component.beside:
         return spec.of_kind(component.beside)
     if component.kind and spec.of_kind(component.kind):
@@ -55,13 +55,13 @@ def _served(spec: Spec, component: Component) -> tuple[Layer, ...]:
     return (Layer(component.name, component.kind, component.name, (), component.options.model_construct()),)
 
 
-def _named(component: Component, layer: Layer) -> str:
+def _instance_name(component: Component, layer: Layer) -> str:
     if not component.beside:
-        return called(layer)
+        return member_name_of(layer)
     return component.name if layer.name == layer.kind else f"{component.name}-{layer.name}"
 
 
-def called(layer: Layer) -> str:
+def member_name_of(layer: Layer) -> str:
     """Return the name of a layer's members: the engine's name, or the layer's if the user gave it a custom one."""
     return layer.engine if layer.name == layer.kind else layer.name
 
@@ -88,11 +88,11 @@ def bindings(spec: Spec, instances: Instances, declarations: Declarations) -> tu
         Binding(client, server, spec.host(server.host), offer, need)
         for client, declaration in declarations.items()
         for need in declaration.needs
-        for server, offer in _meeting(spec, client, need, offers, instances)
+        for server, offer in _matching_offers(spec, client, need, offers, instances)
     )
 
 
-def _meeting(
+def _matching_offers(
     spec: Spec, client: Member, need: Need, offers: Iterable[tuple[Member, Offer[Terms]]], instances: Instances
 ) -> tuple[tuple[Member, Offer[Terms]], ...]:
     matches = tuple(
@@ -101,7 +101,7 @@ def _meeting(
         if offer.kind == need.kind
         and need.layer in ("", offer.layer or instances[server.component].layer.name)
         and (need.scope != "here" or server.host == client.host)
-        and (need.scope == "other site") == _apart(spec, client, server)
+        and (need.scope == "other site") == _at_different_sites(spec, client, server)
     )
     if not matches and not need.optional:
         description = f"{need.kind} of layer {need.layer}" if need.layer else need.kind
@@ -109,7 +109,7 @@ def _meeting(
     return matches
 
 
-def _apart(spec: Spec, member: Member, other: Member) -> bool:
+def _at_different_sites(spec: Spec, member: Member, other: Member) -> bool:
     """Return whether two members are at different sites."""
     return bool(spec.sites) and spec.host(member.host).site != spec.host(other.host).site
 
@@ -119,7 +119,7 @@ def refuse_double_claims(declarations: Declarations, parts: Mapping[Member, tupl
     owners: dict[tuple[str, str], tuple[Member, Part | None]] = {}
     for member, member_parts in parts.items():
         claims: list[tuple[str, Part | None]] = [
-            (key_of(part), part) for part in member_parts if isinstance(part, _CLAIMED)
+            (key_of(part), part) for part in member_parts if isinstance(part, _EXCLUSIVE_PARTS)
         ]
         claims += [(f"port:{port}", None) for port in sorted(declarations[member].listens)]
         for claim, part in claims:
@@ -161,7 +161,7 @@ def _peer_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
         for other in declarations:
             if other.component == member.component and other.host != member.host:
                 for peer in declaration.peers:
-                    if _apart(spec, member, other) and not peer.between_sites:
+                    if _at_different_sites(spec, member, other) and not peer.between_sites:
                         continue
                     reason = f"{member.component} peers: {peer.reason}"
                     peer_options = (peer.twice, peer.sender, peer.transient, peer.outside)
@@ -179,12 +179,12 @@ def stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tuple[tu
         if binding.need.first and binding.client.component != binding.server.component:
             dependencies[binding.client.component].add(binding.server.component)
     try:
-        return tuple(in_waves(dependencies))
+        return tuple(topological_groups(dependencies))
     except CycleError as error:
         raise BindError(f"components wait for each other: {' → '.join(error.args[1])}") from error
 
 
-def in_waves(dependencies: Mapping[str, set[str]]) -> Iterable[tuple[str, ...]]:
+def topological_groups(dependencies: Mapping[str, set[str]]) -> Iterable[tuple[str, ...]]:
     """Yield names in sorted groups, each name after all its dependencies. Raises CycleError."""
     sorter = TopologicalSorter(dependencies)
     sorter.prepare()

@@ -17,19 +17,19 @@ def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
     The cache of the layer ``app`` keeps the original name; the others get a suffix, as in ``cache.news``. Adding or
     removing an application therefore never changes another one's cache.
     """
-    split = (part for layer in layers.values() for part in _parts(layer, layers))
+    split = (part for layer in layers.values() for part in _split_layer(layer, layers))
     return {part.name: part for part in sorted(split, key=lambda part: part.name)}
 
 
-def _parts(layer: Layer, layers: Mapping[str, Layer]) -> Iterator[Layer]:
-    users = [] if layer.kind != "cache" or isinstance(layer.options, ShardedOptions) else _users(layer, layers)
+def _split_layer(layer: Layer, layers: Mapping[str, Layer]) -> Iterator[Layer]:
+    users = [] if layer.kind != "cache" or isinstance(layer.options, ShardedOptions) else _find_users(layer, layers)
     if not users:
         yield layer
     for user in users:
         yield replace(layer, name=layer.name if user == "app" else f"{layer.name}.{user}", owner=user)
 
 
-def _users(cache: Layer, layers: Mapping[str, Layer]) -> list[str]:
+def _find_users(cache: Layer, layers: Mapping[str, Layer]) -> list[str]:
     return [
         name
         for name, layer in layers.items()

@@ -79,14 +79,14 @@ def judge(design: Design, readings: Mapping[Member, Reading]) -> Status:
     """Return the status of a cluster from the reading of every member; a missing one counts as unknown."""
     all_readings = {member: readings.get(member, NOT_ASKED) for member in design.members}
     if design.spec.sites and not design.spec.site:
-        return _of_sites(design, all_readings)
+        return _judge_sites(design, all_readings)
     violations = tuple(
         violation
         for name, component in design.components.items()
         for violation in component.leading.violations({member: all_readings[member] for member in design.of(name)})
     )
     vital = {member: reading for member, reading in all_readings.items() if design.components[member.component].vital}
-    health = UNSAFE if violations else _health(design, vital)
+    health = UNSAFE if violations else _judge_health(design, vital)
     all_ok = all(
         reading.state is State.OK and GRAVE.isdisjoint(reading.warnings) for reading in all_readings.values()
     )
@@ -108,7 +108,7 @@ def newest_term(readings: Mapping[Member, Reading]) -> Term:
     return max((Term(int(facts[TERM]), facts[SITE]) for facts in term_facts), default=Term(0, ""))
 
 
-def _of_sites(design: Design, readings: Mapping[Member, Reading]) -> Status:
+def _judge_sites(design: Design, readings: Mapping[Member, Reading]) -> Status:
     """Return the status of the site in charge. Problems at the standby make it degraded, violations unsafe."""
     term = newest_term(readings)
     names = sorted((site.name for site in design.spec.sites), key=lambda name: name != term.site)
@@ -134,7 +134,7 @@ def _of_sites(design: Design, readings: Mapping[Member, Reading]) -> Status:
     )
 
 
-def irreplaceable(design: Design, host: str, readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+def replacement_obstacles(design: Design, host: str, readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Return why an empty machine cannot replace a host now: one sentence for each engine that objects."""
     reasons, design = [], design.at(design.spec.host(host).site)
     for member in design.on(host):
@@ -144,15 +144,15 @@ def irreplaceable(design: Design, host: str, readings: Mapping[Member, Reading])
     return tuple(reasons)
 
 
-def _health(design: Design, readings: Mapping[Member, Reading]) -> str:
+def _judge_health(design: Design, readings: Mapping[Member, Reading]) -> str:
     """Return the health that follows from the members that customers depend on."""
     if all(reading.state is State.UNKNOWN or reading.facts == UNREACHABLE for reading in readings.values()):
         # No host answers, which may also be a fault in the operator's network.
         return UNKNOWN
     components = {member.component for member in readings}
-    if any(_all_in(design, name, readings, State.DOWN) for name in components):
+    if any(_all_in_states(design, name, readings, State.DOWN) for name in components):
         return DOWN
-    if any(_all_in(design, name, readings, State.DOWN, State.UNKNOWN) for name in components):
+    if any(_all_in_states(design, name, readings, State.DOWN, State.UNKNOWN) for name in components):
         # A member that answers too late may still be serving.
         return UNKNOWN
     # All members may be healthy while none holds the floating address: just after a start, or through a fault.
@@ -160,11 +160,11 @@ def _health(design: Design, readings: Mapping[Member, Reading]) -> str:
     return HEALTHY if vip_ok and all(reading.state is State.OK for reading in readings.values()) else DEGRADED
 
 
-def _all_in(design: Design, component: str, readings: Mapping[Member, Reading], *states: State) -> bool:
+def _all_in_states(design: Design, component: str, readings: Mapping[Member, Reading], *states: State) -> bool:
     return all(readings[member].state in states for member in design.of(component))
 
 
-def what_is_wrong(status: Status | None) -> str:
+def summarize_problems(status: Status | None) -> str:
     """Summarize the cluster's problems for a progress message. ``status`` is None before the first answer."""
     if status is None:
         return "nobody has answered yet"
@@ -179,12 +179,12 @@ def what_is_wrong(status: Status | None) -> str:
     return "; ".join([*status.violations, *problems[:2]]) + suffix or status.health
 
 
-def warned(reading: Reading, code: Code, text: str) -> Reading:
+def with_warning(reading: Reading, code: Code, text: str) -> Reading:
     """Return a reading with one more warning."""
     return replace(reading, warnings=by_code((*reading.warnings.items(), (code, text))))
 
 
-def unreachable(members: Iterable[Member], reason: str) -> Mapping[Member, Reading]:
+def unreachable_readings(members: Iterable[Member], reason: str) -> Mapping[Member, Reading]:
     """Return the readings of members whose host does not answer."""
     reading = Reading(State.DOWN, reason=f"host unreachable: {reason}", facts=UNREACHABLE)
     return dict.fromkeys(members, reading)

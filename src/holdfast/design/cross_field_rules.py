@@ -8,13 +8,13 @@ from typing import Any
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldError
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Durability
 
 Addresses = Mapping[str, str]
 
 
-def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
+def cross_field_faults(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
     """Yield a fault for each inconsistency between a document's fields. ``data`` is the document as written."""
     for key in ("hosts", "layers"):
         if data.get(key) == {}:
@@ -23,7 +23,7 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
     network = network_of(document.network, addresses)
     if document.network not in (None, network):
         yield FieldError(("network",), f"no host is in the network {document.network}", f"write {network}")
-    for address, (owner, *others) in grouped((address, name) for name, address in addresses.items()).items():
+    for address, (owner, *others) in group_by_key((address, name) for name, address in addresses.items()).items():
         message = f"duplicate address {address}: host {owner} has it already"
         hint = "give it another address inside the tunnel" if document.wireguard else "every host has its own"
         yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
@@ -31,7 +31,7 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
     if not document.sites and not any(
         isinstance(entry, HostEntry) and entry.site for entry in document.hosts.values()
     ):
-        yield from misplaced(network, document.network is not None, addresses)
+        yield from address_faults(network, document.network is not None, addresses)
     if document.mail and bool(document.mail.user) != bool(document.mail.password):
         yield FieldError(("mail",), "mail: a user needs a password, and a password a user", "give both or none")
     if document.promises.rpo == 0 and document.promises.durability is Durability.PERFORMANCE:
@@ -58,18 +58,20 @@ def network_of(given: IPv4Network | None, addresses: Addresses) -> IPv4Network:
     return subnet_counts.most_common(1)[0][0] if subnet_counts else IPv4Network("192.0.2.0/24")
 
 
-def misplaced(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldError]:
+def address_faults(network: IPv4Network, is_explicit: bool, addresses: Addresses) -> Iterator[FieldError]:
     """Yield a fault for each address that is not a usable host address in the network."""
     for name, text in sorted(addresses.items()):
         address, path, subject = IPv4Address(text), ("hosts", name, "address"), f"address {text} of host {name}"
         if address not in network:
-            yield FieldError(path, f"{subject} is outside the network {network}", _wider(is_explicit, addresses))
+            yield FieldError(
+                path, f"{subject} is outside the network {network}", _network_hint(is_explicit, addresses)
+            )
         elif address in (network.network_address, network.broadcast_address):
             kind = "network" if address == network.network_address else "broadcast"
             yield FieldError(path, f"{subject} is the {kind} address of {network}", "take another one")
 
 
-def _wider(is_explicit: bool, addresses: Addresses) -> str:
+def _network_hint(is_explicit: bool, addresses: Addresses) -> str:
     if is_explicit:
         return "every host must lie inside network"
     low, high = min(map(IPv4Address, addresses.values())), max(map(IPv4Address, addresses.values()))

@@ -11,13 +11,13 @@ from typing import Any, TypeVar
 
 from holdfast.components import registry
 from holdfast.design import bind
-from holdfast.design.egress import outgoing
+from holdfast.design.egress import egress_rules
 from holdfast.design.general_weaknesses import general_weaknesses
 from holdfast.design.layer_conflicts import unreachable_layers
 from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
 from holdfast.model.contract import Component
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import (
     GENERATION,
@@ -35,7 +35,7 @@ from holdfast.model.parts import (
     Unit,
     values_in,
 )
-from holdfast.model.rotation import new, old
+from holdfast.model.rotation import new_value_name, old_value_name
 from holdfast.model.spec import Finding, Problem, Spec
 from holdfast.model.terms import Terms
 
@@ -120,7 +120,7 @@ class Design:
     def serving(self, layer: str) -> str:
         """Return the name of the members that serve a layer, or the first layer of a kind; "" if there is none."""
         match = self.spec.layers.get(layer) or next(iter(self.spec.of_kind(layer)), None)
-        return bind.called(match) if match else ""
+        return bind.member_name_of(match) if match else ""
 
     def by_host(self, get_hook: Callable[[Component], Callable[[Context], T | None] | None]) -> dict[str, T]:
         """Call an optional component hook for each member that has it; return the results by host, except None."""
@@ -162,12 +162,12 @@ class Design:
         return tuple(sorted(certificates, key=lambda part: part.name))
 
 
-_JSON = {str, int, float, bool, type(None)}
+_JSON_SCALARS = {str, int, float, bool, type(None)}
 
 
 def plain(value: Any) -> Any:
     """Convert a value to JSON data. A dataclass gets its class name under ``kind``."""
-    if type(value) in _JSON:
+    if type(value) in _JSON_SCALARS:
         # Fast path: nearly all values in a design are scalars.
         return value
     if isinstance(value, Enum):
@@ -184,14 +184,14 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     """Design a cluster. Raises BindError if needs and offers do not match, ValueError for a broken component."""
     available = registry() if components is None else components
     sites = [(site_spec, bind.place(site_spec, available)) for site_spec in spec.by_site]
-    instances = bind.joined(placed for _, placed in sites)
+    instances = bind.merge_instances(placed for _, placed in sites)
     declarations = dict(sorted(item for site in sites for item in bind.declare(*site).items()))
     site_by_host = {host.name: site for site in sites for host in site[0].hosts}
     bindings = bind.bindings(spec, instances, declarations)
     flows = bind.flows(spec, declarations, bindings)
-    rules = {host.name: outgoing(spec, host.name, declarations, bindings) for host in spec.hosts}
-    by_client = grouped((binding.client, binding) for binding in bindings)
-    accounts = grouped((binding.server, binding.need.account) for binding in bindings if binding.need.account)
+    rules = {host.name: egress_rules(spec, host.name, declarations, bindings) for host in spec.hosts}
+    by_client = group_by_key((binding.client, binding) for binding in bindings)
+    accounts = group_by_key((binding.server, binding.need.account) for binding in bindings if binding.need.account)
     contexts = {
         member: Context(
             spec=site_spec,
@@ -209,7 +209,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
         for site_spec, placed in (site_by_host[member.host],)
     }
     stages = bind.stages(instances, bindings)
-    parts = _build(instances, contexts, stages)
+    parts = _build_parts(instances, contexts, stages)
     bind.refuse_double_claims(declarations, parts)
     _refuse_unknown_values(parts)
     return Design(
@@ -225,7 +225,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     )
 
 
-def _build(
+def _build_parts(
     instances: bind.Instances, contexts: Mapping[Member, Context], stages: tuple[tuple[str, ...], ...]
 ) -> dict[Member, tuple[Part, ...]]:
     """Return the parts of every member, including those that monitor the other members on its host."""
@@ -234,7 +234,7 @@ def _build(
     for instance in (instances[name] for stage in stages for name in stage):
         for member in (Member(instance.name, host) for host in instance.hosts):
             neighbours.setdefault(member.host, []).append(
-                _neighbour(instance.component, contexts[member], parts[member])
+                _make_neighbour(instance.component, contexts[member], parts[member])
             )
     for member, context in contexts.items():
         if look_after := instances[member.component].component.monitoring.look_after:
@@ -242,7 +242,7 @@ def _build(
     return parts
 
 
-def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> Neighbour:
+def _make_neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> Neighbour:
     units = (part.name for part in parts if isinstance(part, Unit) and part.running)
     leading = engine.leading
     return Neighbour(
@@ -262,7 +262,7 @@ def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
     declared = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
     for part in (part for member_parts in parts.values() for part in member_parts):
         if isinstance(part, Secret):
-            declared |= {part.name, old(part.name), new(part.name)}
+            declared |= {part.name, old_value_name(part.name), new_value_name(part.name)}
         elif isinstance(part, KeyPair):
             declared.add(part.name)
         elif isinstance(part, Certificate):

@@ -8,10 +8,10 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema
 
-from holdfast.model.fields import DOMAIN, Address, Section, WordError, matching, shown
+from holdfast.model.fields import DOMAIN, Address, FieldError, Section, matching, quote_input
 from holdfast.model.mail import MailService
 from holdfast.model.spec import Durability, SitePromises
-from holdfast.model.ssh_keys import public_key
+from holdfast.model.ssh_keys import parse_public_key
 
 CLUSTER_NAME = "[a-z][a-z0-9-]{0,30}"
 HOST_NAME = "[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
@@ -23,7 +23,7 @@ YEAR_S = 366 * 86400.0
 _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
-def seconds(value: Any) -> float:
+def parse_duration(value: Any) -> float:
     """Parse a duration into seconds: a number of seconds, or text with a unit (ms, s, m, h). Raises ValueError."""
     value_s = math.nan
     if isinstance(value, int | float) and not isinstance(value, bool):
@@ -31,12 +31,12 @@ def seconds(value: Any) -> float:
     elif isinstance(value, str) and (match := re.fullmatch(DURATION, value)):
         value_s = float(match[1]) * _UNIT_S[match[3]]
     if not 0 <= value_s <= YEAR_S:
-        raise WordError("must be a duration such as 30s, 500ms or 2m" + ", a year at most" * (value_s > YEAR_S))
+        raise FieldError("must be a duration such as 30s, 500ms or 2m" + ", a year at most" * (value_s > YEAR_S))
     return value_s
 
 
 def duration(value_s: float) -> str:
-    """Format seconds as short text that `seconds` can parse: ``30s``, ``500ms``, ``4h``."""
+    """Format seconds as short text that `parse_duration` can parse: ``30s``, ``500ms``, ``4h``."""
     if math.isinf(value_s):
         return "unbounded"
     if value_s and value_s % _UNIT_S["h"] == 0:
@@ -44,7 +44,7 @@ def duration(value_s: float) -> str:
     return f"{value_s:g}s" if value_s >= 1 or value_s == 0 else f"{value_s * 1000:g}ms"
 
 
-def network(value: Any) -> IPv4Network:
+def parse_network(value: Any) -> IPv4Network:
     """Parse an IPv4 network of 4 to 2^24 addresses. Raises ValueError with a message for the user."""
     try:
         parsed = IPv4Network(value if isinstance(value, str) else "", strict=False)
@@ -57,47 +57,49 @@ def network(value: Any) -> IPv4Network:
     return parsed
 
 
-def cluster_name(value: str) -> str:
+def validate_cluster_name(value: str) -> str:
     """Validate and return a cluster name. Raises WordError."""
     if re.fullmatch(CLUSTER_NAME, value):
         return value
     suggestion = re.sub("[^a-z0-9]+", "-", value.lower()).strip("-")[:31]
     hint = f"write {suggestion}" if re.fullmatch(CLUSTER_NAME, suggestion) else ""
-    raise WordError(f"must be at most 31 of a-z, 0-9 and '-', beginning with a letter, not {shown(value)}", hint)
+    raise FieldError(
+        f"must be at most 31 of a-z, 0-9 and '-', beginning with a letter, not {quote_input(value)}", hint
+    )
 
 
-def host_name(value: str) -> str:
+def validate_host_name(value: str) -> str:
     """Validate and return a host name. Raises WordError."""
     if value in ("layers", "promises", "drills"):
-        raise WordError("is a section of the file, not a host", "begin it in the first column")
+        raise FieldError("is a section of the file, not a host", "begin it in the first column")
     if value in LOCAL_NAMES:
-        raise WordError("belongs to every host itself (127.0.0.1)", "take another name")
+        raise FieldError("belongs to every host itself (127.0.0.1)", "take another name")
     if re.fullmatch(HOST_NAME, value):
         return value
     label = value.lower().split(".")[0].replace("_", "-")
     hint = f"write {label}" if re.fullmatch(HOST_NAME, label) else ""
-    raise WordError("must be a DNS label: a-z, 0-9 and '-', beginning with a letter", hint)
+    raise FieldError("must be a DNS label: a-z, 0-9 and '-', beginning with a letter", hint)
 
 
-def layer_name(value: str) -> str:
+def validate_layer_name(value: str) -> str:
     """Validate and return a layer name, after which units, users and folders are named. Raises WordError."""
     if re.fullmatch(LAYER_NAME, value):
         return value
     suggestion = re.sub("[^a-z0-9]+", "-", value.lower())[:24].strip("-")
     hint = f"write {suggestion}" if re.fullmatch(LAYER_NAME, suggestion) else ""
-    raise WordError("must be at most 24 of a-z, 0-9 and '-', beginning with a letter", hint)
+    raise FieldError("must be at most 24 of a-z, 0-9 and '-', beginning with a letter", hint)
 
 
-def durability(value: Any) -> Durability:
+def parse_durability(value: Any) -> Durability:
     """Parse a durability name, also in the form ``maximum availability``. Raises ValueError."""
     name = re.sub(r"^max(imum)?[ _-]", "", value.strip().lower()) if isinstance(value, str) else ""
     if name not in set(Durability):
-        suffix = f", not {shown(value)}" if isinstance(value, str) else ""
+        suffix = f", not {quote_input(value)}" if isinstance(value, str) else ""
         raise ValueError(f"must be one of {', '.join(Durability)}{suffix}")
     return Durability(name)
 
 
-def _positive(reason: str) -> Callable[[float], float]:
+def _require_positive(reason: str) -> Callable[[float], float]:
     def check(value_s: float) -> float:
         if value_s <= 0:
             raise ValueError(f"must be more than 0: {reason}")
@@ -111,25 +113,25 @@ def _host_kind(value: Any) -> str:
 
 
 _DURATION_SCHEMA = {"type": ["string", "number"], "pattern": f"^{DURATION}$", "minimum": 0}
-Duration = Annotated[float, PlainValidator(seconds), WithJsonSchema(_DURATION_SCHEMA)]
-Rto = Annotated[Duration, AfterValidator(_positive("every failover takes some time"))]
-StopAfter = Annotated[Duration, AfterValidator(_positive("every drill would be stopped at once"))]
-Network = Annotated[IPv4Network, PlainValidator(network), WithJsonSchema({"type": "string"})]
+Duration = Annotated[float, PlainValidator(parse_duration), WithJsonSchema(_DURATION_SCHEMA)]
+Rto = Annotated[Duration, AfterValidator(_require_positive("every failover takes some time"))]
+StopAfter = Annotated[Duration, AfterValidator(_require_positive("every drill would be stopped at once"))]
+Network = Annotated[IPv4Network, PlainValidator(parse_network), WithJsonSchema({"type": "string"})]
 _DURABILITIES = [*map(str, Durability), *(f"maximum {level}" for level in Durability)]
 DurabilityName = Annotated[
-    Durability, PlainValidator(durability), WithJsonSchema({"type": "string", "enum": _DURABILITIES})
+    Durability, PlainValidator(parse_durability), WithJsonSchema({"type": "string", "enum": _DURABILITIES})
 ]
 ClusterName = Annotated[
     str,
-    AfterValidator(cluster_name),
+    AfterValidator(validate_cluster_name),
     Field(json_schema_extra={"pattern": f"^{CLUSTER_NAME}$"}),
 ]
 HostName = Annotated[
     str,
-    AfterValidator(host_name),
+    AfterValidator(validate_host_name),
     Field(json_schema_extra={"pattern": f"^{HOST_NAME}$"}),
 ]
-LayerName = Annotated[str, AfterValidator(layer_name)]
+LayerName = Annotated[str, AfterValidator(validate_layer_name)]
 Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rack1")]
 User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
@@ -223,7 +225,7 @@ class SitePromisesEntry(Section):
         json_schema_extra={"default": "60s"},
         description="The longest outage, if you give the command at once. DNS caches add to it.",
     )
-    rpo: Annotated[Duration, AfterValidator(_positive("commits do not wait for the other site"))] = Field(
+    rpo: Annotated[Duration, AfterValidator(_require_positive("commits do not wait for the other site"))] = Field(
         default=SitePromises().rpo_s,
         json_schema_extra={"default": "5s"},
         description="How much of the latest acknowledged data may be lost.",
@@ -254,7 +256,7 @@ class PromisesEntry(Section):
 
 
 OperatorName = Annotated[str, matching("[a-z][a-z0-9._-]{0,39}", "a name such as ann or ann-laptop")]
-PublicKey = Annotated[str, AfterValidator(public_key)]
+PublicKey = Annotated[str, AfterValidator(parse_public_key)]
 
 
 class SshEntry(Section):

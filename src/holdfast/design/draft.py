@@ -9,17 +9,22 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
 from holdfast.design.cache_per_app import split_caches
-from holdfast.design.cross_field_rules import addresses_of, network_of, unknown_hosts, violations
+from holdfast.design.cross_field_rules import addresses_of, cross_field_faults, network_of, unknown_hosts
 from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
-from holdfast.design.errors import did_you_mean, nearest
+from holdfast.design.errors import closest_match, did_you_mean
 from holdfast.design.field_validation import validate
-from holdfast.design.schema import engines, keys_at, schema
-from holdfast.design.sites import number_of, site_faults, unfit, with_sites
-from holdfast.design.tunnel import tunnel_faults, tunnelled, unencrypted_traffic, vips_inside_tunnel
-from holdfast.design.validation_messages import FieldError, Known, once
+from holdfast.design.schema import engines_by_kind, keys_at, schema
+from holdfast.design.sites import site_compatibility_faults, site_faults, site_number_of, with_sites
+from holdfast.design.tunnel import (
+    tunnel_faults,
+    unencrypted_traffic_faults,
+    vip_in_tunnel_faults,
+    with_tunnel_addresses,
+)
+from holdfast.design.validation_messages import FieldError, KeysAtPath, drop_consequences
 from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.spec import Durability, Host, Layer, Promises, Spec
 from holdfast.model.ssh import Ssh
 
@@ -39,14 +44,14 @@ class Draft:
 
 
 @dataclass(frozen=True, slots=True)
-class Served:
+class Catalog:
     """The names that a document may use: components, the engines of each kind, and the keys of each mapping."""
 
     components: Mapping[str, Component]
     engines: Mapping[str, tuple[str, ...]]
-    known: Known
+    known: KeysAtPath
 
-    def known_in(self, layer: str, engine: Component) -> Known:
+    def known_in(self, layer: str, engine: Component) -> KeysAtPath:
         """Return a lookup of each mapping's valid keys, in which ``layer`` has the options of ``engine``."""
 
         def known(path: Path) -> frozenset[str]:
@@ -71,45 +76,45 @@ class Served:
 
 def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
     """Return the draft of a document, given as plain data."""
-    catalog = _served(components)
+    catalog = _make_catalog(components)
     document, field_faults = validate(Document, data, (), catalog.known, _STAND_INS)
     assert document is not None, "stand-ins make a document of anything"
-    document = tunnelled(document)
-    host_names, raw_layers = frozenset(_mapping(data, "hosts")), _mapping(data, "layers")
+    document = with_tunnel_addresses(document)
+    host_names, raw_layers = frozenset(_get_mapping(data, "hosts")), _get_mapping(data, "layers")
     parsed = {
-        name: _layer(name, raw_layers[name], document.layers.get(name), host_names, catalog)
+        name: _parse_layer(name, raw_layers[name], document.layers.get(name), host_names, catalog)
         for name in sorted(raw_layers)
     }
     layers = {name: layer for name, (layer, _) in parsed.items() if layer}
     layer_faults = (fault for _, faults in parsed.values() for fault in faults)
-    spec, site_errors = _spec(document, host_names, layers), tuple(site_faults(document))
+    spec, site_errors = _make_spec(document, host_names, layers), tuple(site_faults(document))
     if document.sites and not site_errors:
         spec = with_sites(spec, document)
-        site_errors = tuple(unfit(spec, document, components))
+        site_errors = tuple(site_compatibility_faults(spec, document, components))
     # Public addresses also share no network, but reporting that would only hide the cause.
-    cross_faults = tuple(unencrypted_traffic(document)) or (*site_errors, *violations(document, data))
-    all_faults = once(
-        (*field_faults, *layer_faults, *tunnel_faults(document, data), *vips_inside_tunnel(spec), *cross_faults)
+    cross_faults = tuple(unencrypted_traffic_faults(document)) or (*site_errors, *cross_field_faults(document, data))
+    all_faults = drop_consequences(
+        (*field_faults, *layer_faults, *tunnel_faults(document, data), *vip_in_tunnel_faults(spec), *cross_faults)
     )
     return Draft(spec, all_faults, frozenset(raw_layers) - frozenset(layers))
 
 
-def _mapping(data: Mapping[str, Any], key: str) -> Mapping[str, Any]:
+def _get_mapping(data: Mapping[str, Any], key: str) -> Mapping[str, Any]:
     value = data.get(key)
     return value if isinstance(value, dict) else {}
 
 
-def _served(components: Mapping[str, Component]) -> Served:
+def _make_catalog(components: Mapping[str, Component]) -> Catalog:
     @cache
     def cached_schema() -> Mapping[str, Any]:
         # Built at the first fault, because a valid file needs no schema.
         return schema(components)
 
-    return Served(components, engines(components), lambda path: keys_at(cached_schema(), path))
+    return Catalog(components, engines_by_kind(components), lambda path: keys_at(cached_schema(), path))
 
 
-def _layer(
-    name: str, raw: Any, entry: LayerEntry | None, host_names: frozenset[str], catalog: Served
+def _parse_layer(
+    name: str, raw: Any, entry: LayerEntry | None, host_names: frozenset[str], catalog: Catalog
 ) -> tuple[Layer | None, list[FieldError]]:
     raw_kind = raw.get("kind") if isinstance(raw, dict) else None
     explicit_kind = entry.kind if entry else raw_kind
@@ -117,7 +122,7 @@ def _layer(
         # Field validation has already reported a kind that is not a string.
         return None, []
     kind = explicit_kind or name
-    if kind_faults := list(_wrong_kind(name, kind, bool(explicit_kind), catalog)):
+    if kind_faults := list(_check_kind(name, kind, bool(explicit_kind), catalog)):
         return None, kind_faults
     if not isinstance(raw, dict):
         return None, []
@@ -126,20 +131,20 @@ def _layer(
     explicit_engine = entry.engine if entry else raw.get("engine")
     engine = catalog.engines[kind][0] if explicit_engine is None else explicit_engine
     if engine not in catalog.engines[kind]:
-        return None, [*host_faults, *_unknown_engine(name, kind, engine, catalog)]
+        return None, [*host_faults, *_check_unknown_engine(name, kind, engine, catalog)]
     raw_options = {key: value for key, value in raw.items() if key not in LayerEntry.model_fields}
     component = catalog.components[engine]
     options, faults = validate(
         component.options, raw_options, ("layers", name), catalog.known_in(name, component), {}
     )
-    faults = [_of_another_engine(fault, component, catalog) for fault in faults]
+    faults = [_hint_other_engine(fault, component, catalog) for fault in faults]
     if entry is None or options is None or not host_names.issuperset(entry.hosts):
         return None, [*host_faults, *faults]
     hosts = tuple(sorted(set(entry.hosts) or host_names))
     return Layer(name, kind, engine, hosts, options), [*host_faults, *faults]
 
 
-def _wrong_kind(name: str, kind: str, is_explicit: bool, catalog: Served) -> Iterator[FieldError]:
+def _check_kind(name: str, kind: str, is_explicit: bool, catalog: Catalog) -> Iterator[FieldError]:
     """Yield the faults in a layer's name and kind. The names of kinds and engines are reserved."""
     kinds = catalog.engines
     # "staging" is not reserved: it is a common application name, and `obstacle` prevents confusion with a copy.
@@ -148,22 +153,24 @@ def _wrong_kind(name: str, kind: str, is_explicit: bool, catalog: Served) -> Ite
     choice = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in kinds and is_explicit:
         hint = f"write kind: {engine.kind}{choice and f', {choice}'}" if engine else did_you_mean(kind, kinds)
-        yield FieldError(("layers", name, "kind"), f"unknown kind {shown(kind)} of layer {name}", hint)
+        yield FieldError(("layers", name, "kind"), f"unknown kind {quote_input(kind)} of layer {name}", hint)
     elif is_explicit and name != kind and (name in kinds or name in reserved):
         message = f"a layer of kind {kind} cannot be called {name}"
         yield FieldError(("layers", name), message, "take another name", on_key=True)
     elif kind not in kinds and engine and name in (engine.name, *engine.aliases):
         hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (choice and f": {{{choice}}}")
-        yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
+        yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
     elif name in reserved and name not in kinds:
         hint = "take another name"
-        yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
+        yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
     elif kind not in kinds:
-        hint = did_you_mean(name, kinds) if nearest(name, kinds) else f"say what it is by kind: {', '.join(kinds)}"
-        yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
+        hint = (
+            did_you_mean(name, kinds) if closest_match(name, kinds) else f"say what it is by kind: {', '.join(kinds)}"
+        )
+        yield FieldError(("layers", name), f"unknown layer {quote_input(name)}", hint, on_key=True)
 
 
-def _unknown_engine(layer: str, kind: str, engine: object, catalog: Served) -> Iterator[FieldError]:
+def _check_unknown_engine(layer: str, kind: str, engine: object, catalog: Catalog) -> Iterator[FieldError]:
     # Field validation has already reported an engine that is not a string.
     if not isinstance(engine, str):
         return
@@ -173,10 +180,10 @@ def _unknown_engine(layer: str, kind: str, engine: object, catalog: Served) -> I
         hint = (
             f"the engine for that is {intended.name}: write {intended.name}" if intended.kind == kind else elsewhere
         )
-    yield FieldError(("layers", layer, "engine"), f"unknown engine {shown(engine)} of layer {layer}", hint)
+    yield FieldError(("layers", layer, "engine"), f"unknown engine {quote_input(engine)} of layer {layer}", hint)
 
 
-def _of_another_engine(fault: FieldError, engine: Component, catalog: Served) -> FieldError:
+def _hint_other_engine(fault: FieldError, engine: Component, catalog: Catalog) -> FieldError:
     """Return a fault with a better hint, if its unknown key is an option of another engine of the same kind."""
     for other in catalog.engines[engine.kind] if fault.on_key and len(fault.path) == 3 else ():
         if fault.path[2] in catalog.components[other].options.model_fields:
@@ -184,19 +191,19 @@ def _of_another_engine(fault: FieldError, engine: Component, catalog: Served) ->
     return fault
 
 
-def _spec(document: Document, host_names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
+def _make_spec(document: Document, host_names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
     addresses = addresses_of(document)
     network = network_of(document.network, addresses)
-    spare = _unused(
+    spare = _unused_addresses(
         network, {*addresses.values(), *(getattr(layer.options, "vip", None) for layer in layers.values())}
     )
     return Spec(
         name=document.name,
         network=network,
-        hosts=tuple(_host(name, addresses.get(name) or next(spare), document) for name in sorted(host_names)),
+        hosts=tuple(_make_host(name, addresses.get(name) or next(spare), document) for name in sorted(host_names)),
         layers=split_caches(layers),
-        promises=_promises(document.promises),
-        ssh=_ssh(document.ssh),
+        promises=_make_promises(document.promises),
+        ssh=_make_ssh(document.ssh),
         drills_allowed=document.drills.allowed,
         drills_stop_s=document.drills.stop_after,
         drills_pages_per_s=document.drills.pages_per_second,
@@ -205,11 +212,11 @@ def _spec(document: Document, host_names: frozenset[str], layers: Mapping[str, L
         time_servers=document.time_servers,
         mail=document.mail,
         site_number=document.site_number,
-        standby_number=number_of(document, standby=True),
+        standby_number=site_number_of(document, standby=True),
     )
 
 
-def _unused(network: IPv4Network, taken: set[str | None]) -> Iterator[str]:
+def _unused_addresses(network: IPv4Network, taken: set[str | None]) -> Iterator[str]:
     last = int(network.broadcast_address)
     for number in range(last - 1, int(network.network_address), -1):
         if str(IPv4Address(number)) not in taken:
@@ -218,7 +225,7 @@ def _unused(network: IPv4Network, taken: set[str | None]) -> Iterator[str]:
         yield str(network.network_address)
 
 
-def _host(name: str, address: str, document: Document) -> Host:
+def _make_host(name: str, address: str, document: Document) -> Host:
     entry = document.hosts.get(name)
     if not isinstance(entry, HostEntry):
         return Host(name, address, name)
@@ -232,12 +239,12 @@ def _host(name: str, address: str, document: Document) -> Host:
     )
 
 
-def _ssh(entry: SshEntry) -> Ssh:
+def _make_ssh(entry: SshEntry) -> Ssh:
     # The list of operators protects from a lockout only if all log in as the user whose keys it manages.
     names_user = "user" in entry.model_fields_set or bool(entry.operators)
     return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, names_user)
 
 
-def _promises(entry: PromisesEntry) -> Promises:
+def _make_promises(entry: PromisesEntry) -> Promises:
     default_rpo_s = math.inf if entry.durability is Durability.PERFORMANCE else 0.0
     return Promises(entry.rto, default_rpo_s if entry.rpo is None else entry.rpo, entry.durability)

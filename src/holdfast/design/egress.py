@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from holdfast.design.bind import Declarations
 from holdfast.model.component import Binding, Declaration
-from holdfast.model.egress import Outgoing, Reach, Trusting, UntrustedUser
+from holdfast.model.egress import AllowedPorts, EgressRules, UnauthenticatedPort, UntrustedUser
 from holdfast.model.member import Member
 from holdfast.model.spec import Spec
 from holdfast.model.terms import Terms
@@ -12,7 +12,9 @@ from holdfast.model.terms import Terms
 LOCAL = "127.0.0.1"
 
 
-def outgoing(spec: Spec, host: str, declarations: Declarations, bindings: Sequence[Binding[Terms]]) -> Outgoing:
+def egress_rules(
+    spec: Spec, host: str, declarations: Declarations, bindings: Sequence[Binding[Terms]]
+) -> EgressRules:
     """Return the rules for outgoing connections on one host."""
     ports = {port for declaration in declarations.values() for port in declaration.listens}
     public_ports = {
@@ -24,31 +26,35 @@ def outgoing(spec: Spec, host: str, declarations: Declarations, bindings: Sequen
     host_declarations = {member: declaration for member, declaration in declarations.items() if member.host == host}
     host_bindings = [binding for binding in bindings if binding.client.host == host]
     reaches = {
-        untrusted.user.name: _reach(member, untrusted, host_declarations[member], host_bindings)
+        untrusted.user.name: _allowed_reach(member, untrusted, host_declarations[member], host_bindings)
         for member in host_declarations
         for untrusted in host_declarations[member].untrusted
     }
-    return Outgoing(
+    return EgressRules(
         tuple(reaches[name] for name in sorted(reaches)),
-        _trusting(spec, declarations, host_bindings),
+        _trusting_ports(spec, declarations, host_bindings),
         tuple(sorted(ports)),
         tuple(sorted((ports | udp_ports) - public_ports)),
     )
 
 
-def _reach(
+def _allowed_reach(
     member: Member, untrusted: UntrustedUser, declaration: Declaration, bindings: Sequence[Binding[Terms]]
-) -> Reach:
+) -> AllowedPorts:
     used = [binding for binding in bindings if binding.client == member and binding.offer.kind in untrusted.uses]
     endpoints = {
         (LOCAL if binding.need.scope == "here" else binding.host.address, port)
         for binding in used
         for port in binding.offer.ports
     }
-    return Reach(untrusted, tuple(sorted(declaration.listens)) if untrusted.uses else (), tuple(sorted(endpoints)))
+    return AllowedPorts(
+        untrusted, tuple(sorted(declaration.listens)) if untrusted.uses else (), tuple(sorted(endpoints))
+    )
 
 
-def _trusting(spec: Spec, declarations: Declarations, bindings: Sequence[Binding[Terms]]) -> tuple[Trusting, ...]:
+def _trusting_ports(
+    spec: Spec, declarations: Declarations, bindings: Sequence[Binding[Terms]]
+) -> tuple[UnauthenticatedPort, ...]:
     """Return the cluster's ports without authentication, each with the users on this host that connect to it."""
     users: dict[tuple[Member, int], set[str]] = {
         (member, offer.port): set()
@@ -60,7 +66,7 @@ def _trusting(spec: Spec, declarations: Declarations, bindings: Sequence[Binding
         if binding.offer.trusting and binding.need.flow:
             users[binding.server, binding.offer.port].add(declarations[binding.client].user)
     ports = (
-        Trusting(spec.host(member.host).address, port, tuple(sorted(port_users - {""})))
+        UnauthenticatedPort(spec.host(member.host).address, port, tuple(sorted(port_users - {""})))
         for (member, port), port_users in users.items()
     )
     return tuple(sorted(ports, key=lambda trusting: (trusting.address, trusting.port)))

@@ -54,7 +54,7 @@ class SourceError(KnownError):
         super().__init__(message)
 
 
-def nearest(word: str, known: Iterable[str]) -> str:
+def closest_match(word: str, known: Iterable[str]) -> str:
     """Return the known word that was probably meant, or ""."""
     matches = get_close_matches(word.lower(), sorted(known), n=1, cutoff=0.6)
     return matches[0] if matches else ""
@@ -63,7 +63,7 @@ def nearest(word: str, known: Iterable[str]) -> str:
 def did_you_mean(word: str, known: Iterable[str]) -> str:
     """Return a hint that suggests the closest known word, or else lists all known words."""
     candidates = sorted(known)
-    match = nearest(word, candidates)
+    match = closest_match(word, candidates)
     if match:
         return f"did you mean {match!r}?"
     return f"known: {', '.join(candidates)}" if candidates else ""

@@ -43,15 +43,15 @@ def settings(spec: Spec, given: frozenset[Path]) -> tuple[Setting, ...]:
         Setting(
             (*section_path, key),
             value,
-            _origin((*section_path, key), given),
+            _origin_of((*section_path, key), given),
             model.model_fields[key].description or "",
         )
-        for section_path, model, values in _sections(spec)
+        for section_path, model, values in _list_sections(spec)
         for key, value in values.items()
     )
 
 
-def _origin(path: tuple[str, ...], given: frozenset[Path]) -> Literal["given", "default"]:
+def _origin_of(path: tuple[str, ...], given: frozenset[Path]) -> Literal["given", "default"]:
     # A host may be written as just its address, without the key.
     is_address = path[0] == "hosts" and path[2] == "address"
     return "given" if path in given or is_address else "default"
@@ -65,7 +65,7 @@ def as_json(all_settings: Iterable[Setting]) -> list[dict[str, Any]]:
     ]
 
 
-def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
+def _list_sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
     """Yield every mapping of the file: its path, the model that describes its keys, and their values."""
     time_servers = {"time_servers": list(spec.time_servers)} if spec.time_servers else {}
     optional_keys = time_servers | ({"site_number": spec.site_number} if spec.site_number > 1 else {})

@@ -7,8 +7,8 @@ from typing import Any
 
 from holdfast.design.design import Design, make_design, problems
 from holdfast.model.contract import Component
-from holdfast.model.grouping import grouped
-from holdfast.model.outage import NONE, Impact, Loss, Outage
+from holdfast.model.grouping import group_by_key
+from holdfast.model.outage import NO_OUTAGE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Host, Spec
 
 
@@ -99,13 +99,13 @@ def cost_of(design: Design, failure: Failure) -> Cost:
         component, members = design.components[name], design.of(name)
         hosts = frozenset(member.host for member in members)
         surviving = hosts - failure.hosts if name not in failure.components else frozenset[str]()
-        lacking = _needs(design, name) & missing if missing else frozenset[str]()
+        lacking = _required_kinds(design, name) & missing if missing else frozenset[str]()
         if surviving == hosts and not lacking:
             continue
         outage = component.rules.outage(design.contexts[members[0]], Loss(surviving, lacking))
         if outage.lasts:
             missing |= {offer.kind for member in members for offer in design.declarations[member].offers}
-        if component.vital and not component.system and outage != NONE:
+        if component.vital and not component.system and outage != NO_OUTAGE:
             outages[name] = outage
     return Cost(failure, outages)
 
@@ -117,22 +117,22 @@ def failure_findings(design: Design) -> Iterator[Finding]:
     """
     costs = [cost_of(design, failure) for failure in single_failures(design) if failure.hosts]
     noticed = [(cost.failure, outage) for cost in costs for outage in cost.outages.values() if outage.impact]
-    lasting = grouped((failure.name, outage) for failure, outage in noticed if outage.lasts)
-    worst = grouped((max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting.items())
+    lasting = group_by_key((failure.name, outage) for failure, outage in noticed if outage.lasts)
+    worst = group_by_key((max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting.items())
     for outage, names in worst.items():
         # Unshared folders may be intentional; where they are not, another warning covers them.
         severity = "info" if outage.impact is Impact.UPLOADS else "warning"
         message = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
         yield Finding(message, ", ".join(names), "holdfast check --failures has the details", severity)
     slowest = max(
-        (outage for _, outage in noticed if not outage.lasts), key=lambda outage: outage.seconds, default=NONE
+        (outage for _, outage in noticed if not outage.lasts), key=lambda outage: outage.seconds, default=NO_OUTAGE
     )
     if slowest.seconds > (promised_s := design.spec.promises.rto_s):
         message = f"rto is {promised_s:g} s, but when a host dies, {slowest.what} for up to {slowest.seconds:g} s"
         yield Finding(message, "promises.rto", f"promise {slowest.seconds:g}s or more")
 
 
-def _needs(design: Design, component: str) -> frozenset[str]:
+def _required_kinds(design: Design, component: str) -> frozenset[str]:
     """Return the kinds of service that a component requires."""
     return frozenset(
         binding.offer.kind
@@ -148,20 +148,20 @@ def remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str
     spec = replace(
         first, hosts=tuple(replace(host, site="") for host in first.hosts), sites=(), site=None, other=None
     )
-    if not _lasting(make_design(spec, components)):
+    if not _has_lasting_outage(make_design(spec, components)):
         return ""
-    for change, candidate in _changes(spec):
-        if not problems(candidate, components) and not _lasting(make_design(candidate, components)):
+    for change, candidate in _candidate_changes(spec):
+        if not problems(candidate, components) and not _has_lasting_outage(make_design(candidate, components)):
             return change
     return ""
 
 
-def _lasting(design: Design) -> bool:
+def _has_lasting_outage(design: Design) -> bool:
     """Return whether losing one host or zone causes a lasting outage. Losing a whole component always does."""
     return any(cost_of(design, failure).lasts for failure in single_failures(design) if not failure.components)
 
 
-def _changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
+def _candidate_changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
     """Yield descriptions and specs of improvements, cheapest first: a separate zone, one more host, two more."""
     zones = [host.zone for host in spec.hosts]
     for host in spec.hosts:
@@ -169,10 +169,13 @@ def _changes(spec: Spec) -> Iterator[tuple[str, Spec]]:
             hosts = tuple(replace(other, zone=f"{other.zone} 2") if other is host else other for other in spec.hosts)
             yield f"move {host.name} out of zone {host.zone}", replace(spec, hosts=hosts)
     for count, description in ((1, "add a server"), (2, "add two servers")):
-        yield f"{description}, in zones of their own" if len(set(zones)) > 1 else description, _larger(spec, count)
+        yield (
+            f"{description}, in zones of their own" if len(set(zones)) > 1 else description,
+            _with_more_hosts(spec, count),
+        )
 
 
-def _larger(spec: Spec, count: int) -> Spec:
+def _with_more_hosts(spec: Spec, count: int) -> Spec:
     """Return a spec with ``count`` more hosts, which join every layer that has hosts."""
     new_hosts = tuple(
         Host(f"more{number}", str(spec.network[-2 - number]), f"more{number}") for number in range(count)

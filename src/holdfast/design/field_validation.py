@@ -8,17 +8,17 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from holdfast.design.validation_messages import FieldError, Known, existing, faults
-from holdfast.design.yamltext import Fraction, Path, Whole
+from holdfast.design.validation_messages import FieldError, KeysAtPath, existing_path, translate_errors
+from holdfast.design.yamltext import Path, WrittenFloat, WrittenInt
 
 Model = TypeVar("Model", bound=BaseModel)
 
 # Separate rounds convert numbers to text, remove a faulty value, then a section that requires it, then its parent.
-_ROUNDS = 8
+_MAX_ROUNDS = 8
 
 
 def validate(
-    model: type[Model], data: Mapping[str, Any], at: Path, known: Known, stand_ins: Mapping[str, Any]
+    model: type[Model], data: Mapping[str, Any], at: Path, known: KeysAtPath, stand_ins: Mapping[str, Any]
 ) -> tuple[Model | None, list[FieldError]]:
     """Validate data against a model; return the model, built without any faulty parts, and the faults.
 
@@ -27,48 +27,48 @@ def validate(
     """
     remaining = deepcopy(dict(data))
     field_errors: list[FieldError] = []
-    for _ in range(_ROUNDS):
+    for _ in range(_MAX_ROUNDS):
         try:
             # In JSON mode, pydantic is strict about types but accepts lists for tuples and strings for enums.
             return model.model_validate_json(json.dumps(remaining), strict=True), field_errors
         except ValidationError as error:
             errors = error.errors(include_url=False)
-        if _take_as_written(remaining, errors):
+        if _convert_numbers_to_text(remaining, errors):
             continue
-        field_errors = field_errors or faults(errors, remaining, at, known)
-        if not _cut(remaining, errors, stand_ins):
+        field_errors = field_errors or translate_errors(errors, remaining, at, known)
+        if not _remove_faulty(remaining, errors, stand_ins):
             break
     return None, field_errors
 
 
-def _take_as_written(data: dict[str, Any], errors: Iterable[Any]) -> bool:
+def _convert_numbers_to_text(data: dict[str, Any], errors: Iterable[Any]) -> bool:
     """Where a string is expected, replace a number with its text as written. Return whether any was replaced."""
     converted = False
-    for path in [existing(data, error["loc"]) for error in errors if error["type"] == "string_type"]:
+    for path in [existing_path(data, error["loc"]) for error in errors if error["type"] == "string_type"]:
         *parents, last = path or ("",)
         container: Any = data
         for step in parents:
             container = container[step]
-        if path and isinstance(container[last], Whole | Fraction):
+        if path and isinstance(container[last], WrittenInt | WrittenFloat):
             container[last] = container[last].written
             converted = True
     return converted
 
 
-def _cut(data: dict[str, Any], errors: Iterable[Any], stand_ins: Mapping[str, Any]) -> bool:
+def _remove_faulty(data: dict[str, Any], errors: Iterable[Any], stand_ins: Mapping[str, Any]) -> bool:
     """Remove the faulty parts of the data. Return False if the data is faulty as a whole."""
-    paths = [(existing(data, error["loc"]) or error["loc"][:1]) for error in errors]
+    paths = [(existing_path(data, error["loc"]) or error["loc"][:1]) for error in errors]
     # Record the keys before any removal: a section may be faulty both as a whole and in one of its keys.
     present = {*data, *stand_ins}
     # A list is removed as a whole, however many of its items are faulty.
     for keys in dict.fromkeys(tuple(map(str, takewhile(lambda step: isinstance(step, str), path))) for path in paths):
         if not keys or keys[0] not in present:
             return False
-        _remove(data, keys, stand_ins)
+        _remove_key(data, keys, stand_ins)
     return True
 
 
-def _remove(data: dict[str, Any], keys: tuple[str, ...], stand_ins: Mapping[str, Any]) -> None:
+def _remove_key(data: dict[str, Any], keys: tuple[str, ...], stand_ins: Mapping[str, Any]) -> None:
     inner = data
     for key in keys[:-1]:
         inner = inner.get(key, {})

@@ -6,9 +6,9 @@ from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.design.plain_secrets import has_secret, is_secret
 from holdfast.model.contract import Component
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Finding, Layer, Spec
-from holdfast.model.ssh_keys import NEW_KEY, weakness
+from holdfast.model.ssh_keys import NEW_KEY_REMEDY, find_key_weakness
 
 # The time from the switch command until the other site accepts writes; see docs/measured.md.
 SWITCH_S = 10.0
@@ -16,7 +16,7 @@ SWITCH_S = 10.0
 _LARGE_GB = 256
 _LOCALHOST = re.compile(r"localhost|127\.[\d.]+")
 # Patterns of packages, their harm, and the remedy.
-_PACKAGES = (
+_HARMFUL_PACKAGES = (
     (
         r"docker(\.io|-ce|-compose)?|containerd(\.io)?|lxd|incus",
         "is of no use to an application, and its daemon would change the firewall",
@@ -68,43 +68,43 @@ _PACKAGES = (
 def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Iterator[Finding]:
     """Yield the general weaknesses of a valid spec, for all its sites."""
     for site in spec.by_site:
-        yield from _floating_address(site)
-    yield from _logins(spec)
-    yield from _zones(spec)
-    yield from _own_services(spec)
-    yield from _limits(spec)
+        yield from _check_floating_address(site)
+    yield from _check_logins(spec)
+    yield from _check_zones(spec)
+    yield from _check_external_services(spec)
+    yield from _check_limits(spec)
     for layer in spec.layers.values():
-        yield from _engine_files(layer, components)
-        for path, text in _texts(layer.options.model_dump(exclude_defaults=True)):
+        yield from _check_engine_files(layer, components)
+        for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
             location = ".".join(("layers", layer.written, *path))
-            yield from _secret(layer, path, text, location)
+            yield from _check_secret(layer, path, text, location)
             if path[-1] in ("package", "packages", "build_packages"):
-                yield from _package(text, location, components)
+                yield from _check_package(text, location, components)
 
 
 def unknown_time_zones(spec: Spec, known: Collection[str]) -> Iterator[Finding]:
     """Yield a finding for each unknown time zone in the options (Europe/Munich); none if ``known`` is empty."""
     for layer in spec.layers.values() if known else ():
-        for path, text in _texts(layer.options.model_dump(exclude_defaults=True)):
+        for path, text in _walk_strings(layer.options.model_dump(exclude_defaults=True)):
             zone = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
             if zone and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and zone[0] not in known:
                 location = ".".join(("layers", layer.written, *path))
                 yield Finding(f"no time zone is called {zone[0]}", location, "timedatectl list-timezones lists them")
 
 
-def _texts(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:
+def _walk_strings(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:
     """Yield every string in nested options, with its path of keys."""
     if isinstance(value, str):
         yield path, value
     elif isinstance(value, Mapping):
         for key, item in value.items():
-            yield from _texts(item, (*path, key))
+            yield from _walk_strings(item, (*path, key))
     elif isinstance(value, tuple):
         for item in value:
-            yield from _texts(item, path)
+            yield from _walk_strings(item, path)
 
 
-def _secret(layer: Layer, path: tuple[str, ...], text: str, location: str) -> Iterator[Finding]:
+def _check_secret(layer: Layer, path: tuple[str, ...], text: str, location: str) -> Iterator[Finding]:
     variable = path[-1] if path[0] == "environment" else ""
     if not (has_secret(text) or is_secret(variable, text)):
         return
@@ -120,8 +120,8 @@ def _secret(layer: Layer, path: tuple[str, ...], text: str, location: str) -> It
     yield Finding("this looks like a secret in plain text: whoever can read this file has it", location, remedy)
 
 
-def _package(name: str, location: str, components: Mapping[str, Component]) -> Iterator[Finding]:
-    for pattern, harm, remedy in _PACKAGES:
+def _check_package(name: str, location: str, components: Mapping[str, Component]) -> Iterator[Finding]:
+    for pattern, harm, remedy in _HARMFUL_PACKAGES:
         if re.fullmatch(pattern, name):
             yield Finding(f"{name} {harm}", location, remedy)
     server = re.sub(r"^default-|-(server|\d+)$", "", name)
@@ -133,7 +133,7 @@ def _package(name: str, location: str, components: Mapping[str, Component]) -> I
             yield Finding(f"{name} is part of the edge, which Holdfast sets up itself", location, "remove it")
 
 
-def _floating_address(site: Spec) -> Iterator[Finding]:
+def _check_floating_address(site: Spec) -> Iterator[Finding]:
     entry = site.entry
     if not entry.vip:
         return
@@ -147,7 +147,7 @@ def _floating_address(site: Spec) -> Iterator[Finding]:
     if vip in (site.network[1], site.network[-2]):
         message = f"{vip} is often the router's address: if it is, taking it cuts the whole network off"
         yield Finding(message, location, "take an unused address", "warning" if vip == site.network[1] else "info")
-    subnets = grouped((IPv4Network(f"{site.host(name).address}/24", strict=False), name) for name in edge.hosts)
+    subnets = group_by_key((IPv4Network(f"{site.host(name).address}/24", strict=False), name) for name in edge.hosts)
     if len(subnets) > 1:
         message = (
             f"the edge hosts are in {' and '.join(map(str, subnets))}: the floating address cannot cross a router"
@@ -160,14 +160,14 @@ def _floating_address(site: Spec) -> Iterator[Finding]:
         )
 
 
-def _zones(spec: Spec) -> Iterator[Finding]:
+def _check_zones(spec: Spec) -> Iterator[Finding]:
     zones = sorted({host.zone for host in spec.hosts} - {host.name for host in spec.hosts})
-    for spellings in grouped((re.sub(r"(?<=\D)[ _-]", "", zone.lower()), zone) for zone in zones).values():
+    for spellings in group_by_key((re.sub(r"(?<=\D)[ _-]", "", zone.lower()), zone) for zone in zones).values():
         if spellings[1:]:
             yield Finding("these count as different zones", ", ".join(spellings), "if they are one, spell them alike")
 
 
-def _engine_files(layer: Layer, components: Mapping[str, Component]) -> Iterator[Finding]:
+def _check_engine_files(layer: Layer, components: Mapping[str, Component]) -> Iterator[Finding]:
     """Yield a finding for each of an application's settings files that is inside an engine's folder."""
     engine_names = {
         name
@@ -181,23 +181,23 @@ def _engine_files(layer: Layer, components: Mapping[str, Component]) -> Iterator
             yield Finding(message, f"layers.{layer.name}.settings", "remove it, and use the options of that layer")
 
 
-def _logins(spec: Spec) -> Iterator[Finding]:
-    for key, names in grouped((key, name) for name, key in spec.ssh.operators.items()).items():
+def _check_logins(spec: Spec) -> Iterator[Finding]:
+    for key, names in group_by_key((key, name) for name, key in spec.ssh.operators.items()).items():
         if names[1:]:
             message = f"{' and '.join(names)} have the same key: removing one of them locks nobody out"
             yield Finding(message, "ssh.operators", "give each operator a key of their own")
-        if message := weakness(key):
-            yield Finding(message, f"ssh.operators.{names[0]}", NEW_KEY)
+        if message := find_key_weakness(key):
+            yield Finding(message, f"ssh.operators.{names[0]}", NEW_KEY_REMEDY)
     for option in ("ssh", "host_key", "public"):
         # Hosts behind one NAT share a public address, and are told apart by ssh.
         hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
-        for value, names in grouped((getattr(host, option), host.name) for host in hosts).items():
+        for value, names in group_by_key((getattr(host, option), host.name) for host in hosts).items():
             if value and names[1:]:
                 message = f"they have the same value for {option}, so Holdfast cannot tell them apart"
                 yield Finding(message, ", ".join(names), "give each host its own")
 
 
-def _own_services(spec: Spec) -> Iterator[Finding]:
+def _check_external_services(spec: Spec) -> Iterator[Finding]:
     """Yield a finding for each mail server, time server or jump host that is wrongly inside the cluster."""
     if spec.mail and _LOCALHOST.fullmatch(spec.mail.endpoint[0]):
         yield Finding("each host would pass mail to itself: none gets out", "mail.server", "name your mail service")
@@ -211,7 +211,7 @@ def _own_services(spec: Spec) -> Iterator[Finding]:
         yield Finding(f"while {jump} is down, you reach no server", "ssh.jump", "use a jump host outside the cluster")
 
 
-def _limits(spec: Spec) -> Iterator[Finding]:
+def _check_limits(spec: Spec) -> Iterator[Finding]:
     if spec.sites and spec.site_promises.rpo_s < 1:
         message = "commits do not wait for the other site: any short delay between the two breaks this promise"
         yield Finding(message, "promises.site.rpo", "promise 5s or more")

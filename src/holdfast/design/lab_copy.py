@@ -12,14 +12,14 @@ from ruamel.yaml import YAML
 from holdfast.components import registry
 from holdfast.design.parse import parse
 from holdfast.model.errors import UsageError
-from holdfast.model.mailing import mail_of
+from holdfast.model.mailing import mail_mode_of
 from holdfast.model.spec import Layer, Spec
 
 HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
 # A lab has its own login, its computer's clock and a private network, and its mail is caught.
 _NOT_IN_LAB = ("ssh", "time_servers", "wireguard", "mail")
 # These keys of a host refer to the real server.
-_NOT_OF_MACHINES = ("public", "ssh", "host_key")
+_HOST_KEYS_NOT_IN_LAB = ("public", "ssh", "host_key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class LabCopy:
     left_out: tuple[str, ...]
 
 
-def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
+def rewrite_for_lab(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     """Return a copy of the cluster file at the absolute path ``file``, with its hosts in ``network``.
 
     A second site gets the next network. The copy uses the sources beside the original.
@@ -41,8 +41,8 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     networks = (network, IPv4Network((network.broadcast_address + 1, network.prefixlen)))
     address_map: dict[str, str] = {}
     for site, site_network in zip(spec.by_site, networks, strict=False):
-        address_map |= _addresses(site, site_network)
-    data = _replaced(yaml.load(text), address_map)
+        address_map |= _map_addresses(site, site_network)
+    data = _replace_values(yaml.load(text), address_map)
     data["network"] = str(network)
     for site_entry, site_network in zip(spec.sites, networks, strict=False):
         data["sites"][site_entry.name] = (data["sites"][site_entry.name] or {}) | {"network": str(site_network)}
@@ -50,7 +50,7 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     for host in spec.hosts:
         entry = data["hosts"][host.name]
         if isinstance(entry, dict):
-            left_out += [f"hosts.{host.name}.{key}" for key in _NOT_OF_MACHINES if entry.pop(key, None)]
+            left_out += [f"hosts.{host.name}.{key}" for key in _HOST_KEYS_NOT_IN_LAB if entry.pop(key, None)]
             entry["address"] = address_map[host.address]
         else:
             # With a tunnel between the hosts, this was the public address.
@@ -59,19 +59,19 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
         if not options:
             continue
         layer = spec.layers[name]
-        if mail_of(spec, layer):
+        if mail_mode_of(spec, layer):
             options["mail"] = "catch"
         dropped = registry()[layer.engine].rules.not_in_lab
         left_out += [f"layers.{name}.{key}" for key in dropped if options.pop(key, None)]
-        for key, path in _paths(spec, layer):
+        for key, path in _layer_paths(spec, layer):
             if key in options:
-                options[key] = _replaced(options[key], {path: str(file.parent / path)})
+                options[key] = _replace_values(options[key], {path: str(file.parent / path)})
     buffer = StringIO()
     yaml.dump(data, buffer)
     return LabCopy(HEADING + buffer.getvalue(), tuple(left_out))
 
 
-def _addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
+def _map_addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     """Map old addresses to new ones. Each keeps its host bits, so adding a host does not move the others."""
     for real_network in (spec.network, *(address.network for address in spec.sites)):
         if network.overlaps(real_network):
@@ -85,7 +85,7 @@ def _addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
     return address_map
 
 
-def _paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
+def _layer_paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
     """Yield key and path of everything that a layer reads from beside the cluster file."""
     if layer.name in spec.sources:
         yield "source", spec.sources[layer.name].path
@@ -93,9 +93,9 @@ def _paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
         yield option.partition(".")[0], path
 
 
-def _replaced(data: Any, values: Mapping[str, str]) -> Any:
+def _replace_values(data: Any, values: Mapping[str, str]) -> Any:
     if isinstance(data, dict):
-        return {key: _replaced(item, values) for key, item in data.items()}
+        return {key: _replace_values(item, values) for key, item in data.items()}
     if isinstance(data, list):
-        return [_replaced(item, values) for item in data]
+        return [_replace_values(item, values) for item in data]
     return values.get(data, data)

@@ -21,41 +21,41 @@ _ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
 _SERVER_VALIDATOR = get_args(Server)[1]
 
 
-def exits(spec: Spec, read: Callable[[str], str], outside: str = "") -> Iterator[str]:
+def find_lab_exits(spec: Spec, read: Callable[[str], str], outside: str = "") -> Iterator[str]:
     """Yield a message for each option that would reach outside a lab. No message quotes a file's content.
 
     ``read`` returns a user file's text by name. ``outside`` is the operator's address in a provider's lab.
     """
     yield from _edge_exits(spec)
     local = {"localhost", "127.0.0.1", outside, *(host.name for host in spec.hosts)} - {""}
-    for option, url in _services(spec, read):
+    for option, url in _find_services(spec, read):
         server = _host_of(url)
         if server not in local and not _is_in_lab(spec, server):
             yield f"{option} would use a real service"
 
 
-def _services(spec: Spec, read: Callable[[str], str]) -> Iterator[tuple[str, str]]:
+def _find_services(spec: Spec, read: Callable[[str], str]) -> Iterator[tuple[str, str]]:
     """Yield the option and the URL of every service that a cluster file names."""
-    yield from _servers("mail", spec.mail)
+    yield from _find_servers("mail", spec.mail)
     for layer in spec.layers.values():
-        yield from _servers(f"layers.{layer.name}", layer.options)
+        yield from _find_servers(f"layers.{layer.name}", layer.options)
         for option, name in registry()[layer.engine].rules.files(layer).items():
             text = read(name).strip()
             if text.startswith(("http://", "https://")):
                 yield f"layers.{layer.name}.{option}", text
 
 
-def _servers(option: str, value: object) -> Iterator[tuple[str, str]]:
+def _find_servers(option: str, value: object) -> Iterator[tuple[str, str]]:
     if isinstance(value, BaseModel):
         for name, field in type(value).model_fields.items():
             content = getattr(value, name)
             if content and _SERVER_VALIDATOR in field.metadata:
                 yield f"{option}.{name}", f"//{content}"
-            yield from _servers(f"{option}.{name}", content)
+            yield from _find_servers(f"{option}.{name}", content)
     elif isinstance(value, Mapping | tuple):
         items = value.items() if isinstance(value, Mapping) else enumerate(value)
         for key, item in items:
-            yield from _servers(f"{option}.{key}", item)
+            yield from _find_servers(f"{option}.{key}", item)
 
 
 def _edge_exits(spec: Spec) -> Iterator[str]:
@@ -64,11 +64,11 @@ def _edge_exits(spec: Spec) -> Iterator[str]:
         yield "acme would order real certificates"
     if entry.acme_dns and not _is_in_lab(spec, entry.acme_dns.server or ""):
         yield "acme_dns would change real DNS records"
-    if entry.announce and not _stays(spec, entry.announce):
+    if entry.announce and not _stays_in_lab(spec, entry.announce):
         yield "announce would lead customers away from the real servers"
 
 
-def _stays(spec: Spec, announce: Announce) -> bool:
+def _stays_in_lab(spec: Spec, announce: Announce) -> bool:
     if not announce.command:
         return _is_in_lab(spec, announce.dns or _host_of(announce.endpoint or ""))
     # A shell command cannot be analysed. If it gets a key, it must at least appear to call the lab.

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from holdfast.design import bind
 from holdfast.design.bind import Declarations, Instances
-from holdfast.design.validation_messages import where
+from holdfast.design.validation_messages import describe_path
 from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
@@ -14,11 +14,11 @@ from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
     """Yield a fault for each duplicate layer, each needed service that no layer offers, and each port clash."""
-    yield from _too_many(spec, components)
+    yield from _duplicate_layers(spec, components)
     instances = bind.place(spec, components)
     declarations = bind.declare(spec, instances)
-    yield from _lacking(spec, instances, declarations, components)
-    yield from _crowded(spec, instances, declarations)
+    yield from _missing_services(spec, instances, declarations, components)
+    yield from _port_conflicts(spec, instances, declarations)
 
 
 def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
@@ -34,7 +34,7 @@ def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
     )
 
 
-def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
+def _duplicate_layers(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
     first_by_engine: dict[str, Layer] = {}
     for layer in spec.layers.values():
         other = first_by_engine.setdefault(layer.engine, layer)
@@ -46,7 +46,7 @@ def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[Probl
             yield Problem(("layers", layer.name), message, "remove one of them", on_key=True)
 
 
-def _lacking(
+def _missing_services(
     spec: Spec, instances: Instances, declarations: Declarations, components: Mapping[str, Component]
 ) -> Iterator[Problem]:
     offered = {offer.kind for declaration in declarations.values() for offer in declaration.offers}
@@ -57,12 +57,12 @@ def _lacking(
             if need.optional or need.kind in offered or layer not in spec.layers or (layer, need.kind) in reported:
                 continue
             reported.add((layer, need.kind))
-            kinds = sorted(_homes(spec, need.kind, components))
+            kinds = sorted(_providing_kinds(spec, need.kind, components))
             hint = f"add {' or '.join(kinds)} under layers" if kinds else f"nothing here offers {need.kind}"
             yield Problem(("layers", layer), f"layer {layer} needs layer {' or '.join(kinds) or need.kind}", hint)
 
 
-def _homes(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
+def _providing_kinds(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
     """Yield the kinds of missing layers that would offer a service."""
     hosts = (spec.hosts[0].name,)
     for component in components.values():
@@ -78,22 +78,22 @@ def _homes(spec: Spec, service: str, components: Mapping[str, Component]) -> Ite
                 yield kind
 
 
-def _crowded(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
+def _port_conflicts(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
     """Yield a fault for each configurable port that another member on the same host also listens on."""
     owners: dict[tuple[str, int], Member] = {}
     reported: set[Path] = set()
     for member, declaration in declarations.items():
         for port in sorted(declaration.listens):
             other = owners.setdefault((member.host, port), member)
-            for path, taken_by in _clashes(spec, instances, port, member, other):
+            for path, taken_by in _conflicting_options(spec, instances, port, member, other):
                 if path not in reported:
                     reported.add(path)
                     yield Problem(
-                        path, f"port {port} is taken by {taken_by.name}", f"set {where(path)} to another one"
+                        path, f"port {port} is taken by {taken_by.name}", f"set {describe_path(path)} to another one"
                     )
 
 
-def _clashes(
+def _conflicting_options(
     spec: Spec, instances: Instances, port: int, member: Member, other: Member
 ) -> Iterator[tuple[Path, Member]]:
     """Yield the path of each option that sets a conflicting port, with the member that already uses the port."""

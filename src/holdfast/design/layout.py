@@ -100,7 +100,7 @@ class Layout:
         return asdict(self) | {"unsettled": [asdict(member) for member in sorted(self.unsettled)]}
 
 
-def saved_layout(data: Mapping[str, Any]) -> Layout:
+def layout_from_json(data: Mapping[str, Any]) -> Layout:
     """Build a layout from its plain data. Raises KeyError, TypeError or AttributeError if the data is malformed."""
 
     def places(key: str) -> Places:
@@ -129,19 +129,19 @@ def layout_of(design: Design) -> Layout:
         engine_members = design.of(name)
         members[name] = tuple(member.host for member in engine_members)
         if engine.membership.replicated:
-            copies[name] = tuple(member.host for member in engine_members if data_of(design, member))
+            copies[name] = tuple(member.host for member in engine_members if data_folders_of(design, member))
     layers = {name: layer.hosts for name, layer in spec.layers.items()}
     layout = Layout(spec.hosts, layers, members, copies, {}, wireguard=spec.wireguard, site_number=spec.site_number)
     if spec.site or not spec.sites:
-        return replace(layout, archives=_archives(design))
-    first, second = (_archives(design.at(site.name)) for site in spec.sites)
+        return replace(layout, archives=_archive_places(design))
+    first, second = (_archive_places(design.at(site.name)) for site in spec.sites)
     layout = replace(
         layout, standby_number=spec.standby_number, last_folder=spec.standby_number if folder_of(spec) else 0
     )
     return replace(layout, archives=first, standby=spec.sites[1].name, standby_archives=second)
 
 
-def _archives(design: Design) -> Places:
+def _archive_places(design: Design) -> Places:
     return {
         name: places
         for name, engine in design.components.items()
@@ -149,6 +149,6 @@ def _archives(design: Design) -> Places:
     }
 
 
-def data_of(design: Design, member: Member) -> tuple[str, ...]:
+def data_folders_of(design: Design, member: Member) -> tuple[str, ...]:
     """Return the folders in which a member keeps data."""
     return design.components[member.component].membership.data(design.contexts[member])

@@ -18,14 +18,14 @@ from zoneinfo import available_timezones
 
 from holdfast.components import registry
 from holdfast.design.design import weaknesses as spec_weaknesses
-from holdfast.design.errors import Located, SourceError, SpecError, did_you_mean, nearest
+from holdfast.design.errors import Located, SourceError, SpecError, closest_match, did_you_mean
 from holdfast.design.explain import Setting, settings
 from holdfast.design.general_weaknesses import unknown_time_zones
-from holdfast.design.parse import given, located, parse
-from holdfast.design.user_files import judged, login_key_findings, misplaced_source
-from holdfast.design.validation_messages import where
+from holdfast.design.parse import explicit_key_paths, locate_problems, parse
+from holdfast.design.user_files import check_user_files, login_key_findings, source_folder_findings
+from holdfast.design.validation_messages import describe_path
 from holdfast.model.contract import Component
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.parts import GIVEN, IMPORTED
 from holdfast.model.recipe import Recipe
 from holdfast.model.rotation import PHASE, Phase
@@ -48,7 +48,7 @@ IGNORED = frozenset(
 )
 LINK_MODE = stat.S_IFLNK | 0o777
 # Files are identified by device and inode, so that another name or a link cannot bypass the check.
-Private = frozenset[tuple[int, int]]
+FileIds = frozenset[tuple[int, int]]
 # A key in a layer's release file: the release was selected, but has never been live on all hosts.
 TRIED = "tried"
 
@@ -56,19 +56,19 @@ _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 # A placeholder digest: which files belong to a release is only known once the whole cluster file is parsed.
 _UNREAD = "0" * 64
 # Marks a source that is a URL, not a path beside the cluster file.
-_ELSEWHERE = "://"
+_URL_MARKER = "://"
 # Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
-_COPY = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"
+_BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"
 
 
 def load(path: Path, components: Components = None) -> Spec:
     """Return the spec of a cluster file and the digests of its sources. Raises SpecError with every fault."""
     text = cluster_text(path)
-    spec = parse(text, str(path), _reader(path), components)
-    sources = MappingProxyType(dict(_releases(path, text, spec, components)))
+    spec = parse(text, str(path), _make_release_reader(path), components)
+    sources = MappingProxyType(dict(_resolve_releases(path, text, spec, components)))
     spec = _with_vault(replace(spec, sources=sources), path.parent / ".holdfast")
-    if problems := [item for item in _named_files(path, spec, components) if isinstance(item, Problem)]:
-        raise SpecError(located(text, str(path), problems))
+    if problems := [item for item in _check_named_files(path, spec, components) if isinstance(item, Problem)]:
+        raise SpecError(locate_problems(text, str(path), problems))
     return spec
 
 
@@ -78,7 +78,7 @@ def recipe_of(file: Path, spec: Spec, source: Source, components: Components = N
     known = registry() if components is None else components
 
     def read(name: str) -> str:
-        return small_text(root / name) if (root / name).is_file() else ""
+        return read_small_text(root / name) if (root / name).is_file() else ""
 
     try:
         return known[layer.engine].releases.recipe(layer, read)
@@ -95,17 +95,17 @@ def release_of(file: Path, spec: Spec, source: Source) -> str:
 
 def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[Finding, ...]:
     """Return the weaknesses of a loaded spec, including those of the files that it names."""
-    file_findings = (item for item in _named_files(path, spec, components) if isinstance(item, Finding))
+    file_findings = (item for item in _check_named_files(path, spec, components) if isinstance(item, Finding))
     return (*spec_weaknesses(spec, components), *file_findings, *unknown_time_zones(spec, available_timezones()))
 
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
     """Return every setting of a cluster file, defaults included. Raises SpecError with every fault."""
     text = cluster_text(path)
-    return settings(parse(text, str(path), _reader(path), components), given(text))
+    return settings(parse(text, str(path), _make_release_reader(path), components), explicit_key_paths(text))
 
 
-def private_files(file: Path, spec: Spec, components: Components = None) -> Private:
+def private_files(file: Path, spec: Spec, components: Components = None) -> FileIds:
     """Return the files that no release may contain: the cluster file, the key files it names, and their copies."""
     folder, known = file.resolve().parent, registry() if components is None else components
     named = {name for layer in spec.layers.values() for name in known[layer.engine].rules.files(layer).values()}
@@ -114,17 +114,17 @@ def private_files(file: Path, spec: Spec, components: Components = None) -> Priv
     file_ids = set[tuple[int, int]]()
     for path in cluster_files | {folder / Path(name).expanduser() for name in (*named, spec.ssh.key) if name}:
         with suppress(OSError):
-            pattern = re.compile(_COPY.format(re.escape(path.name)))
+            pattern = re.compile(_BACKUP_COPY_PATTERN.format(re.escape(path.name)))
             copies = (entry for entry in path.parent.iterdir() if pattern.fullmatch(entry.name))
-            file_ids |= {_number(entry.lstat()) for entry in (path, *copies)} | {_number(path.stat())}
+            file_ids |= {_file_id(entry.lstat()) for entry in (path, *copies)} | {_file_id(path.stat())}
     return frozenset(file_ids)
 
 
-def _number(file_stat: os.stat_result) -> tuple[int, int]:
+def _file_id(file_stat: os.stat_result) -> tuple[int, int]:
     return file_stat.st_dev, file_stat.st_ino
 
 
-def source_files(root: Path, private: Private = frozenset()) -> tuple[tuple[str, Path, int], ...]:
+def source_files(root: Path, private: FileIds = frozenset()) -> tuple[tuple[str, Path, int], ...]:
     """Return the non-private files of a source directory, sorted, as (relative name, path, mode).
 
     The mode is 0o755 or 0o644, and `LINK_MODE` for symbolic links, which are not followed.
@@ -143,23 +143,23 @@ def source_files(root: Path, private: Private = frozenset()) -> tuple[tuple[str,
 def tree_of(file: Path, spec: Spec, source: Source) -> tuple[tuple[str, Path, int], ...]:
     """Return the files of a source beside a cluster file, as `source_files` does; none if the source is a URL."""
     root = file.resolve().parent / source.path
-    return () if _ELSEWHERE in source.path else source_files(root, private_files(file, spec))
+    return () if _URL_MARKER in source.path else source_files(root, private_files(file, spec))
 
 
-def _digest_of(folder: Path, path: str, private: Private) -> str:
+def _digest_of(folder: Path, path: str, private: FileIds) -> str:
     """Return the digest of a source; for a URL, the digest of the URL itself."""
-    return sha256(path.encode()).hexdigest() if _ELSEWHERE in path else source_digest(folder / path, private)
+    return sha256(path.encode()).hexdigest() if _URL_MARKER in path else source_digest(folder / path, private)
 
 
-def source_digest(path: Path, private: Private = frozenset()) -> str:
+def source_digest(path: Path, private: FileIds = frozenset()) -> str:
     """Return the digest of a file, or of a directory's names, modes and contents. Raises SourceError."""
     try:
         return _tree_digest(path, private) if path.is_dir() else _file_digest(path)
     except OSError as error:
-        raise SourceError(f"cannot be read: {_reason(error)}") from error
+        raise SourceError(f"cannot be read: {_describe_error(error)}") from error
 
 
-def small_text(path: Path) -> str:
+def read_small_text(path: Path) -> str:
     """Return the text of a regular file of at most `MAX_FILE_BYTES`. Raises SourceError; never blocks on a pipe."""
     try:
         file_stat = path.stat()
@@ -170,12 +170,12 @@ def small_text(path: Path) -> str:
             raise SourceError(f"has {file_stat.st_size} bytes; at most {MAX_FILE_BYTES} are read")
         return path.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
-        raise SourceError("does not exist", _similar(path)) from None
+        raise SourceError("does not exist", _missing_path_hint(path)) from None
     except (OSError, ValueError) as error:
-        raise SourceError(f"cannot be read: {_reason(error)}") from error
+        raise SourceError(f"cannot be read: {_describe_error(error)}") from error
 
 
-def _releases(path: Path, text: str, spec: Spec, components: Components) -> Iterator[tuple[str, Source]]:
+def _resolve_releases(path: Path, text: str, spec: Spec, components: Components) -> Iterator[tuple[str, Source]]:
     """Yield each layer's name and source, with the digest of its live release or else of its current contents."""
     private = private_files(path, spec, components)
     for name, source in spec.sources.items():
@@ -186,28 +186,28 @@ def _releases(path: Path, text: str, spec: Spec, components: Components) -> Iter
             digest, recipe = _digest_of(path.parent, source.path, private), recipe_of(path, spec, source, components)
             yield name, replace(source, digest=recipe.release(digest) if recipe else digest)
         except SourceError as error:
-            key_path = ("layers", name) if _ELSEWHERE in source.path else ("layers", name, "source")
-            problem = Problem(key_path, f"{where(key_path)}: {shown(source.path)} {error.message}", error.hint)
-            raise SpecError(located(text, str(path), [problem])) from None
+            key_path = ("layers", name) if _URL_MARKER in source.path else ("layers", name, "source")
+            message = f"{describe_path(key_path)}: {quote_input(source.path)} {error.message}"
+            raise SpecError(locate_problems(text, str(path), [Problem(key_path, message, error.hint)])) from None
 
 
-def _named_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem | Finding]:
+def _check_named_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem | Finding]:
     known = registry() if components is None else components
-    yield from judged(spec, known, lambda name: small_text(path.parent / name), datetime.now(UTC))
-    yield from _login(path, spec)
+    yield from check_user_files(spec, known, lambda name: read_small_text(path.parent / name), datetime.now(UTC))
+    yield from _check_login_key(path, spec)
     for source in spec.sources.values():
-        if _ELSEWHERE not in source.path:
-            yield from misplaced_source(source, (path.parent / source.path).resolve(), path.resolve())
+        if _URL_MARKER not in source.path:
+            yield from source_folder_findings(source, (path.parent / source.path).resolve(), path.resolve())
 
 
-def _login(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
+def _check_login_key(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
     """Yield the problems with the SSH login key. A missing key is only a finding: another computer may have it."""
     if spec.ssh.key:
         key = path.parent / Path(spec.ssh.key).expanduser()
         try:
-            yield from login_key_findings(spec.ssh.key, small_text(key))
+            yield from login_key_findings(spec.ssh.key, read_small_text(key))
         except SourceError as error:
-            message = f"{shown(spec.ssh.key)} {error.message}"
+            message = f"{quote_input(spec.ssh.key)} {error.message}"
             if key.exists():
                 yield Problem(("ssh", "key"), f"ssh.key: {message}", error.hint)
             else:
@@ -217,31 +217,31 @@ def _login(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
 def cluster_text(path: Path) -> str:
     """Return the text of a cluster file. Raises SpecError."""
     if path == STDIN:
-        return _decoded(path, _piped())
+        return _decode(path, _read_stdin())
     try:
         st = path.stat()
         if not stat.S_ISREG(st.st_mode):
             kind = "a directory" if stat.S_ISDIR(st.st_mode) else "a device or pipe"
-            raise _refusal(path, f"this is {kind}, not a cluster file", _inside(path))
+            raise _file_error(path, f"this is {kind}, not a cluster file", _directory_hint(path))
         if st.st_size > MAX_FILE_BYTES:
-            raise _refusal(path, f"the file has {st.st_size} bytes; a cluster file has at most {MAX_FILE_BYTES}")
-        return _decoded(path, path.read_bytes())
+            raise _file_error(path, f"the file has {st.st_size} bytes; a cluster file has at most {MAX_FILE_BYTES}")
+        return _decode(path, path.read_bytes())
     except FileNotFoundError:
-        raise _refusal(path, "no such file", _start(path)) from None
+        raise _file_error(path, "no such file", _missing_file_hint(path)) from None
     except (OSError, ValueError) as error:
-        raise _refusal(path, f"the file cannot be read: {_reason(error)}") from error
+        raise _file_error(path, f"the file cannot be read: {_describe_error(error)}") from error
 
 
 @cache
-def _piped() -> bytes:
+def _read_stdin() -> bytes:
     """Read standard input and cache it, because one command may need the cluster file several times."""
     content = sys.stdin.buffer.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:
-        raise _refusal(STDIN, f"more than {MAX_FILE_BYTES} bytes came in; that is the limit for a cluster file")
+        raise _file_error(STDIN, f"more than {MAX_FILE_BYTES} bytes came in; that is the limit for a cluster file")
     return content
 
 
-def _decoded(path: Path, content: bytes) -> str:
+def _decode(path: Path, content: bytes) -> str:
     try:
         return content.decode("utf-8-sig")
     except UnicodeDecodeError as error:
@@ -251,25 +251,25 @@ def _decoded(path: Path, content: bytes) -> str:
         raise SpecError([Located(str(path), line, column, f"this is {kind}", "save it as UTF-8")]) from None
 
 
-def _refusal(path: Path, message: str, hint: str = "") -> SpecError:
+def _file_error(path: Path, message: str, hint: str = "") -> SpecError:
     return SpecError([Located(str(path), 1, 1, message, hint)])
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     return (error.strerror or str(error)).lower() if isinstance(error, OSError) else str(error)
 
 
-def _inside(path: Path) -> str:
+def _directory_hint(path: Path) -> str:
     return f"give {path / 'cluster.yaml'}" if (path / "cluster.yaml").is_file() else "give the file itself"
 
 
-def _start(path: Path) -> str:
+def _missing_file_hint(path: Path) -> str:
     """Return a hint for a missing cluster file: a similar file name, or else how to get started."""
     if path.is_symlink():
         return f"it is a broken symbolic link to {path.readlink()}"
     folder = path.parent if path.parent.is_dir() else Path()
     names = [entry.name for entry in folder.iterdir() if entry.suffix in {".yaml", ".yml"}]
-    match = nearest(path.name, names)
+    match = closest_match(path.name, names)
     if match:
         return f"did you mean {str(folder / match)!r}?"
     return (
@@ -301,16 +301,16 @@ def release_file(folder: Path, layer: str) -> Path:
     return folder / ("release" if layer == "app" else f"release-{layer}")
 
 
-def _reader(path: Path) -> Callable[[str, str], str]:
+def _make_release_reader(path: Path) -> Callable[[str, str], str]:
     def read(name: str, layer: str) -> str:
-        if _ELSEWHERE not in name:
-            _refuse_none(path.parent / name)
-        return _pinned(release_file(path.parent / ".holdfast", layer)) or _UNREAD
+        if _URL_MARKER not in name:
+            _require_directory(path.parent / name)
+        return _read_pinned_release(release_file(path.parent / ".holdfast", layer)) or _UNREAD
 
     return read
 
 
-def _refuse_none(source: Path) -> None:
+def _require_directory(source: Path) -> None:
     """Raise SourceError unless ``source`` is a directory."""
     try:
         if source.is_file():
@@ -318,10 +318,10 @@ def _refuse_none(source: Path) -> None:
         if not source.is_dir():
             _file_digest(source)
     except OSError as error:
-        raise SourceError(f"cannot be read: {_reason(error)}") from error
+        raise SourceError(f"cannot be read: {_describe_error(error)}") from error
 
 
-def _pinned(release: Path) -> str:
+def _read_pinned_release(release: Path) -> str:
     """Return the digest of the pinned release, which overrides the source directory; "" if there is none.
 
     A release that was only tried is not pinned: after fixing the directory, the user wants its new contents.
@@ -335,15 +335,15 @@ def _pinned(release: Path) -> str:
         return ""
     except PermissionError:
         hint = f'if sudo has made it: sudo chown -R "$USER" {release.parent}'
-        raise _refusal(release, "you have no permission to read this", hint) from None
+        raise _file_error(release, "you have no permission to read this", hint) from None
     except (OSError, ValueError, LookupError, TypeError, RecursionError):
         digest = ""
     if not _DIGEST.fullmatch(digest):
-        raise _refusal(release, "this does not name a release", "remove the file to deploy the source itself")
+        raise _file_error(release, "this does not name a release", "remove the file to deploy the source itself")
     return digest
 
 
-def _tree_digest(root: Path, private: Private) -> str:
+def _tree_digest(root: Path, private: FileIds) -> str:
     files = source_files(root, private)
     if not files:
         raise SourceError("is an empty directory", "put the application there, or name another directory")
@@ -357,35 +357,35 @@ def _tree_digest(root: Path, private: Private) -> str:
 
 def _file_digest(path: Path) -> str:
     if not path.exists():
-        raise SourceError("does not exist", _similar(path))
+        raise SourceError("does not exist", _missing_path_hint(path))
     if not path.is_file():
         raise SourceError("is neither a file nor a directory")
     with path.open("rb") as file:
         return file_digest(file, "sha256").hexdigest()
 
 
-def _similar(path: Path) -> str:
+def _missing_path_hint(path: Path) -> str:
     if path.is_symlink():
         return "it is a broken symbolic link"
     if "~" in path.parts:
         return "write the whole path: only a shell knows ~"
     names = [entry.name for entry in path.parent.iterdir()] if path.parent.is_dir() else []
-    hint = did_you_mean(path.name, names) if nearest(path.name, names) else ""
+    hint = did_you_mean(path.name, names) if closest_match(path.name, names) else ""
     return hint or "the path is relative to the cluster file"
 
 
-def _walk(root: Path, folder: Path, prefix: str, private: Private) -> Iterator[tuple[str, Path, int]]:
+def _walk(root: Path, folder: Path, prefix: str, private: FileIds) -> Iterator[tuple[str, Path, int]]:
     for path in folder.iterdir():
         if path.name in IGNORED or path.suffix == ".pyc":
             continue
         name, file_stat = prefix + path.name, path.lstat()
         if stat.S_ISDIR(file_stat.st_mode):
             yield from _walk(root, path, f"{name}/", private)
-        elif _number(file_stat) not in private:
-            yield name, path, _mode(root, name, path, file_stat.st_mode)
+        elif _file_id(file_stat) not in private:
+            yield name, path, _normalize_mode(root, name, path, file_stat.st_mode)
 
 
-def _mode(root: Path, name: str, path: Path, st_mode: int) -> int:
+def _normalize_mode(root: Path, name: str, path: Path, st_mode: int) -> int:
     if stat.S_ISLNK(st_mode):
         target = Path(os.path.normpath(path.parent / path.readlink()))
         if path.readlink().is_absolute() or not target.is_relative_to(os.path.normpath(root)):

@@ -8,12 +8,12 @@ from typing import Any
 from holdfast.components import registry
 from holdfast.design import bind, yamltext
 from holdfast.design.draft import Draft, draft
-from holdfast.design.errors import Located, SourceError, SpecError, nearest
+from holdfast.design.errors import Located, SourceError, SpecError, closest_match
 from holdfast.design.layer_conflicts import layer_conflicts
-from holdfast.design.validation_messages import where
+from holdfast.design.validation_messages import describe_path
 from holdfast.design.yamltext import Node, Path
 from holdfast.model.contract import Component, Instance
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.spec import Layer, Problem, Source, Spec
 
 # (path relative to the cluster file, layer name) → digest.
@@ -29,19 +29,19 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     available = registry() if components is None else components
     root, syntax_errors = yamltext.read(text, file)
     if root is None or not isinstance(root.value, dict):
-        raise SpecError(syntax_errors or [_no_mapping(root, text, file)])
+        raise SpecError(syntax_errors or [_not_a_mapping_error(root, text, file)])
     if syntax_errors:
         # Malformed YAML would cause spurious errors in the later checks.
         raise SpecError(syntax_errors)
-    data = yamltext.plain(root)
-    if not any(nearest(key, ("name", "hosts", "layers")) for key in data):
+    data = yamltext.to_plain_data(root)
+    if not any(closest_match(key, ("name", "hosts", "layers")) for key in data):
         hint = "it needs name, hosts and layers at the top"
         raise SpecError([Located(file, 1, 1, "this is not a cluster file", hint)])
     spec_draft = draft(data, available)
-    sources, source_faults = _sources(spec_draft.spec, available, data, read_source)
+    sources, source_faults = _read_sources(spec_draft.spec, available, data, read_source)
     sites = spec_draft.spec.by_site
     placement_faults = dict.fromkeys(
-        fault for site_spec in sites for fault in _placed(replace(spec_draft, spec=site_spec), available)
+        fault for site_spec in sites for fault in _placement_faults(replace(spec_draft, spec=site_spec), available)
     )
     # An engine sees a site's option as an option of its layer, and would report the same fault again.
     reported = {fault.message for fault in spec_draft.faults}
@@ -55,24 +55,24 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
         dict.fromkeys(fault for site_spec in sites for fault in layer_conflicts(site_spec, available))
     )
     if faults:
-        raise SpecError(_located(root, file, faults))
+        raise SpecError(_locate_faults(root, file, faults))
     return replace(spec_draft.spec, sources=MappingProxyType(sources))
 
 
-def located(text: str, file: str, problems: Iterable[Problem]) -> Iterator[Located]:
+def locate_problems(text: str, file: str, problems: Iterable[Problem]) -> Iterator[Located]:
     """Yield the problems with their line and column in ``text``, which must be well-formed YAML."""
     root, _ = yamltext.read(text, file)
     assert root is not None
-    return _located(root, file, problems)
+    return _locate_faults(root, file, problems)
 
 
-def given(text: str) -> frozenset[Path]:
+def explicit_key_paths(text: str) -> frozenset[Path]:
     """Return the paths of all keys that ``text`` sets explicitly."""
     root, _ = yamltext.read(text, "")
     return frozenset(yamltext.paths(root)) if root else frozenset()
 
 
-def _no_mapping(root: Node | None, text: str, file: str) -> Located:
+def _not_a_mapping_error(root: Node | None, text: str, file: str) -> Located:
     hint = "a cluster needs name, hosts and layers"
     if root is None or root.value is None:
         only_comments = root is None and text.strip()
@@ -81,22 +81,24 @@ def _no_mapping(root: Node | None, text: str, file: str) -> Located:
     return Located(file, root.at.line, root.at.column, f"the file must be a mapping of keys, not {kind}", hint)
 
 
-def _located(root: Node, file: str, faults: Iterable[Problem]) -> Iterator[Located]:
+def _locate_faults(root: Node, file: str, faults: Iterable[Problem]) -> Iterator[Located]:
     for fault in faults:
         mark = yamltext.locate(root, fault.path, fault.on_key)
         yield Located(file, mark.line, mark.column, fault.message, fault.hint)
 
 
-def _placed(spec_draft: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:
+def _placement_faults(spec_draft: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:
     """Yield the faults that appear once the components of one site are placed on hosts."""
     instances = [
-        instance for instance in bind.place(spec_draft.spec, components).values() if _is_judged(instance, spec_draft)
+        instance
+        for instance in bind.place(spec_draft.spec, components).values()
+        if _can_be_checked(instance, spec_draft)
     ]
     yield from _engine_faults(spec_draft, instances)
-    yield from _idle_hosts(spec_draft, instances)
+    yield from _idle_host_faults(spec_draft, instances)
 
 
-def _is_judged(instance: Instance, spec_draft: Draft) -> bool:
+def _can_be_checked(instance: Instance, spec_draft: Draft) -> bool:
     """Return whether to run an engine's own checks; they are skipped if a layer they examine is unparsable."""
     if instance.layer.name in spec_draft.spec.layers:
         return True
@@ -109,7 +111,7 @@ def _engine_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator
     damaged_paths = {fault.path[:2] for fault in spec_draft.faults if not fault.on_key}
     for instance in instances:
         for problem in instance.component.rules.check(
-            _without(spec_draft.spec, damaged_paths, instance.layer), instance.layer
+            _without_damaged_layers(spec_draft.spec, damaged_paths, instance.layer), instance.layer
         ):
             is_consequence = problem.path in faulty_paths or (
                 len(problem.path) == 3 and problem.path[:2] in damaged_paths
@@ -118,7 +120,7 @@ def _engine_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator
                 yield problem
 
 
-def _without(spec: Spec, damaged_paths: Set[Path], layer: Layer) -> Spec:
+def _without_damaged_layers(spec: Spec, damaged_paths: Set[Path], layer: Layer) -> Spec:
     """Return the spec without the other layers of this kind that lost an invalid value, to avoid false conflicts."""
     excluded = {other.name for other in spec.of_kind(layer.kind) if ("layers", other.name) in damaged_paths} - {
         layer.name
@@ -126,7 +128,7 @@ def _without(spec: Spec, damaged_paths: Set[Path], layer: Layer) -> Spec:
     return replace(spec, layers={name: other for name, other in spec.layers.items() if name not in excluded})
 
 
-def _idle_hosts(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
+def _idle_host_faults(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator[Problem]:
     if spec_draft.broken or not spec_draft.spec.layers:
         return
     used = {name for layer in spec_draft.spec.layers.values() for name in layer.hosts}
@@ -137,7 +139,7 @@ def _idle_hosts(spec_draft: Draft, instances: Iterable[Instance]) -> Iterator[Pr
             yield Problem(("hosts", host.name), message, "add it to a layer, or remove it", on_key=True)
 
 
-def _sources(
+def _read_sources(
     spec: Spec, components: Mapping[str, Component], data: Mapping[str, Any], read_source: ReadSource
 ) -> tuple[dict[str, Source], list[Problem]]:
     sources: dict[str, Source] = {}
@@ -147,12 +149,12 @@ def _sources(
             try:
                 sources[name] = Source(name, path, read_source(path, name))
             except SourceError as error:
-                key = _key_of(data, name, path)
-                faults.append(Problem(key, f"{where(key)}: {shown(path)} {error.message}", error.hint))
+                key = _find_option_path(data, name, path)
+                faults.append(Problem(key, f"{describe_path(key)}: {quote_input(path)} {error.message}", error.hint))
     return sources, faults
 
 
-def _key_of(data: Mapping[str, Any], layer: str, value: str) -> Path:
+def _find_option_path(data: Mapping[str, Any], layer: str, value: str) -> Path:
     """Return the path of the layer's option that has ``value``, or the layer's own path if there is none."""
     matching_keys = (
         key

@@ -2,22 +2,22 @@
 
 import re
 
-_NAME = re.compile(
+_SECRET_NAME = re.compile(
     r"(?i)(.*(password|passwd|passphrase|secret|token|apikey)|(.*_)?(pass|salt|secret_key(_base)?)"
     r"|.*_(pwd|pw)|(?!.*(public|publishable|site|cache|sort|primary|partition|routing|prefix)).*_key)"
 )
 # Booleans, small numbers, paths and references to other variables.
-_HARMLESS = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*\.(pem|key|json|txt)")
+_HARMLESS_VALUE = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|\d{1,3}|[/$@].*|.*\.(pem|key|json|txt)")
 # The start of a literal value, as opposed to a reference to a variable or file.
-_VALUE = r"""["']?(?![/@-])[\w+/!#.=-]"""
-_IN_TEXT = re.compile(
+_LITERAL_VALUE = r"""["']?(?![/@-])[\w+/!#.=-]"""
+_SECRET_IN_TEXT = re.compile(
     "|".join(
         (
             r"://[^/\s:@]*:[^/\s@$]+@",
-            rf"(?i:\bbearer |authorization: *(basic|token) |[\w-](token|api-?key|auth-key): *){_VALUE}{{4}}",
-            rf"(?i:(password|passwd|_pwd|secret|token|(api|secret|access)[_-]?key)=){_VALUE}",
-            rf" --(password|secret|token|api-key) {_VALUE}",
-            rf"\bcurl .*(-u|--user) [^\s:]+:{_VALUE}",
+            rf"(?i:\bbearer |authorization: *(basic|token) |[\w-](token|api-?key|auth-key): *){_LITERAL_VALUE}{{4}}",
+            rf"(?i:(password|passwd|_pwd|secret|token|(api|secret|access)[_-]?key)=){_LITERAL_VALUE}",
+            rf" --(password|secret|token|api-key) {_LITERAL_VALUE}",
+            rf"\bcurl .*(-u|--user) [^\s:]+:{_LITERAL_VALUE}",
             r"\b(mysql|maria)\w* (.* )?-p'?\w",
             r"PRIVATE KEY-----",
             r"\b([sr]k_live_|ghp_|github_pat_|glpat-|xox[bp]-|dop_v1_)\w|hooks\.slack\.com/services/",
@@ -28,9 +28,9 @@ _IN_TEXT = re.compile(
 
 def is_secret(variable: str, text: str) -> bool:
     """Return whether an environment variable appears to hold a secret, judging by its name and value."""
-    return bool(_NAME.fullmatch(variable)) and not _HARMLESS.fullmatch(text)
+    return bool(_SECRET_NAME.fullmatch(variable)) and not _HARMLESS_VALUE.fullmatch(text)
 
 
 def has_secret(text: str) -> bool:
     """Return whether a command, URL or other text appears to contain a password or token."""
-    return bool(_IN_TEXT.search(text))
+    return bool(_SECRET_IN_TEXT.search(text))

@@ -18,7 +18,7 @@ from holdfast.model.parts import (
 )
 
 
-def rendered(design: Design) -> dict[str, str]:
+def render_design(design: Design) -> dict[str, str]:
     """Return path (``HOST/etc/…``) → text for every file, plus a ``HOST/PARTS.txt`` that lists each host's parts.
 
     Secrets and certificates appear as marks (``@@name@@``), never as values.
@@ -29,12 +29,12 @@ def rendered(design: Design) -> dict[str, str]:
         for member in design.on(host.name):
             parts = design.parts[member]
             files |= {f"{host.name}{part.path}": readable(part.content) for part in parts if isinstance(part, File)}
-            lines += [f"# {member.name}", *filter(None, map(sentence, parts)), ""]
+            lines += [f"# {member.name}", *filter(None, map(describe_part, parts)), ""]
         files[f"{host.name}/PARTS.txt"] = "\n".join(lines)
     return files
 
 
-def sentence(part: Part) -> str:
+def describe_part(part: Part) -> str:
     """Describe a part in one line; return "" for parts that exist only on the operator's side."""
     match part:
         case Package():
@@ -44,11 +44,11 @@ def sentence(part: Part) -> str:
         case Directory():
             return f"directory {part.path} ({part.owner}:{part.group} {part.mode:04o})"
         case File():
-            return f"file {part.path} ({part.owner}:{part.group} {part.mode:04o}){_after(part)}"
+            return f"file {part.path} ({part.owner}:{part.group} {part.mode:04o}){_on_change_suffix(part)}"
         case Archive():
             return f"archive {part.path} from {part.source} {part.digest[:12]}"
         case Link():
-            return f"link {part.path} -> {part.target}{_after(part)}"
+            return f"link {part.path} -> {part.target}{_on_change_suffix(part)}"
         case Certificate():
             return f"certificate {part.name} for {', '.join((*part.dns, *part.addresses))}"
         case KeyPair():
@@ -62,5 +62,5 @@ def sentence(part: Part) -> str:
     return ""
 
 
-def _after(part: File | Link) -> str:
+def _on_change_suffix(part: File | Link) -> str:
     return f", on change: {part.effect.word} {part.unit}" if part.unit else ""

@@ -17,18 +17,20 @@ def schema(components: Mapping[str, Component] | None = None) -> dict[str, Any]:
     root: dict[str, Any] = Document.model_json_schema()
     definitions = root["$defs"]
     common = definitions.pop("LayerEntry")
-    layers = _layers(registry() if components is None else components, common, definitions)
+    layers = _layer_schemas(registry() if components is None else components, common, definitions)
     root["properties"]["hosts"]["additionalProperties"] = False
     root["properties"]["layers"] |= {
         "properties": layers,
         "propertyNames": {"pattern": f"^{LAYER_NAME}$"},
         # A layer with a custom name must state its kind.
-        "additionalProperties": {"anyOf": [_named(branch) for layer in layers.values() for branch in _forms(layer)]},
+        "additionalProperties": {
+            "anyOf": [_require_kind(branch) for layer in layers.values() for branch in _schema_branches(layer)]
+        },
     }
-    return {"$schema": DIALECT, "title": "cluster.yaml", **_bare(root)}
+    return {"$schema": DIALECT, "title": "cluster.yaml", **_strip_noise(root)}
 
 
-def engines(components: Mapping[str, Component]) -> dict[str, tuple[str, ...]]:
+def engines_by_kind(components: Mapping[str, Component]) -> dict[str, tuple[str, ...]]:
     """Return the engines of every kind of layer; the first is the default."""
     kinds = sorted({component.kind for component in components.values() if component.kind})
     ordered = sorted(components.values(), key=lambda component: (not component.default, component.name))
@@ -37,36 +39,36 @@ def engines(components: Mapping[str, Component]) -> dict[str, tuple[str, ...]]:
 
 def keys_at(root: Mapping[str, Any], path: Path) -> frozenset[str]:
     """Return the keys that the schema ``root`` allows in the mapping at ``path``."""
-    nodes = _variants(root, root)
+    nodes = _resolve_variants(root, root)
     for step in path:
-        nodes = [child for node in nodes for child in _below(root, node, step)]
+        nodes = [child for node in nodes for child in _child_schemas(root, node, step)]
     return frozenset(key for node in nodes for key in node.get("properties", {}))
 
 
-def _layers(
+def _layer_schemas(
     components: Mapping[str, Component], common: dict[str, Any], definitions: dict[str, Any]
 ) -> dict[str, Any]:
     return {
-        layer: _either([_engine(components[name], name == names[0], common, definitions) for name in names])
-        for layer, names in engines(components).items()
+        layer: _any_of([_engine_schema(components[name], name == names[0], common, definitions) for name in names])
+        for layer, names in engines_by_kind(components).items()
     }
 
 
-def _either(branches: list[dict[str, Any]]) -> dict[str, Any]:
+def _any_of(branches: list[dict[str, Any]]) -> dict[str, Any]:
     return branches[0] if len(branches) == 1 else {"anyOf": branches}
 
 
-def _forms(layer: dict[str, Any]) -> list[dict[str, Any]]:
+def _schema_branches(layer: dict[str, Any]) -> list[dict[str, Any]]:
     branches: list[dict[str, Any]] = layer.get("anyOf", [layer])
     return branches
 
 
-def _named(branch: dict[str, Any]) -> dict[str, Any]:
+def _require_kind(branch: dict[str, Any]) -> dict[str, Any]:
     kind = {key: value for key, value in branch["properties"]["kind"].items() if key != "default"}
     return branch | {"properties": branch["properties"] | {"kind": kind}, "required": ["kind", *branch["required"]]}
 
 
-def _engine(
+def _engine_schema(
     component: Component, is_default: bool, common: dict[str, Any], definitions: dict[str, Any]
 ) -> dict[str, Any]:
     options = component.options.model_json_schema(ref_template=f"#/$defs/{component.name}.{{model}}")
@@ -85,31 +87,31 @@ def _engine(
     return options | {"properties": properties, "required": required, "additionalProperties": False}
 
 
-def _bare(node: Any) -> Any:
+def _strip_noise(node: Any) -> Any:
     """Drop the titles that the model library generates, and null defaults."""
     if isinstance(node, list):
-        return [_bare(item) for item in node]
+        return [_strip_noise(item) for item in node]
     if not isinstance(node, dict):
         return node
-    return {key: _bare(value) for key, value in node.items() if not _is_noise(key, value)}
+    return {key: _strip_noise(value) for key, value in node.items() if not _is_noise(key, value)}
 
 
 def _is_noise(key: str, value: Any) -> bool:
     return (key == "title" and isinstance(value, str)) or (key == "default" and value is None)
 
 
-def _variants(root: Mapping[str, Any], node: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def _resolve_variants(root: Mapping[str, Any], node: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     if "$ref" in node:
-        return _variants(root, root["$defs"][node["$ref"].removeprefix("#/$defs/")])
+        return _resolve_variants(root, root["$defs"][node["$ref"].removeprefix("#/$defs/")])
     branches = [branch for keyword in ("anyOf", "oneOf") for branch in node.get(keyword, ())]
-    return [node, *(variant for branch in branches for variant in _variants(root, branch))]
+    return [node, *(variant for branch in branches for variant in _resolve_variants(root, branch))]
 
 
-def _below(root: Mapping[str, Any], node: Mapping[str, Any], step: str | int) -> list[Mapping[str, Any]]:
+def _child_schemas(root: Mapping[str, Any], node: Mapping[str, Any], step: str | int) -> list[Mapping[str, Any]]:
     # A key that matches no pattern is reported separately; its value is still checked against the pattern's schema.
     child = (
         node.get("properties", {}).get(step)
         or next(iter(node.get("patternProperties", {}).values()), None)
         or node.get("items" if isinstance(step, int) else "additionalProperties")
     )
-    return _variants(root, child) if isinstance(child, dict) else []
+    return _resolve_variants(root, child) if isinstance(child, dict) else []

@@ -15,24 +15,24 @@ def site_findings(design: Design) -> Iterator[Finding]:
         return
     first, second = (site.name for site in spec.sites)
     yield from site_weaknesses(spec)
-    yield from _losses(spec, first, second)
+    yield from _site_loss_findings(spec, first, second)
     remedy = (
         "allow it between all public addresses" if spec.wireguard else "allow these in both directions, without NAT"
     )
-    yield Finding(f"they connect to each other at {ports_between(design)}", "sites", remedy, "info")
+    yield Finding(f"they connect to each other at {format_cross_site_ports(design)}", "sites", remedy, "info")
 
 
 def site_weaknesses(spec: Spec) -> Iterator[Finding]:
     """Yield the weaknesses of a cluster with two sites; nothing for other clusters."""
     for name, other in permutations((site.name for site in spec.sites), 2):
-        yield from _without_backups(spec.at(name), name, other)
-        yield from _fragile(spec.at(name), name)
+        yield from _missing_backup_findings(spec.at(name), name, other)
+        yield from _single_server_findings(spec.at(name), name)
     if spec.sites and spec.of_kind("edge") and not spec.entry.announce:
         message = "when a site is lost, customers keep going to its address until you redirect them"
         yield Finding(message, "sites", "set announce in the edge layer")
 
 
-def _without_backups(site: Spec, name: str, other: str) -> Iterator[Finding]:
+def _missing_backup_findings(site: Spec, name: str, other: str) -> Iterator[Finding]:
     site_repositories = (repository for layer in site.of_kind("backup") for repository in repositories(site, layer))
     if site.of_kind("database") and not any(
         repository.elsewhere or site.host(repository.host).site == name for repository in site_repositories
@@ -41,7 +41,7 @@ def _without_backups(site: Spec, name: str, other: str) -> Iterator[Finding]:
         yield Finding(message, f"site {name}", f"add a backup layer with a host at {name}")
 
 
-def _fragile(site: Spec, name: str) -> Iterator[Finding]:
+def _single_server_findings(site: Spec, name: str) -> Iterator[Finding]:
     if len(site.hosts) == 1:
         message = (
             f"one server cannot fail over. While {name} is in charge, {site.hosts[0].name} carries all load, "
@@ -50,7 +50,7 @@ def _fragile(site: Spec, name: str) -> Iterator[Finding]:
         yield Finding(message, f"site {name}", "keep it in charge only briefly, or give it three servers", "info")
 
 
-def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
+def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding]:
     costs = {
         "database": f" Commits that have not reached {second} are lost: more, the further it is behind.",
         "files": " Files uploaded since the last copy are missing.",
@@ -71,7 +71,7 @@ def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
     )
 
 
-def ports_between(design: Design) -> str:
+def format_cross_site_ports(design: Design) -> str:
     """Return the ports used between the two sites, as a comma-separated list."""
     sites = {host.name: host.site for host in design.spec.hosts}
     crossing = (flow for flow in design.flows if flow.source and sites[flow.source] != sites[flow.target])

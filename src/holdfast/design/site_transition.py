@@ -19,7 +19,7 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
         if not same_places(current, layout_of(target)):
             yield "an earlier version of Holdfast made the last apply. Apply the previous file once"
     elif current.sites and not target.spec.sites:
-        yield from _against_removal(current, target, without)
+        yield from _removal_obstacles(current, target, without)
     elif current.standby and not target.spec.sites:
         yield (
             f"site {current.standby} is half added. Apply the file that has it, with --without for hosts that are "
@@ -28,9 +28,9 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
     elif current.removed_site:
         yield f"site {current.removed_site} is gone already. Apply the file without it first"
     elif current.site_number != target.spec.site_number:
-        yield _keep_number(current)
+        yield _keep_number_message(current)
     elif current.sites:
-        yield from _against_renaming(current, layout_of(target))
+        yield from _renaming_obstacles(current, layout_of(target))
     elif target.spec.sites:
         first, second = (target.at(site.name) for site in target.spec.sites)
         if current.transfers or not current.unsettled.issubset(second.members):
@@ -44,7 +44,7 @@ def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> 
             )
 
 
-def reused_numbers(former: Layout, target: Design, record: str) -> Iterator[str]:
+def reused_number_obstacles(former: Layout, target: Design, record: str) -> Iterator[str]:
     """Yield a message for each site of a rebuilt cluster that would reuse the off-site folder of a removed site.
 
     ``former``: the layout before all servers were lost. ``record``: the file that it was read from.
@@ -65,14 +65,14 @@ def reused_numbers(former: Layout, target: Design, record: str) -> Iterator[str]
         )
 
 
-def _keep_number(site: Layout, key: str = "site_number") -> str:
+def _keep_number_message(site: Layout, key: str = "site_number") -> str:
     return (
         "a site keeps its number, by which its transactions, its off-site folder and its tunnel addresses are known. "
         f"Write `{key}: {site.site_number}` at the top of the file"
     )
 
 
-def _against_renaming(current: Layout, desired: Layout) -> Iterator[str]:
+def _renaming_obstacles(current: Layout, desired: Layout) -> Iterator[str]:
     if (current.sites, current.standby) != (desired.sites, desired.standby):
         yield (
             f"the sites are {' and '.join(sorted(current.sites))}, and {current.standby} keeps `standby: true` "
@@ -80,20 +80,20 @@ def _against_renaming(current: Layout, desired: Layout) -> Iterator[str]:
         )
         return
     if (standby := current.at(current.standby)).site_number != desired.standby_number:
-        yield _keep_number(standby, "standby_number")
+        yield _keep_number_message(standby, "standby_number")
     sites = {host.name: host.site for host in current.hosts}
     for host in desired.hosts:
         if sites.get(host.name, host.site) != host.site:
             yield f"{host.name} has the data of {sites[host.name]}. Remove it, then add an empty host to {host.site}"
 
 
-def _remaining(current: Layout, target: Design) -> set[str]:
+def _remaining_sites(current: Layout, target: Design) -> set[str]:
     names = {host.name for host in target.spec.hosts}
     return {host.site for host in current.hosts if host.name in names}
 
 
-def _against_removal(current: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
-    remaining = _remaining(current, target)
+def _removal_obstacles(current: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
+    remaining = _remaining_sites(current, target)
     if len(remaining) != 1 or current.removed_site in remaining:
         yield "a file without sites must have the hosts of the site in charge, and none of the other one"
         return
@@ -101,14 +101,14 @@ def _against_removal(current: Layout, target: Design, without: frozenset[str]) -
     # A change of hosts that was interrupted by the loss of a site can only finish together with that site's removal.
     may_move = current.unsettled or current.transfers or current.removed_site
     if remaining_layout.site_number != desired.site_number:
-        yield _keep_number(remaining_layout)
+        yield _keep_number_message(remaining_layout)
     elif not may_move or desired.layers.keys() - remaining_layout.layers.keys():
-        yield from _against_other_changes(remaining_layout, desired)
+        yield from _other_change_obstacles(remaining_layout, desired)
     for host in sorted(without & desired.names):
         yield f"{host} is left out, and would go on waiting for the other site. Bring it back, or remove it first"
 
 
-def _against_other_changes(remaining_layout: Layout, desired: Layout) -> Iterator[str]:
+def _other_change_obstacles(remaining_layout: Layout, desired: Layout) -> Iterator[str]:
     if remaining_layout.layers.keys() != desired.layers.keys() or not same_places(
         replace(remaining_layout, archives={}), desired
     ):
@@ -119,7 +119,7 @@ def _against_other_changes(remaining_layout: Layout, desired: Layout) -> Iterato
             yield f"{component} has its history on {dropped}, and would move away. Name that in its layer"
 
 
-def survivor(removal: Phase) -> Layout:
+def remaining_site_layout(removal: Phase) -> Layout:
     """Return the layout of the site that remains after a removal, as a cluster without sites."""
     remaining, released_names = (
         removal.start.at(removal.before.spec.sites[0].name),
@@ -129,8 +129,8 @@ def survivor(removal: Phase) -> Layout:
     return replace(remaining, hosts=tuple(replace(host, site="") for host in remaining.hosts), unsettled=unsettled)
 
 
-def during(removal: Phase, layout: Layout) -> Layout:
-    """Extend a `survivor` layout with the data that the next apply needs to resume the removal."""
+def layout_during_removal(removal: Phase, layout: Layout) -> Layout:
+    """Extend a `remaining_site_layout` layout with the data that the next apply needs to resume the removal."""
     remaining_site, removed_site = (site.name for site in removal.before.spec.sites)
     hosts, removed_layers = (
         tuple(replace(host, site=remaining_site) for host in layout.hosts),
@@ -142,12 +142,12 @@ def during(removal: Phase, layout: Layout) -> Layout:
     )
 
 
-def removal_of(current: Layout, target: Design) -> Phase:
+def removal_phase(current: Layout, target: Design) -> Phase:
     """Return the phase that removes a site. The caller must have checked `site_obstacles`.
 
     Its ``before`` design is used only to query and stop members, and always lists the remaining site first.
     """
-    (remaining_site,), spec = _remaining(current, target), target.spec
+    (remaining_site,), spec = _remaining_sites(current, target), target.spec
     removed_hosts = tuple(host for host in current.hosts if host.site != remaining_site)
     network = network_of(None, {host.name: host.address for host in removed_hosts})
     sites = (
@@ -161,7 +161,7 @@ def removal_of(current: Layout, target: Design) -> Phase:
     )
 
 
-def removal_sentences(phase: Phase, without: frozenset[str]) -> Iterator[str]:
+def describe_removal(phase: Phase, without: frozenset[str]) -> Iterator[str]:
     """Yield a sentence for each step of a site's removal, in order."""
     remaining_site, removed_site = (site.name for site in phase.before.spec.sites)
     if not phase.start.removed_site:

@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from holdfast.design.cross_field_rules import addresses_of, misplaced, network_of
+from holdfast.design.cross_field_rules import address_faults, addresses_of, network_of
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldError
 from holdfast.model.contract import Component
-from holdfast.model.floating_address import vip_fault
+from holdfast.model.floating_address import find_vip_error
 from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 
 
@@ -19,7 +19,7 @@ def site_of(document: Document, host: str) -> str:
     return explicit_site or next((name for name, site in document.sites.items() if not site.standby), "")
 
 
-def number_of(document: Document, standby: bool) -> int:
+def site_number_of(document: Document, standby: bool) -> int:
     """Return the number of the standby site, or of the first one."""
     return (document.standby_number or document.site_number + 1) if standby else document.site_number
 
@@ -32,7 +32,7 @@ def site_faults(document: Document) -> Iterator[FieldError]:
         return
     if not document.sites and "site" in document.promises.model_fields_set:
         yield FieldError(("promises", "site"), "no second site could keep this promise", "add sites", on_key=True)
-    if number_of(document, standby=True) <= document.site_number:
+    if site_number_of(document, standby=True) <= document.site_number:
         yield FieldError(("standby_number",), "a standby's number must be above site_number", "remove this line")
     site_by_host = {host: site_of(document, host) for host in document.hosts}
     for host, name in site_by_host.items():
@@ -52,14 +52,14 @@ def with_sites(spec: Spec, document: Document) -> Spec:
         addresses = {host.name: host.address for host in hosts if host.site == name}
         site_network = entry.network or network_of(network, addresses)
         sites.append(Site(name, site_network, entry.vip or vip or "", entry.standby))
-    layers = {name: _at_both(layer, hosts).with_vip(sites[0].vip) for name, layer in spec.layers.items()}
+    layers = {name: _extend_to_both_sites(layer, hosts).with_vip(sites[0].vip) for name, layer in spec.layers.items()}
     promises = SitePromises(document.promises.site.rto, document.promises.site.rpo)
     return replace(
         spec, site_promises=promises, network=sites[0].network, hosts=hosts, layers=layers, sites=tuple(sites)
     )
 
 
-def _at_both(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
+def _extend_to_both_sites(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
     """Return the layer, extended to all hosts of any site in which it names no host."""
     covered_sites = {host.site for host in hosts if host.name in layer.hosts}
     return replace(
@@ -67,13 +67,15 @@ def _at_both(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
     )
 
 
-def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[FieldError]:
+def site_compatibility_faults(
+    spec: Spec, document: Document, components: Mapping[str, Component]
+) -> Iterator[FieldError]:
     """Yield faults for addresses outside their site's network, and for layers that cannot run at two sites."""
     for site in spec.sites:
         hosts = (host for host in spec.at(site.name).hosts if host.name in addresses_of(document))
-        for fault in misplaced(site.network, True, {host.name: host.address for host in hosts}):
+        for fault in address_faults(site.network, True, {host.name: host.address for host in hosts}):
             yield replace(fault, hint=f"check its site, or set sites.{site.name}.network")
-        if document.sites[site.name].vip and (vip_problem := vip_fault(spec.at(site.name))):
+        if document.sites[site.name].vip and (vip_problem := find_vip_error(spec.at(site.name))):
             yield FieldError(("sites", site.name, "vip"), *vip_problem)
     first, second = spec.sites
     if first.network.overlaps(second.network):

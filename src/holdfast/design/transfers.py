@@ -9,7 +9,7 @@ from holdfast.design.layout import Layout, layout_of
 from holdfast.model.history import Transfer
 
 
-def transfers_of(
+def plan_transfers(
     current: Layout, desired: Layout, leaving_early: set[str], renamed: Mapping[str, str]
 ) -> tuple[Transfer, ...]:
     """Return the transfers begun by an earlier apply, then the new ones.
@@ -23,7 +23,7 @@ def transfers_of(
     ]
     available = {host.name for host in current.hosts} - leaving_early
     for component, places in current.archives.items():
-        new_hosts = keepers(desired, component)
+        new_hosts = history_hosts(desired, component)
         seeded = {renamed.get(place, place) for place in places} | _targets(current.transfers, component)
         # Prefer departing hosts as sources: each may hold data that the others have missed.
         sources = sorted((place for place in places if place in available), key=new_hosts.__contains__)
@@ -32,7 +32,7 @@ def transfers_of(
     return tuple(transfers)
 
 
-def keepers(layout: Layout, component: str) -> tuple[str, ...]:
+def history_hosts(layout: Layout, component: str) -> tuple[str, ...]:
     """Return the hosts that store a component's history, excluding off-site locations."""
     return tuple(host.name for host in layout.hosts if host.name in layout.archives.get(component, ()))
 
@@ -42,11 +42,13 @@ def final_hosts(target: Design) -> Iterator[tuple[str, tuple[str, ...]]]:
     desired = layout_of(target)
     sites = [desired.at(site) for site in sorted(desired.sites)] or [desired]
     for component in target.components:
-        if any(keepers(site, component) for site in sites):
+        if any(history_hosts(site, component) for site in sites):
             layer = layer_of(target, component)
             yield (
                 layer,
-                tuple(host for site in sites for host in keepers(site, component) or site.layers.get(layer, ())),
+                tuple(
+                    host for site in sites for host in history_hosts(site, component) or site.layers.get(layer, ())
+                ),
             )
 
 
@@ -55,16 +57,18 @@ def layer_of(design: Design, component: str) -> str:
     return design.contexts[design.of(component)[0]].layer.name
 
 
-def under_way(start: Layout, end: Layout, transfers: tuple[Transfer, ...]) -> Layout:
+def layout_during_transfers(start: Layout, end: Layout, transfers: tuple[Transfer, ...]) -> Layout:
     """Return the layout ``end`` as it applies until the transfers complete, with the history in its old places."""
     if end.standby:
         moving, sites = replace(end, transfers=transfers), (*(end.sites - {end.standby}), end.standby)
-        first, second = (under_way(start.at(site), end.at(site), moving.at(site).transfers) for site in sites)
+        first, second = (
+            layout_during_transfers(start.at(site), end.at(site), moving.at(site).transfers) for site in sites
+        )
         begun = first.transfers + second.transfers
         return replace(end, archives=first.archives, standby_archives=second.archives, transfers=begun)
     archives = dict(end.archives)
     for component in {transfer.component for transfer in transfers}:
-        hosts, targets = keepers(start, component), _targets(transfers, component)
+        hosts, targets = history_hosts(start, component), _targets(transfers, component)
         old_places = (place for place in start.archives[component] if place in end.names or place not in hosts)
         archives[component] = tuple(
             place for place in dict.fromkeys((*old_places, *archives[component])) if place not in targets

@@ -10,17 +10,17 @@ Two sites take these steps together, but each has its own majorities, copies and
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from holdfast.design.bind import called
+from holdfast.design.bind import member_name_of
 from holdfast.design.design import Design, make_design
-from holdfast.design.layout import Layout, Places, data_of, layout_of
-from holdfast.design.transfers import final_hosts, layer_of, transfers_of
-from holdfast.model.grouping import grouped
+from holdfast.design.layout import Layout, Places, data_folders_of, layout_of
+from holdfast.design.transfers import final_hosts, layer_of, plan_transfers
+from holdfast.model.grouping import group_by_key
 from holdfast.model.history import Transfer
 from holdfast.model.member import Member
 from holdfast.model.spec import Host, Layer
 
 # The smallest group that keeps a majority without one of its members.
-QUORUM_FROM = 3
+MIN_QUORUM_GROUP = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class Phase:
         return tuple(sorted(moved & self.start.copies.keys()))
 
 
-def phases_of(current: Layout, target: Design, without: frozenset[str]) -> tuple[Phase, ...]:
+def plan_phases(current: Layout, target: Design, without: frozenset[str]) -> tuple[Phase, ...]:
     """Return the phases that lead from the current layout to ``target``; none if no member moves.
 
     ``without``: hosts that are deliberately left out. Those that ``target`` also lacks are considered dead.
@@ -76,11 +76,13 @@ def phases_of(current: Layout, target: Design, without: frozenset[str]) -> tuple
     final = layout_of(target)
     if not current.unsettled and not current.transfers and same_places(current, final):
         return ()
-    leaving_early = {host.name for host in (*displaced(current, target), *dead(current, target, without))}
+    leaving_early = {host.name for host in (*displaced_hosts(current, target), *dead_hosts(current, target, without))}
     transfers = tuple(
         transfer
         for site in sorted(current.sites) or [""]
-        for transfer in transfers_of(current.at(site), final.at(site), leaving_early, _renamed(current, target))
+        for transfer in plan_transfers(
+            current.at(site), final.at(site), leaving_early, _renamed_hosts(current, target)
+        )
     )
     layers = _layers(target)
     desired = {name: layer.hosts for name, layer in layers.items()}
@@ -88,18 +90,18 @@ def phases_of(current: Layout, target: Design, without: frozenset[str]) -> tuple
     existing = {host.name: host for host in current.hosts}
     declared = {host.name: host for host in target.spec.hosts}
     # The file's options may name any of its hosts, so every intermediate design includes them all.
-    before = _design(target, (declared | existing).values(), desired | old_hosts)
+    before = _intermediate_design(target, (declared | existing).values(), desired | old_hosts)
     hosts = {name: tuple(sorted({*desired[name], *retained.get(name, ())})) for name in desired}
     if hosts == desired | old_hosts and not leaving_early and not current.unsettled and not transfers:
-        hosts = _shrunk(hosts, desired, existing | declared)
+        hosts = _shrink(hosts, desired, existing | declared)
     phases = []
     while hosts != desired or transfers:
         used = {name: existing[name] for layer_hosts in hosts.values() for name in layer_hosts if name in existing}
         used |= {name: host for name, host in existing.items() if transfers and name not in leaving_early}
-        after = _design(target, (used | declared).values(), hosts | dict(final_hosts(target)))
-        phases.append(_with_transfers(_phase(current, before, after), transfers))
-        current, before, hosts, transfers = layout_of(after), after, _shrunk(hosts, desired, existing | declared), ()
-    return (*phases, _phase(current, before, target))
+        after = _intermediate_design(target, (used | declared).values(), hosts | dict(final_hosts(target)))
+        phases.append(_with_transfers(_make_phase(current, before, after), transfers))
+        current, before, hosts, transfers = layout_of(after), after, _shrink(hosts, desired, existing | declared), ()
+    return (*phases, _make_phase(current, before, target))
 
 
 def by_site(phases: tuple[Phase, ...]) -> dict[str, tuple[Phase, ...]]:
@@ -115,16 +117,16 @@ def same_places(first: Layout, second: Layout) -> bool:
         (first.archives, second.archives),
         (first.standby_archives, second.standby_archives),
     )
-    return _machines(first.hosts) == _machines(second.hosts) and all(
+    return _host_identities(first.hosts) == _host_identities(second.hosts) and all(
         set(left[name]) == set(right[name]) for left, right in pairs for name in left.keys() & right.keys()
     )
 
 
-def _machines(hosts: Iterable[Host]) -> set[tuple[str, str]]:
+def _host_identities(hosts: Iterable[Host]) -> set[tuple[str, str]]:
     return {(host.name, host.address) for host in hosts}
 
 
-def displaced(current: Layout, target: Design) -> dict[Host, Host]:
+def displaced_hosts(current: Layout, target: Design) -> dict[Host, Host]:
     """Return old host → new host for the hosts that change either their name or their address."""
     return {
         old: new
@@ -134,11 +136,11 @@ def displaced(current: Layout, target: Design) -> dict[Host, Host]:
     }
 
 
-def _renamed(current: Layout, target: Design) -> dict[str, str]:
-    return {old.name: new.name for old, new in displaced(current, target).items()}
+def _renamed_hosts(current: Layout, target: Design) -> dict[str, str]:
+    return {old.name: new.name for old, new in displaced_hosts(current, target).items()}
 
 
-def dead(current: Layout, target: Design, without: frozenset[str]) -> tuple[Host, ...]:
+def dead_hosts(current: Layout, target: Design, without: frozenset[str]) -> tuple[Host, ...]:
     """Return the hosts that are both left out and removed from the design, and so leave without being contacted."""
     return tuple(
         host for host in current.hosts if host.name in without - {declared.name for declared in target.spec.hosts}
@@ -168,7 +170,7 @@ def _former_hosts(
         if Member(name, host) not in current.unsettled
     }
     for name, layer in _layers(target).items():
-        component = called(layer)
+        component = member_name_of(layer)
         if hosts := current.copies.get(component) or current.layers.get(name):
             old_hosts[name] = hosts
             retained[name] = tuple(
@@ -179,27 +181,27 @@ def _former_hosts(
     return old_hosts, retained
 
 
-def _shrunk(hosts: Places, desired: Places, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
+def _shrink(hosts: Places, desired: Places, hosts_by_name: Mapping[str, Host]) -> dict[str, tuple[str, ...]]:
     """Remove surplus hosts from each layer, but never a site's majority: they count for quorum until expelled."""
     shrunk = {}
     for name, layer_hosts in hosts.items():
         remaining = set(layer_hosts)
-        for group in grouped((hosts_by_name[host].site, host) for host in layer_hosts).values():
+        for group in group_by_key((hosts_by_name[host].site, host) for host in layer_hosts).values():
             surplus = [host for host in group if host not in desired[name]]
-            remaining -= set(surplus[: (len(group) - 1) // 2] if len(group) > QUORUM_FROM else surplus)
+            remaining -= set(surplus[: (len(group) - 1) // 2] if len(group) > MIN_QUORUM_GROUP else surplus)
         shrunk[name] = desired[name] if remaining <= set(desired[name]) else tuple(sorted(remaining))
     return shrunk
 
 
-def _design(target: Design, hosts: Iterable[Host], placed: Places) -> Design:
+def _intermediate_design(target: Design, hosts: Iterable[Host], placed: Places) -> Design:
     layers = {name: replace(layer, hosts=placed[name]) for name, layer in _layers(target).items()}
     spec = replace(target.spec, hosts=tuple(sorted(hosts, key=lambda host: host.name)), layers=layers)
     return make_design(spec, target.registry)
 
 
-def _phase(start: Layout, before: Design, after: Design) -> Phase:
+def _make_phase(start: Layout, before: Design, after: Design) -> Phase:
     end = layout_of(after)
-    released = tuple(host for host in start.hosts if (host.name, host.address) not in _machines(end.hosts))
+    released = tuple(host for host in start.hosts if (host.name, host.address) not in _host_identities(end.hosts))
     # With a new address a member leaves and joins under one name.
     departing = {member for host in released for member in before.on(host.name)}
     returning = {member for host in released for member in after.on(host.name)}
@@ -220,29 +222,29 @@ def _with_transfers(phase: Phase, transfers: tuple[Transfer, ...]) -> Phase:
     )
 
 
-def obstacles(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
+def transition_obstacles(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
     """Return the reasons why a transition is unsafe even on a healthy cluster, each with a safe alternative."""
     reasons: list[str] = []
     for site_phases in by_site(phases).values():
         current, target = site_phases[0].start, site_phases[-1].after
-        lost = {host.name for host in dead(current, target, without)}
-        reasons += _too_many_at_once(displaced(current, target), lost)
-        reasons += _last_copies(site_phases[0], lost)
-        reasons += _last_archives(site_phases, lost)
-        reasons += _left_out(site_phases, without - lost)
+        lost = {host.name for host in dead_hosts(current, target, without)}
+        reasons += _simultaneous_absence_obstacles(displaced_hosts(current, target), lost)
+        reasons += _last_copy_obstacles(site_phases[0], lost)
+        reasons += _last_archive_obstacles(site_phases, lost)
+        reasons += _left_out_obstacles(site_phases, without - lost)
     return tuple(dict.fromkeys(reasons))
 
 
-def _too_many_at_once(changed: Mapping[Host, Host], lost: set[str]) -> Iterator[str]:
+def _simultaneous_absence_obstacles(changed: Mapping[Host, Host], lost: set[str]) -> Iterator[str]:
     away = lost | {host.name for host in changed}
     if changed and len(away) > 1:
         yield (
-            f"{_names(away)} would be out of the cluster at once: a host leaves before it joins with another "
+            f"{_join_names(away)} would be out of the cluster at once: a host leaves before it joins with another "
             "name or address. Remove dead hosts first, then change one host with each apply"
         )
 
 
-def _last_copies(first: Phase, lost: set[str]) -> Iterator[str]:
+def _last_copy_obstacles(first: Phase, lost: set[str]) -> Iterator[str]:
     for component in first.regrouped:
         hosts = first.start.settled_copies(component)
         if hosts and not first.staying(component):
@@ -251,13 +253,13 @@ def _last_copies(first: Phase, lost: set[str]) -> Iterator[str]:
                 remedy = "Bring one of them back, or restore a backup (docs/how-to/restore.md)"
                 if first.start.sites:
                     remedy = "Remove their whole site, and then add a new one (docs/how-to/second-site.md)"
-            yield f"the data of {component} is on {_names(hosts)} only: new members would start empty. {remedy}"
+            yield f"the data of {component} is on {_join_names(hosts)} only: new members would start empty. {remedy}"
 
 
 def lasting_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
     """Return the places whose history of a component survives all phases, in place or as a copy."""
     first, target = phases[0], phases[-1].after
-    final, renamed = layout_of(target).archives.get(component, ()), _renamed(first.start, target)
+    final, renamed = layout_of(target).archives.get(component, ()), _renamed_hosts(first.start, target)
     copied = {
         transfer.source
         for transfer in first.transfers
@@ -266,27 +268,27 @@ def lasting_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
     return copied | {place for place in first.start.archives[component] if renamed.get(place, place) in final}
 
 
-def _last_archives(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
+def _last_archive_obstacles(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
     current, target = phases[0].start, phases[-1].after
-    if current.transfers and displaced(current, target):
+    if current.transfers and displaced_hosts(current, target):
         yield "history is on its way to new hosts. Finish that apply before a host gets another name or address"
     for component, places in current.archives.items():
         if component not in target.components or lasting_archives(phases, component):
             continue
         if set(places) - lost:
             yield (
-                f"the history of layer {layer_of(target, component)} is on {_names(places)} only. It is copied only "
-                "between hosts, from one that keeps its name and address. Name an old place beside the new ones, "
-                "and drop it when they have enough history"
+                f"the history of layer {layer_of(target, component)} is on {_join_names(places)} only. "
+                "It is copied only between hosts, from one that keeps its name and address. "
+                "Name an old place beside the new ones, and drop it when they have enough history"
             )
         elif seeded := {transfer.target for transfer in current.transfers if transfer.component == component} - lost:
             yield (
-                f"the last copy of the history of layer {layer_of(target, component)} is on {_names(seeded)}, where "
-                "an earlier apply was moving it. Finish that move first, then make this change"
+                f"the last copy of the history of layer {layer_of(target, component)} is on {_join_names(seeded)}, "
+                "where an earlier apply was moving it. Finish that move first, then make this change"
             )
 
 
-def _left_out(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str]:
+def _left_out_obstacles(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str]:
     for phase in phases:
         voters = (member for component in phase.regrouped for member in phase.after.of(component))
         needed = {member.host for member in (*voters, *phase.leaving, *phase.joining)}
@@ -296,24 +298,26 @@ def _left_out(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str
             yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the file too"
 
 
-def sentences(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
+def describe_transition(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
     """Return a sentence for each step of the transition, in order."""
     lines: list[str] = []
     for site_phases in zip(*by_site(phases).values(), strict=True):
-        lines += (sentence for phase in site_phases for sentence in _departures(phase, without))
-        lines += dict.fromkeys(sentence for phase in site_phases for sentence in _arrivals(phase))
+        lines += (sentence for phase in site_phases for sentence in _describe_departures(phase, without))
+        lines += dict.fromkeys(sentence for phase in site_phases for sentence in _describe_arrivals(phase))
     return tuple(lines) or ("finish the change of hosts that an earlier apply began",)
 
 
-def _departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
-    engines, changed = phase.before.components, displaced(phase.start, phase.after)
-    for host, members in _by_host(phase.before, phase.leaving).items():
-        names = _names(member.component for member in members)
+def _describe_departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
+    engines, changed = phase.before.components, displaced_hosts(phase.start, phase.after)
+    for host, members in _group_by_host(phase.before, phase.leaving).items():
+        names = _join_names(member.component for member in members)
         if host in without:
             yield f"{host} is dead and leaves {names}. Never start it again in this network"
             continue
         leads = any(engines[member.component].leading.roles for member in members)
-        data_folders = _names(folder for member in members for folder in _left_behind(phase.before, member))
+        data_folders = _join_names(
+            folder for member in members for folder in _retained_data_folders(phase.before, member)
+        )
         switchover_text = ", after a switchover of whatever it leads" if leads else ""
         yield f"{host} leaves {names}{switchover_text}" + (
             f". Its data stays in {data_folders}" if data_folders else ""
@@ -325,19 +329,19 @@ def _departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
             yield f"{old.name} ({old.address}) is cleared of Holdfast's services, files and keys"
 
 
-def _left_behind(design: Design, member: Member) -> set[str]:
+def _retained_data_folders(design: Design, member: Member) -> set[str]:
     deleted = design.components[member.component].membership.disposable(design.contexts[member])
-    return set(data_of(design, member)).difference(deleted)
+    return set(data_folders_of(design, member)).difference(deleted)
 
 
-def _arrivals(phase: Phase) -> Iterator[str]:
-    for host, members in _by_host(phase.after, phase.joining).items():
-        copied = _names(member.component for member in members if member.component in phase.regrouped)
-        names = _names(member.component for member in members)
+def _describe_arrivals(phase: Phase) -> Iterator[str]:
+    for host, members in _group_by_host(phase.after, phase.joining).items():
+        copied = _join_names(member.component for member in members if member.component in phase.regrouped)
+        names = _join_names(member.component for member in members)
         yield f"{host} joins {names}" + (f". It gets the data of {copied} from the others" if copied else "")
     for component, places in layout_of(phase.after).archives.items():
         if set(former := phase.start.archives.get(component, places)) != set(places):
-            yield f"{component} writes to {_names(places)} instead of {_names(former)}"
+            yield f"{component} writes to {_join_names(places)} instead of {_join_names(former)}"
         for transfer in phase.transfers:
             if transfer.component == component and transfer.target in places and phase.after.on(transfer.source):
                 yield (
@@ -351,10 +355,10 @@ def _arrivals(phase: Phase) -> Iterator[str]:
         yield "the site's own certificate gets new addresses: whoever imported .holdfast/ca.crt must import it again"
 
 
-def _by_host(design: Design, members: Iterable[Member]) -> dict[str, list[Member]]:
+def _group_by_host(design: Design, members: Iterable[Member]) -> dict[str, list[Member]]:
     visible = (member for member in members if not design.components[member.component].system)
-    return grouped((member.host, member) for member in sorted(visible, key=lambda member: member.host))
+    return group_by_key((member.host, member) for member in sorted(visible, key=lambda member: member.host))
 
 
-def _names(names: Iterable[str]) -> str:
+def _join_names(names: Iterable[str]) -> str:
     return ", ".join(sorted(names))

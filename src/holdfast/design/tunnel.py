@@ -7,22 +7,22 @@ from zlib import crc32
 
 from holdfast.design.cross_field_rules import addresses_of, network_of
 from holdfast.design.document import Document, HostEntry
-from holdfast.design.sites import number_of, site_of
+from holdfast.design.sites import site_number_of, site_of
 from holdfast.design.validation_messages import FieldError
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Spec
 
 # Docs and labs use these ranges as public addresses, and 192.0.2.0/24 as a private network.
-_EXAMPLES = (IPv4Network("198.51.100.0/24"), IPv4Network("203.0.113.0/24"))
+_DOCUMENTATION_NETWORKS = (IPv4Network("198.51.100.0/24"), IPv4Network("203.0.113.0/24"))
 
 
 def is_public(address: str) -> bool:
     """Return whether an address is a public internet address."""
     parsed = IPv4Address(address)
-    return parsed.is_global or any(parsed in network for network in _EXAMPLES)
+    return parsed.is_global or any(parsed in network for network in _DOCUMENTATION_NETWORKS)
 
 
-def tunnelled(document: Document) -> Document:
+def with_tunnel_addresses(document: Document) -> Document:
     """Return the document with all tunnel addresses and networks filled in; unchanged without ``wireguard``."""
     if not document.wireguard:
         return document
@@ -32,10 +32,12 @@ def tunnelled(document: Document) -> Document:
     }
     document = document.model_copy(update={"hosts": entries})
     hosts = {
-        name: entry.model_copy(update={"address": entry.address or default_address(name, _network(document, name))})
+        name: entry.model_copy(
+            update={"address": entry.address or default_address(name, _site_network(document, name))}
+        )
         for name, entry in entries.items()
     }
-    networks = {site_of(document, name): _network(document, name) for name in hosts}
+    networks = {site_of(document, name): _site_network(document, name) for name in hosts}
     if not document.sites:
         return document.model_copy(update={"hosts": hosts, "network": document.network or networks.get("")})
     sites = {name: site.model_copy(update={"network": networks.get(name)}) for name, site in document.sites.items()}
@@ -47,14 +49,14 @@ def default_address(host: str, network: IPv4Network) -> str:
     return str(network[1 + crc32(host.encode()) % (network.num_addresses - 2)])
 
 
-def _network(document: Document, host: str) -> IPv4Network:
+def _site_network(document: Document, host: str) -> IPv4Network:
     """Return the network of a host's site: as configured, else the default, unless the addresses lie outside it."""
     name = site_of(document, host)
     site = document.sites.get(name)
     standby = bool(site and site.standby)
     configured = None if standby else document.network
     # 10.213.0.0/16 at site 1. Large, so that two names rarely get the same address.
-    default = IPv4Network(f"10.{212 + number_of(document, standby)}.0.0/16")
+    default = IPv4Network(f"10.{212 + site_number_of(document, standby)}.0.0/16")
     addresses = {
         host_name: address
         for host_name, address in addresses_of(document).items()
@@ -64,7 +66,10 @@ def _network(document: Document, host: str) -> IPv4Network:
 
 
 def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
-    """Yield faults for missing or invalid host addresses. ``document`` is `tunnelled`; ``data`` is the raw input."""
+    """Yield faults for missing or invalid host addresses.
+
+    ``document`` is `with_tunnel_addresses`; ``data`` is the raw input.
+    """
     required_key = "public" if document.wireguard else "address"
     entries = {name: entry for name, entry in document.hosts.items() if isinstance(entry, HostEntry)}
     for name in entries:
@@ -79,14 +84,14 @@ def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[Field
         if entry.address and is_public(entry.address):
             message = f"address {entry.address} of host {name} is public, but a tunnel address must be private"
             yield FieldError(("hosts", name, "address"), message, "leave it out, or take a private one")
-    for public, (owner, *others) in grouped((entry.public, name) for name, entry in entries.items()).items():
+    for public, (owner, *others) in group_by_key((entry.public, name) for name, entry in entries.items()).items():
         message = f"duplicate public address {public}: host {owner} has it already"
         yield from (
             FieldError(("hosts", name, "public"), message, "every host has its own") for name in others if public
         )
 
 
-def vips_inside_tunnel(spec: Spec) -> Iterator[FieldError]:
+def vip_in_tunnel_faults(spec: Spec) -> Iterator[FieldError]:
     """Yield a fault for a floating address inside the tunnel."""
     for site in spec.by_site if spec.wireguard else ():
         if (vip := site.entry.vip) and IPv4Address(vip) in site.network:
@@ -98,7 +103,7 @@ def vips_inside_tunnel(spec: Spec) -> Iterator[FieldError]:
             )
 
 
-def unencrypted_traffic(document: Document) -> Iterator[FieldError]:
+def unencrypted_traffic_faults(document: Document) -> Iterator[FieldError]:
     """Yield a fault if hosts would communicate across the internet without WireGuard."""
     public = sorted(name for name, address in addresses_of(document).items() if is_public(address))
     if not document.wireguard and (len(public) > 1 or (public and document.sites)):

@@ -7,18 +7,18 @@ from pathlib import PurePath
 
 from holdfast.design.errors import SourceError
 from holdfast.model.contract import Component
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.folders import is_system_path
 from holdfast.model.spec import Finding, Problem, Source, Spec
 
 ReadText = Callable[[str], str]
 
 
-def judged(
+def check_user_files(
     spec: Spec, components: Mapping[str, Component], read: ReadText, now: datetime
 ) -> Iterator[Problem | Finding]:
     """Yield the problems and findings for the files that a valid spec names; ``read`` raises SourceError."""
-    yield from _of_mail(spec, read)
+    yield from _mail_file_problems(spec, read)
     for layer in spec.layers.values():
         component = components[layer.engine]
         texts: dict[str, str] = {}
@@ -32,46 +32,50 @@ def judged(
                     int(step) if step.isdigit() else step for step in key.split(".", 1 if "/" in key else -1)
                 )
                 option_path = ("layers", layer.name, *steps)
-                message, hint = _unreadable(key, path, error)
+                message, hint = _unreadable_file_message(key, path, error)
                 yield Problem(option_path, f"{steps[-1]} of layer {layer.name}: {message}", hint)
         if len(texts) == len(file_paths):
             yield from component.rules.examine(spec, layer, texts, now)
 
 
-def _unreadable(option: str, path: str, error: SourceError) -> tuple[str, str]:
+def _unreadable_file_message(option: str, path: str, error: SourceError) -> tuple[str, str]:
     """Return the message and hint for an unreadable file, omitting a path that may be the secret itself."""
     hint = "this option takes the name of a file beside the cluster file: put the secret there"
     if option.endswith("password"):
         return f"the file with the password {error.message}", hint
     if re.search(r"://|-----BEGIN|^(?=.*\d)[\w+/=-]{20,}$", path):
         return f"the file {error.message}", hint
-    return f"{shown(path)} {error.message}", error.hint
+    return f"{quote_input(path)} {error.message}", error.hint
 
 
-def misplaced_source(source: Source, folder: PurePath, cluster_file: PurePath) -> Iterator[Finding]:
+def source_folder_findings(source: Source, folder: PurePath, cluster_file: PurePath) -> Iterator[Finding]:
     """Yield a finding if a source directory holds more than the application. Both paths must be resolved."""
     location, remedy = f"layers.{source.name}.source", "give the application a folder of its own"
     if cluster_file.is_relative_to(folder):
-        message = f"{shown(source.path)} is also the folder of this file: all that lies there goes to the servers"
+        message = (
+            f"{quote_input(source.path)} is also the folder of this file: all that lies there goes to the servers"
+        )
         yield Finding(message, location, f"{remedy}. (This file and the keys that it names are left out.)")
     elif is_system_path(str(folder)) and not folder.is_relative_to(cluster_file.parent):
-        message = f"{shown(source.path)} is a system or home folder of this computer: all of it goes to the servers"
+        message = (
+            f"{quote_input(source.path)} is a system or home folder of this computer: all of it goes to the servers"
+        )
         yield Finding(message, location, remedy)
 
 
 def login_key_findings(path: str, text: str) -> Iterator[Finding]:
     """Yield a finding if the SSH key file contains no private key."""
     if "PRIVATE KEY-----" not in text:
-        yield Finding(f"{shown(path)} holds no private key", "ssh.key", "name a key such as ~/.ssh/id_ed25519")
+        yield Finding(f"{quote_input(path)} holds no private key", "ssh.key", "name a key such as ~/.ssh/id_ed25519")
 
 
-def _of_mail(spec: Spec, read: ReadText) -> Iterator[Problem]:
+def _mail_file_problems(spec: Spec, read: ReadText) -> Iterator[Problem]:
     for option, secret in spec.mail.secrets.items() if spec.mail else ():
-        location = f"mail.{option}: {shown(secret.file)}"
+        location = f"mail.{option}: {quote_input(secret.file)}"
         try:
             text = read(secret.file)
         except SourceError as error:
-            message, hint = _unreadable(option, secret.file, error)
+            message, hint = _unreadable_file_message(option, secret.file, error)
             yield Problem(("mail", option), f"mail.{option}: {message}", hint)
             continue
         if option == "password" and len(text.strip().splitlines()) != 1:

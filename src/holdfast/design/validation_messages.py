@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
 
-from holdfast.design.errors import did_you_mean, nearest
-from holdfast.design.yamltext import Path, glued
-from holdfast.model.fields import shown
+from holdfast.design.errors import closest_match, did_you_mean
+from holdfast.design.yamltext import Path, find_missing_space
+from holdfast.model.fields import quote_input
 from holdfast.model.spec import Problem
 
 # The model library's error types for a value of the wrong type, and the type that each expects.
-_KINDS = {
+_EXPECTED_TYPES = {
     "string_type": "text",
     "int_type": "a whole number",
     "int_from_float": "a whole number",
@@ -36,14 +36,26 @@ _EXAMPLES = {
 # Keys that can never be omitted.
 _REQUIRED = {"name", "address", "hosts"}
 # Keys whose meaning depends on where they appear.
-_COMMON = {"port", "name", "user", "key", "version", "engine", "hosts", "parameters", "settings", "keep", "packages"}
+_AMBIGUOUS_KEYS = {
+    "port",
+    "name",
+    "user",
+    "key",
+    "version",
+    "engine",
+    "hosts",
+    "parameters",
+    "settings",
+    "keep",
+    "packages",
+}
 
-Known = Callable[[Path], frozenset[str]]
+KeysAtPath = Callable[[Path], frozenset[str]]
 
 
 @dataclass(frozen=True, slots=True)
 class FieldError(Problem):
-    """A Problem with the details that `once` needs to distinguish causes from consequences.
+    """A Problem with the details that `drop_consequences` needs to distinguish causes from consequences.
 
     ``lacks``: the missing key. ``empty``: a required section is empty, so its keys may be misindented next to it.
     ``about``: a name that is undefined elsewhere; only the first error about it is reported.
@@ -54,19 +66,21 @@ class FieldError(Problem):
     about: str = ""
 
 
-def faults(errors: Iterable[Any], data: Any, prefix: Path, known_keys: Known) -> list[FieldError]:
+def translate_errors(errors: Iterable[Any], data: Any, prefix: Path, known_keys: KeysAtPath) -> list[FieldError]:
     """Translate a model's errors about the data at ``prefix``; ``known_keys`` gives the keys allowed at a path."""
-    located = [(existing(data, error["loc"]), error) for error in errors]
+    located = [(existing_path(data, error["loc"]), error) for error in errors]
     unknown = [
-        _unknown((*prefix, *path), known_keys) for path, error in located if error["type"] == "extra_forbidden"
+        _unknown_key_error((*prefix, *path), known_keys)
+        for path, error in located
+        if error["type"] == "extra_forbidden"
     ]
-    bad_keys = [_bad_key((*prefix, *path), error) for path, error in located if error["loc"][-1:] == ("[key]",)]
-    missing = [_missing(prefix, path, error) for path, error in located if error["type"] == "missing"]
+    bad_keys = [_bad_key_error((*prefix, *path), error) for path, error in located if error["loc"][-1:] == ("[key]",)]
+    missing = [_missing_key_error(prefix, path, error) for path, error in located if error["type"] == "missing"]
     invalid = [pair for pair in located if not _is_key_error(pair[1])]
-    return [*unknown, *bad_keys, *missing, *_wrong_values(prefix, invalid)]
+    return [*unknown, *bad_keys, *missing, *_value_errors(prefix, invalid)]
 
 
-def once(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
+def drop_consequences(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
     """Drop the errors that merely result from another one, so that each cause is reported once."""
     all_errors = tuple(errors)
     bad_keys = {error.path for error in all_errors if error.on_key}
@@ -74,7 +88,7 @@ def once(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
 
     def is_consequence(error: FieldError) -> bool:
         inside = any(error.path[:length] in bad_keys for length in range(1, len(error.path) + (not error.on_key)))
-        misspelt = any(path[:-1] == error.path and nearest(str(path[-1]), {error.lacks}) for path in bad_keys)
+        misspelt = any(path[:-1] == error.path and closest_match(str(path[-1]), {error.lacks}) for path in bad_keys)
         # A section name among the hosts, or unknown keys next to an empty section, indicate wrong indentation.
         misplaced = any(path[-1] == error.lacks for path in bad_keys)
         beside = error.path in bad_keys and error.path[:-1] in empty_parents
@@ -88,26 +102,26 @@ def once(errors: Iterable[FieldError]) -> tuple[FieldError, ...]:
     )
 
 
-def existing(data: Any, loc: Iterable[Any]) -> Path:
+def existing_path(data: Any, loc: Iterable[Any]) -> Path:
     """Return the steps of an error's location that exist in the data, without the library's own markers."""
     path: list[str | int] = []
     for step in loc:
-        if _has(data, step):
+        if _contains(data, step):
             data = data[step]
             path.append(step)
     return tuple(path)
 
 
-def _has(data: Any, step: Any) -> bool:
+def _contains(data: Any, step: Any) -> bool:
     if isinstance(data, dict):
         return step in data
     return isinstance(data, list) and isinstance(step, int) and step < len(data)
 
 
-def where(path: Path) -> str:
+def describe_path(path: Path) -> str:
     """Describe a path for a message: ``host a``, ``port of layer app``, ``item 2 of packages of layer app``."""
     if path and isinstance(path[-1], int):
-        return f"item {path[-1] + 1} of {where(path[:-1])}"
+        return f"item {path[-1] + 1} of {describe_path(path[:-1])}"
     if len(path) >= 2 and path[0] in {"hosts", "layers"}:
         inside = ".".join(map(str, path[2:]))
         return (f"{inside} of " if inside else "") + f"{str(path[0])[:-1]} {path[1]}"
@@ -118,66 +132,68 @@ def _is_key_error(error: Any) -> bool:
     return error["type"] in {"extra_forbidden", "missing"} or error["loc"][-1:] == ("[key]",)
 
 
-def _unknown(path: Path, known_keys: Known) -> FieldError:
-    message = f"unknown key {str(path[-1])!r} in {where(path[:-1])}"
-    return FieldError(path, message, _meant(str(path[-1]), path[:-1], known_keys), on_key=True)
+def _unknown_key_error(path: Path, known_keys: KeysAtPath) -> FieldError:
+    message = f"unknown key {str(path[-1])!r} in {describe_path(path[:-1])}"
+    return FieldError(path, message, _unknown_key_hint(str(path[-1]), path[:-1], known_keys), on_key=True)
 
 
-def _meant(key: str, parent: Path, known_keys: Known) -> str:
-    if key not in _COMMON and not nearest(key, known_keys(parent)):
-        section = next((place for place in _homes(parent, known_keys) if key in known_keys(place)), None)
+def _unknown_key_hint(key: str, parent: Path, known_keys: KeysAtPath) -> str:
+    if key not in _AMBIGUOUS_KEYS and not closest_match(key, known_keys(parent)):
+        section = next((place for place in _other_sections(parent, known_keys) if key in known_keys(place)), None)
         if section is not None:
-            return f"{key!r} belongs in {where(section)}"
+            return f"{key!r} belongs in {describe_path(section)}"
     return did_you_mean(key, known_keys(parent))
 
 
-def _homes(parent: Path, known_keys: Known) -> list[Path]:
+def _other_sections(parent: Path, known_keys: KeysAtPath) -> list[Path]:
     sections: list[Path] = [(name,) for name in sorted(known_keys(())) if name != "hosts"]
     layers: list[Path] = [("layers", name) for name in sorted(known_keys(("layers",)))]
     return [place for place in (*sections, *layers, ()) if place != parent]
 
 
-def _bad_key(path: Path, error: Any) -> FieldError:
-    name = shown(str(path[-1]))
-    text = _words(error).removesuffix(f", not {name}")
-    return FieldError(path, f"the name {name} in {where(path[:-1])} {text}", _hint(error), on_key=True)
+def _bad_key_error(path: Path, error: Any) -> FieldError:
+    name = quote_input(str(path[-1]))
+    text = _error_text(error).removesuffix(f", not {name}")
+    return FieldError(path, f"the name {name} in {describe_path(path[:-1])} {text}", _hint(error), on_key=True)
 
 
-def _missing(prefix: Path, path: Path, error: Any) -> FieldError:
+def _missing_key_error(prefix: Path, path: Path, error: Any) -> FieldError:
     place, key = (*prefix, *path), str(error["loc"][-1])
-    return FieldError(place, f"missing key {key!r} in {where(place)}", lacks=key)
+    return FieldError(place, f"missing key {key!r} in {describe_path(place)}", lacks=key)
 
 
-def _wrong_values(prefix: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
+def _value_errors(prefix: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
     ordered = sorted(located, key=lambda pair: tuple(map(str, pair[0])))
     groups = [(path, [error for _, error in group]) for path, group in groupby(ordered, key=lambda pair: pair[0])]
     inner = {path[:length] for path, _ in groups for length in range(len(path))}
     # For a fault inside a value, the library also rejects the whole value. Keep only the more specific inner error.
-    return [_wrong((*prefix, *path), errors) for path, errors in groups if path not in inner]
+    return [_value_error((*prefix, *path), errors) for path, errors in groups if path not in inner]
 
 
-def _no_value(path: Path, expected: str) -> FieldError:
+def _no_value_error(path: Path, expected: str) -> FieldError:
     example = _EXAMPLES.get((str(path[0]), len(path)))
     omit_hint = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
     if expected == "a mapping of keys":
         hint = f"indent what belongs to it below it{omit_hint}" + (f", for example {example}" if example else "")
-        return FieldError(path, f"{where(path)} has no value", hint, empty=True)
-    return FieldError(path, f"{where(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
+        return FieldError(path, f"{describe_path(path)} has no value", hint, empty=True)
+    return FieldError(path, f"{describe_path(path)} has no value", f"give it {expected or 'one'}{omit_hint}")
 
 
-def _wrong(path: Path, errors: list[Any]) -> FieldError:
-    if all(error["input"] is None for error in errors) and not any(error["type"] in _KINDS for error in errors):
-        return _no_value(path, "")
-    kinds = [_KINDS[error["type"]] for error in errors if error["type"] in _KINDS]
+def _value_error(path: Path, errors: list[Any]) -> FieldError:
+    if all(error["input"] is None for error in errors) and not any(
+        error["type"] in _EXPECTED_TYPES for error in errors
+    ):
+        return _no_value_error(path, "")
+    kinds = [_EXPECTED_TYPES[error["type"]] for error in errors if error["type"] in _EXPECTED_TYPES]
     if len(kinds) == len(errors):
-        return _wrong_kind(path, list(dict.fromkeys(kinds)), errors[0]["input"])
+        return _wrong_type_error(path, list(dict.fromkeys(kinds)), errors[0]["input"])
     # A value that may have several types gets one error for each of them.
-    choices = sorted({_words(error) for error in errors if error["type"] not in _KINDS})
+    choices = sorted({_error_text(error) for error in errors if error["type"] not in _EXPECTED_TYPES})
     if len(choices) + len(kinds) > 1 and all(text.startswith("must be ") for text in choices):
-        return FieldError(path, f"{where(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
+        return FieldError(path, f"{describe_path(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
     text, hint = choices[0], next(filter(None, map(_hint, errors)), "")
     separator = "" if text.startswith(("must ", "cannot ")) else ":"
-    return FieldError(path, f"{where(path)}{separator} {text}", hint)
+    return FieldError(path, f"{describe_path(path)}{separator} {text}", hint)
 
 
 def _hint(error: Any) -> str:
@@ -185,14 +201,14 @@ def _hint(error: Any) -> str:
     return str(getattr(error.get("ctx", {}).get("error"), "hint", ""))
 
 
-def _wrong_kind(path: Path, expected: list[str], value: Any) -> FieldError:
+def _wrong_type_error(path: Path, expected: list[str], value: Any) -> FieldError:
     if value is None:
-        return _no_value(path, " or ".join(expected))
-    message = f"{where(path)} must be {' or '.join(expected)}, not {_kind(value)}"
-    return FieldError(path, message, _kind_hint(path, expected, value))
+        return _no_value_error(path, " or ".join(expected))
+    message = f"{describe_path(path)} must be {' or '.join(expected)}, not {_describe_type(value)}"
+    return FieldError(path, message, _type_hint(path, expected, value))
 
 
-def _kind(value: Any) -> str:
+def _describe_type(value: Any) -> str:
     # The value itself is not shown: it may be a password that was not quoted.
     if isinstance(value, bool):
         return "true" if value else "false"
@@ -202,8 +218,8 @@ def _kind(value: Any) -> str:
     return names.get(type(value), type(value).__name__)
 
 
-def _kind_hint(path: Path, expected: list[str], value: Any) -> str:
-    if isinstance(value, str) and (sign := glued(value)):
+def _type_hint(path: Path, expected: list[str], value: Any) -> str:
+    if isinstance(value, str) and (sign := find_missing_space(value)):
         return f"a space is missing after {sign!r}"
     example = _EXAMPLES.get((str(path[0]), len(path)))
     if example:
@@ -221,29 +237,29 @@ def _kind_hint(path: Path, expected: list[str], value: Any) -> str:
     return ""
 
 
-def _words(error: Any) -> str:
+def _error_text(error: Any) -> str:
     kind, context = error["type"], error.get("ctx", {})
     if kind in {"value_error", "assertion_error"}:
         return str(context.get("error", error["msg"]))
     if kind in {"literal_error", "enum"}:
-        return f"must be {context['expected']}" + _near_choice(error["input"], context["expected"])
+        return f"must be {context['expected']}" + _choice_suggestion(error["input"], context["expected"])
     if kind == "string_pattern_mismatch":
         return f"must have the form {context['pattern']}"
     if kind == "too_short":
         return f"must have at least {context['min_length']} item{'s'[: context['min_length'] != 1]}"
-    return _library_words(error["msg"])
+    return _rephrase_library_message(error["msg"])
 
 
-def _library_words(message: str) -> str:
+def _rephrase_library_message(message: str) -> str:
     message = message.replace("greater than or equal to", "at least").replace("less than or equal to", "at most")
     for subject in ("Input", "String", "Value", "List", "Tuple", "Dictionary"):
         message = message.replace(f"{subject} should ", "must ", 1) if message.startswith(subject) else message
     return message.removesuffix(".")
 
 
-def _near_choice(value: Any, expected: str) -> str:
+def _choice_suggestion(value: Any, expected: str) -> str:
     choices = [word.strip("'") for word in expected.replace(" or ", ", ").split(", ")]
     if isinstance(value, str) and value.strip() in choices:
         return f"; write {value.strip()} without quotes"
-    suggestion = nearest(value, choices) if isinstance(value, str) else ""
+    suggestion = closest_match(value, choices) if isinstance(value, str) else ""
     return f"; did you mean {suggestion!r}?" if suggestion else ""

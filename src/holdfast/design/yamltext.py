@@ -23,7 +23,7 @@ from ruamel.yaml.events import (
 from ruamel.yaml.reader import ReaderError
 
 from holdfast.design.errors import Located
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 
 MAX_DEPTH = 32
 MAX_NODES = 20_000
@@ -36,10 +36,10 @@ _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]{1,2})?")
 _NULLS = {"", "~", "null", "Null", "NULL"}
 _BOOLEANS = {"true": True, "True": True, "TRUE": True, "false": False, "False": False, "FALSE": False}
 _TAB = re.compile(r" *\t")
-_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
+_SURROGATE_PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
 _SEPARATOR = re.compile("[\x85\u2028\u2029]")
-_WORDS = re.compile(" *[^ #]")
-_GLUED = re.compile(r" *(- +)?[A-Za-z_][\w-]*:(?=[^\s:/])")
+_CONTENT_LINE = re.compile(" *[^ #]")
+_KEY_WITHOUT_SPACE = re.compile(r" *(- +)?[A-Za-z_][\w-]*:(?=[^\s:/])")
 _ENTRY = re.compile(r":( |$)|^ *(- |[\[\]{}#]|---)|,$")
 _NO_SPACE = ("a space is missing after ':'", "write 'key: value'")
 # Characters forbidden in values: control characters except tab and line feed, lone surrogates, and Unicode
@@ -47,7 +47,7 @@ _NO_SPACE = ("a space is missing after ':'", "write 'key: value'")
 _FORBIDDEN = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufdd0-\ufdef\ufeff\ufffe\uffff]")
 
 # (fragment of the parser's message, our message, hint)
-_PLAIN_WORDS = (
+_PARSER_MESSAGES = (
     (
         "mapping values are not allowed",
         "a second ':' on this line, or a wrong indentation",
@@ -69,13 +69,13 @@ _PLAIN_WORDS = (
 )
 
 
-class Whole(int):
+class WrittenInt(int):
     """An integer that keeps its source text in ``written``: as a string, 010 differs from 10."""
 
     written: str
 
 
-class Fraction(float):
+class WrittenFloat(float):
     """A float that keeps its source text in ``written``: as a string, 1.10 differs from 1.1."""
 
     written: str
@@ -109,7 +109,7 @@ class Node:
     size: int = 1
 
 
-class _Stop(Exception):
+class _FatalSyntaxError(Exception):
     """A syntax error after which parsing cannot continue."""
 
     def __init__(self, at: Mark, message: str, hint: str = "", misread: bool = False) -> None:
@@ -122,25 +122,25 @@ class _Stop(Exception):
 def read(text: str, file: str) -> tuple[Node | None, tuple[Located, ...]]:
     """Return the root node (None if there is none or parsing fails) and all syntax errors."""
     try:
-        _refuse_strange(text)
+        _reject_unsafe_characters(text)
         builder = _Builder(text)
         root = builder.document()
-    except _Stop as stop:
-        tabs = _tabs(text, file)
+    except _FatalSyntaxError as stop:
+        tabs = _tab_errors(text, file)
         if any(tab.line == stop.at.line for tab in tabs):
             return None, tabs
-        if cause := _cause(text, stop):
+        if cause := _find_root_cause(text, stop):
             return None, (_located(file, *cause),)
         return None, (_located(file, stop.at, stop.message, stop.hint),)
     return root, tuple(_located(file, at, message, hint) for at, message, hint in builder.faults)
 
 
-def plain(node: Node) -> Any:
+def to_plain_data(node: Node) -> Any:
     """Return a node as plain dicts, lists and scalars."""
     if isinstance(node.value, dict):
-        return {key: plain(entry.node) for key, entry in node.value.items()}
+        return {key: to_plain_data(entry.node) for key, entry in node.value.items()}
     if isinstance(node.value, tuple):
-        return [plain(item) for item in node.value]
+        return [to_plain_data(item) for item in node.value]
     return node.value
 
 
@@ -151,7 +151,7 @@ def locate(root: Node, path: Path, on_key: bool = False) -> Mark:
         entry = child(node, step)
         if entry is None:
             break
-        node, mark = entry.node, _place(entry)
+        node, mark = entry.node, _entry_mark(entry)
         if on_key:
             mark = entry.at
     return mark
@@ -175,7 +175,7 @@ def paths(node: Node, prefix: Path = ()) -> Iterator[Path]:
             yield from paths(entry.node, (*prefix, key))
 
 
-def _place(entry: Entry) -> Mark:
+def _entry_mark(entry: Entry) -> Mark:
     return entry.at if isinstance(entry.node.value, dict | tuple | None) else entry.node.at
 
 
@@ -183,25 +183,27 @@ def _located(file: str, at: Mark, message: str, hint: str = "") -> Located:
     return Located(file, at.line, at.column, message, hint)
 
 
-def _mark(parser_mark: Any) -> Mark:
+def _from_parser_mark(parser_mark: Any) -> Mark:
     return Mark(parser_mark.line + 1, parser_mark.column + 1)
 
 
-def _mark_of(text: str, offset: int) -> Mark:
+def _mark_at_offset(text: str, offset: int) -> Mark:
     before = text[:offset]
     return Mark(before.count("\n") + 1, offset - before.rfind("\n"))
 
 
-def _refuse_strange(text: str) -> None:
+def _reject_unsafe_characters(text: str) -> None:
     offset = text.find("\0")
     if offset >= 0:
-        raise _Stop(_mark_of(text, offset), "a NUL byte: this is a binary file, not a cluster file")
+        raise _FatalSyntaxError(
+            _mark_at_offset(text, offset), "a NUL byte: this is a binary file, not a cluster file"
+        )
     if match := _SEPARATOR.search(text):
         message = f"the character U+{ord(match[0]):04X} ends a line for some programs and not for others"
-        raise _Stop(_mark_of(text, match.start()), message, "remove it")
+        raise _FatalSyntaxError(_mark_at_offset(text, match.start()), message, "remove it")
 
 
-def _tabs(text: str, file: str) -> tuple[Located, ...]:
+def _tab_errors(text: str, file: str) -> tuple[Located, ...]:
     matches = ((number, _TAB.match(line)) for number, line in enumerate(text.splitlines(), start=1))
     marks = [Mark(number, tab.end()) for number, tab in matches if tab]
     return tuple(
@@ -210,20 +212,20 @@ def _tabs(text: str, file: str) -> tuple[Located, ...]:
     )
 
 
-def glued(text: str) -> str:
+def find_missing_space(text: str) -> str:
     """Return the character (":" or "-") after which ``text`` appears to lack a space, or ""."""
-    return ":" if _GLUED.match(text) else "-" if re.match(r"-[^\s-]", text) else ""
+    return ":" if _KEY_WITHOUT_SPACE.match(text) else "-" if re.match(r"-[^\s-]", text) else ""
 
 
-def _cause(text: str, stop: _Stop) -> tuple[Mark, str, str] | None:
+def _find_root_cause(text: str, stop: _FatalSyntaxError) -> tuple[Mark, str, str] | None:
     """Look for the real cause of a syntax error in its line, or in the last non-blank, non-comment line before it.
 
     YAML reads a line without "key: value" as a string that continues on the next line, where the error then appears.
     """
     at, lines = stop.at, text.splitlines()
-    content_lines = [number for number, line in enumerate(lines[: at.line - 1], 1) if _WORDS.match(line)]
+    content_lines = [number for number, line in enumerate(lines[: at.line - 1], 1) if _CONTENT_LINE.match(line)]
     for number in (*content_lines[-1:], *([at.line] if at.line <= len(lines) else [])):
-        if match := _GLUED.match(lines[number - 1]):
+        if match := _KEY_WITHOUT_SPACE.match(lines[number - 1]):
             return (Mark(number, match.end()), *_NO_SPACE)
     previous_line = lines[content_lines[-1] - 1] if content_lines else ""
     if stop.misread and previous_line and not _ENTRY.search(previous_line):
@@ -236,12 +238,12 @@ def _cause(text: str, stop: _Stop) -> tuple[Mark, str, str] | None:
     return None
 
 
-def _whole(text: str) -> str:
+def _join_surrogates(text: str) -> str:
     """Replace surrogate pairs, as produced by JSON escapes, with the characters that they encode."""
-    return _PAIR.sub(lambda pair: pair[0].encode("utf-16-le", "surrogatepass").decode("utf-16-le"), text)
+    return _SURROGATE_PAIR.sub(lambda pair: pair[0].encode("utf-16-le", "surrogatepass").decode("utf-16-le"), text)
 
 
-def scalar(text: str) -> Scalar:
+def parse_scalar(text: str) -> Scalar:
     """Convert an unquoted scalar according to YAML 1.2, in which ``no`` and ``on`` are strings."""
     if text in _NULLS:
         return None
@@ -249,43 +251,43 @@ def scalar(text: str) -> Scalar:
         return _BOOLEANS[text]
     if not _FLOAT.fullmatch(text):
         return text
-    number = Whole(text) if _INT.fullmatch(text) else Fraction(text)
+    number = WrittenInt(text) if _INT.fullmatch(text) else WrittenFloat(text)
     number.written = text
     return number
 
 
-def _events(text: str) -> Iterator[Any]:
+def _parse_events(text: str) -> Iterator[Any]:
     at = Mark()
     try:
         for event in YAML(typ="safe", pure=True).parse(text):
-            at = _mark(event.start_mark)
+            at = _from_parser_mark(event.start_mark)
             yield event
     except ReaderError as error:
-        message = f"the character U+{_code(error):04X} is not allowed in YAML"
-        raise _Stop(_mark_of(text, error.position), message, "remove it") from error
+        message = f"the character U+{_code_point(error):04X} is not allowed in YAML"
+        raise _FatalSyntaxError(_mark_at_offset(text, error.position), message, "remove it") from error
     except MarkedYAMLError as error:
-        raise _in_words(error) from error
+        raise _translate_parser_error(error) from error
     except Exception as error:
         # Hostile input (bad escapes, odd directives) makes the parser raise arbitrary exceptions.
-        raise _Stop(at, "not valid YAML: the parser cannot read what follows") from error
+        raise _FatalSyntaxError(at, "not valid YAML: the parser cannot read what follows") from error
 
 
-def _code(error: ReaderError) -> int:
+def _code_point(error: ReaderError) -> int:
     return error.character if isinstance(error.character, int) else ord(error.character[:1] or "\0")
 
 
-def _in_words(error: MarkedYAMLError) -> _Stop:
+def _translate_parser_error(error: MarkedYAMLError) -> _FatalSyntaxError:
     mark = error.problem_mark or error.context_mark
-    at = _mark(mark) if mark else Mark()
+    at = _from_parser_mark(mark) if mark else Mark()
     problem = error.problem or error.context or "not YAML"
-    for fragment, message, hint in _PLAIN_WORDS:
+    for fragment, message, hint in _PARSER_MESSAGES:
         if fragment in problem:
-            opened = _opened(error, at) if "closed" in message else ""
-            return _Stop(at, f"not valid YAML: {message}{opened}", hint, fragment in _MISREAD)
-    return _Stop(at, f"not valid YAML: {' '.join(problem.split())}")
+            opened = _opening_line_note(error, at) if "closed" in message else ""
+            return _FatalSyntaxError(at, f"not valid YAML: {message}{opened}", hint, fragment in _MISREAD)
+    return _FatalSyntaxError(at, f"not valid YAML: {' '.join(problem.split())}")
 
 
-def _opened(error: MarkedYAMLError, at: Mark) -> str:
+def _opening_line_note(error: MarkedYAMLError, at: Mark) -> str:
     line = error.context_mark.line + 1 if error.context_mark else at.line
     return f" (it began in line {line})" if line != at.line else ""
 
@@ -295,7 +297,7 @@ class _Builder:
 
     def __init__(self, text: str) -> None:
         self.faults: list[tuple[Mark, str, str]] = []
-        self._events = _events(text)
+        self._events = _parse_events(text)
         self._anchors: dict[str, Node] = {}
         self._nodes = 0
 
@@ -304,16 +306,18 @@ class _Builder:
         root: Node | None = None
         for event in self._events:
             if isinstance(event, DocumentStartEvent) and root is not None:
-                raise _Stop(_mark(event.start_mark), "a second document begins here", "a cluster file holds one")
+                raise _FatalSyntaxError(
+                    _from_parser_mark(event.start_mark), "a second document begins here", "a cluster file holds one"
+                )
             if not isinstance(event, StreamStartEvent | StreamEndEvent | DocumentStartEvent | DocumentEndEvent):
                 root = self._node(event, 0)
         return root
 
     def _node(self, event: Any, depth: int) -> Node:
-        at = _mark(event.start_mark)
+        at = _from_parser_mark(event.start_mark)
         self._count(at, 1)
         if depth > MAX_DEPTH:
-            raise _Stop(at, f"nested deeper than {MAX_DEPTH} levels")
+            raise _FatalSyntaxError(at, f"nested deeper than {MAX_DEPTH} levels")
         if isinstance(event, AliasEvent):
             return self._alias(event, at)
         node = self._fresh(event, at, depth)
@@ -323,7 +327,7 @@ class _Builder:
 
     def _fresh(self, event: Any, at: Mark, depth: int) -> Node:
         if event.tag:
-            self.faults.append((at, f"the YAML tag {shown(str(event.tag))} is not supported", "remove it"))
+            self.faults.append((at, f"the YAML tag {quote_input(str(event.tag))} is not supported", "remove it"))
         if isinstance(event, MappingStartEvent):
             return self._mapping(at, depth)
         if isinstance(event, SequenceStartEvent):
@@ -332,11 +336,11 @@ class _Builder:
         return self._scalar(event, at)
 
     def _scalar(self, event: ScalarEvent, at: Mark) -> Node:
-        text = _whole(event.value)
+        text = _join_surrogates(event.value)
         if match := _FORBIDDEN.search(text):
             self.faults.append((at, f"the character U+{ord(match[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
-        return Node(at, scalar(text) if event.style is None else text)
+        return Node(at, parse_scalar(text) if event.style is None else text)
 
     def _sequence(self, at: Mark, depth: int) -> Node:
         items = tuple(self._node(event, depth + 1) for event in self._until(SequenceEndEvent))
@@ -349,21 +353,23 @@ class _Builder:
         return Node(at, entries, 1 + sum(1 + entry.node.size for entry in entries.values()))
 
     def _entry(self, event: Any, depth: int, entries: dict[str, Entry]) -> None:
-        at = _mark(event.start_mark)
+        at = _from_parser_mark(event.start_mark)
         if not isinstance(event, ScalarEvent):
             hint = "quote texts that begin with * { ["
-            raise _Stop(at, "a key must be plain text, not a list, mapping or alias", hint)
-        name = "" if self._scalar(event, at).value == "" else _whole(event.value)
+            raise _FatalSyntaxError(at, "a key must be plain text, not a list, mapping or alias", hint)
+        name = "" if self._scalar(event, at).value == "" else _join_surrogates(event.value)
         node = self._node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
             hint = "give each value an anchor (&all) and an alias (*all)"
             self.faults.append((at, "YAML 1.2 has no merge keys (<<)", hint))
-        if node.value is None and event.style is None and (match := _GLUED.match(name)):
+        if node.value is None and event.style is None and (match := _KEY_WITHOUT_SPACE.match(name)):
             self.faults.append((Mark(at.line, at.column + match.end() - 1), *_NO_SPACE))
-            name, node = name[: match.end() - 1], Node(at, scalar(name[match.end() :]))
+            name, node = name[: match.end() - 1], Node(at, parse_scalar(name[match.end() :]))
         if name in entries:
             first = entries[name].at.line
-            self.faults.append((at, f"duplicate key {shown(name)}, first given in line {first}", "keep one of them"))
+            self.faults.append(
+                (at, f"duplicate key {quote_input(name)}, first given in line {first}", "keep one of them")
+            )
         entries.setdefault(name, Entry(at, node))
 
     def _until(self, end: type) -> Iterator[Any]:
@@ -372,13 +378,13 @@ class _Builder:
     def _alias(self, event: AliasEvent, at: Mark) -> Node:
         anchored = self._anchors.get(event.anchor)
         if anchored is None:
-            written = shown(f"*{event.anchor}")
+            written = quote_input(f"*{event.anchor}")
             hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
-            raise _Stop(at, f"the alias {written} has no finished anchor before it", hint)
+            raise _FatalSyntaxError(at, f"the alias {written} has no finished anchor before it", hint)
         self._count(at, anchored.size)
         return replace(anchored, at=at)
 
     def _count(self, at: Mark, node_count: int) -> None:
         self._nodes += node_count
         if self._nodes > MAX_NODES:
-            raise _Stop(at, f"more than {MAX_NODES} values: this is not a cluster file")
+            raise _FatalSyntaxError(at, f"more than {MAX_NODES} values: this is not a cluster file")

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
-from holdfast.design.cluster_status import HEALTHY, Status, judge, what_is_wrong
+from holdfast.design.cluster_status import HEALTHY, Status, judge, summarize_problems
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.clients.endpoints import applications
 from holdfast.drills.clients.loads import Loads
-from holdfast.drills.environment import Environment, obstacle
+from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.injector import InjectionError, Injector
 from holdfast.drills.faults.targets import TargetError, resolve
 from holdfast.drills.history import History, Kind, without_application
@@ -19,7 +19,7 @@ from holdfast.drills.maintenance import MaintenanceResult, MaintenanceRun
 from holdfast.drills.monitoring.monitor import Monitor, Observations
 from holdfast.drills.record import InjectedFault
 from holdfast.drills.scenario import PlannedFault, Scenario
-from holdfast.drills.statistics import kept_up, steady, successes
+from holdfast.drills.statistics import is_keeping_up, is_steady, success_times
 from holdfast.model.fault import HYPERVISOR, Injection, Targets
 
 # Write paths that must lose nothing, followed by the paths that are watched instead if there are none.
@@ -72,7 +72,7 @@ async def run_drill(environment: Environment, scenario: Scenario, seed: int, *, 
     ``shop_only`` runs no clients but the shop's customers. Raises DrillError if the cluster is not ready or the
     scenario cannot run in this environment.
     """
-    if reason := obstacle(scenario, environment):
+    if reason := find_obstacle(scenario, environment):
         raise DrillError(f"{scenario.name}: {reason}")
     drill = _Drill(environment, scenario, seed, shop_only)
     async with drill.monitor:
@@ -155,8 +155,9 @@ class _Drill:
         begun_s = self.clock()
         while (status := self.monitor.status) is None or not self._is_good(status, begun_s):
             if self.clock() - begun_s > READY_TIMEOUT_S:
-                raise DrillError(f"the cluster is not healthy, so nothing could be shown: {what_is_wrong(status)}")
-            self.environment.live(f"waiting for a healthy cluster ({what_is_wrong(status)})")
+                problems = summarize_problems(status)
+                raise DrillError(f"the cluster is not healthy, so nothing could be shown: {problems}")
+            self.environment.live(f"waiting for a healthy cluster ({summarize_problems(status)})")
             await asyncio.sleep(POLL_S)
         self.site = status.term.site if status.term else ""
 
@@ -166,7 +167,7 @@ class _Drill:
         while slow_paths := [
             path
             for path, history in self._seen(*WRITE_PATHS, *READ_PATHS).items()
-            if not kept_up(history, self.clock(), window_s, PAUSE_MAX_S)
+            if not is_keeping_up(history, self.clock(), window_s, PAUSE_MAX_S)
         ]:
             if self.clock() - begun_s > READY_TIMEOUT_S:
                 reason = f"clients are not served in time although nothing is broken ({', '.join(slow_paths)})"
@@ -209,10 +210,7 @@ class _Drill:
             self.faults.append(await self._injected(number, planned, target_status))
 
     async def _injected(self, number: int, planned: PlannedFault, status: Status | None) -> InjectedFault:
-        """Inject a fault into the hosts that its target resolves to now, collect its evidence, and undo it.
-
-        Raises DrillError, TargetError, InjectionError.
-        """
+        """Resolve targets, inject, collect evidence, and undo. Raises DrillError, TargetError, InjectionError."""
         design, fault = self.environment.design, self.environment.faults[planned.fault]
         target = planned.target or fault.target
         hosts = await self._aim(target, status)
@@ -288,7 +286,7 @@ class _Drill:
             # A working cache does not make up for a shop that takes no orders.
             writes = self._seen(*WRITE_PATHS) or self._seen(*CACHE_PATHS)
             watched = writes or self._seen(*READ_PATHS)
-            if watched and self.clock() - max([begun_s, *map(_last_s, watched.values())]) > timeout_s:
+            if watched and self.clock() - max([begun_s, *map(_last_success_s, watched.values())]) > timeout_s:
                 event = "write was acknowledged" if writes else "page could be read"
                 self.stopped = f"stopped: no {event} for {timeout_s:g} s"
                 self.say(self.stopped)
@@ -314,15 +312,15 @@ class _Drill:
             # The probes of the first status after healing may have run before it.
             if status_updates >= 2 and status is not None and self._is_good(status, self.healed_s) and self._steady():
                 return self.clock() - self.healed_s
-            await self._watch(POLL_S, f"coming back: {what_is_wrong(status)}")
-        self.say(f"not recovered after {timeout_s:.0f} s: {what_is_wrong(self.monitor.status)}")
+            await self._watch(POLL_S, f"coming back: {summarize_problems(status)}")
+        self.say(f"not recovered after {timeout_s:.0f} s: {summarize_problems(self.monitor.status)}")
         return None
 
     def _steady(self) -> bool:
         """Return whether reads and writes have come without a pause for 2 s."""
         reads, writes = self._seen(*READ_PATHS), self._seen("sql write") or self._seen("write order")
         return all(
-            steady(successes(history, kind), self.clock(), 2.0, PAUSE_MAX_S)
+            is_steady(success_times(history, kind), self.clock(), 2.0, PAUSE_MAX_S)
             for kind, histories in ((Kind.READ, reads), (Kind.WRITE, writes))
             for history in histories.values()
         )
@@ -387,13 +385,13 @@ class _Drill:
             histories, now_s = self.loads.histories, self.clock()
             since_s = self.loads.begun_s
             served = self._seen(*WRITE_PATHS, *READ_PATHS)
-            quiet_s = {path: now_s - max(_last_s(history), since_s) for path, history in served.items()}
+            quiet_s = {path: now_s - max(_last_success_s(history), since_s) for path, history in served.items()}
             gaps = [f"; no {path} for {gap_s:.0f} s" for path, gap_s in quiet_s.items() if gap_s > PAUSE_MAX_S]
             request_count = sum(map(len, histories.values()))
             self.environment.live(f"{now_s:6.1f} s  {activity} ({request_count} requests{''.join(gaps)})")
             await asyncio.sleep(min(POLL_S, remaining_s))
 
 
-def _last_s(history: History) -> float:
+def _last_success_s(history: History) -> float:
     """Return when the last request was acknowledged, or 0 if none was. Histories are sorted by end time."""
     return next((request.ended_s for request in reversed(history) if request.ok), 0.0)

@@ -34,7 +34,7 @@ class Environment:
     stop_s: float = 120.0
 
 
-def obstacle(scenario: Scenario, environment: Environment) -> str:
+def find_obstacle(scenario: Scenario, environment: Environment) -> str:
     """Return the reason why a scenario cannot run in this environment, or "" if it can."""
     for planned in scenario.faults:
         fault = environment.faults[planned.fault]

@@ -12,7 +12,7 @@ from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.lost_tail import lost_tail, recovery_point_s, without_tail
 from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import LedgerHistory
-from holdfast.drills.check.verdict import overall
+from holdfast.drills.check.verdict import overall_verdict
 from holdfast.drills.drill import READ_PATHS, WRITE_PATHS, DrillRun
 from holdfast.drills.history import History, Kind, Outcome, of_application, without_application
 from holdfast.drills.maintenance import MaintenanceResult
@@ -42,7 +42,7 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
     """Return the record of a drill. ``begun``: wall time in ISO 8601; ``repeat``: the command that repeats it."""
     paths = drill.loads.numbers(drill.fault_s if drill.faults or drill.scenario.during else None)
     checks = all_checks(drill)
-    safety, reason = safety_of(drill, checks)
+    safety, reason = judge_safety(drill, checks)
     promised = (
         design.spec.site_promises if drill.scenario.during in (SITE_SWITCH, SITE_FAILOVER) else design.spec.promises
     )
@@ -50,27 +50,27 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
     rto_s = min(pause_s or promised_s, promised_s)
     slack_factor = BUSY_COMPUTER_FACTOR if rto_s < promised_s else 1.0
     promises = (
-        *recovers_in_time(paths, rto_s, drill.healed_s if drill.scenario.gives_up else None, slack_factor),
-        *(no_request_fails(drill.loads.histories) if pause_s else ()),
-        *writing_stops(drill, paths),
+        *judge_recovery_time(paths, rto_s, drill.healed_s if drill.scenario.gives_up else None, slack_factor),
+        *(judge_failed_requests(drill.loads.histories) if pause_s else ()),
+        *judge_writes_stop(drill, paths),
         *(
-            loses_nothing(paths, safety)
+            judge_no_loss(paths, safety)
             if drill.gone_s is None
-            else loses_little(_ledgers(drill).values(), drill.gone_s, promised.rpo_s, safety)
+            else judge_recovery_point(_ledgers(drill).values(), drill.gone_s, promised.rpo_s, safety)
         ),
-        *one_leader_at_a_time(drill),
-        *served_by_two(drill.seen.overlaps, paths, drill.loads.histories),
-        *(leader_stays(_sql_writes(drill), drill.fault_s) if drill.scenario.stays else ()),
-        *maintenance_ends(drill.scenario, drill.maintenance),
-        *runs_to_its_end(drill.stopped),
+        *judge_single_leader(drill),
+        *report_vip_overlaps(drill.seen.overlaps, paths, drill.loads.histories),
+        *(judge_no_failover(_sql_writes(drill), drill.fault_s) if drill.scenario.stays else ()),
+        *judge_maintenance(drill.scenario, drill.maintenance),
+        *judge_completion(drill.stopped),
     )
-    recovery = recovers_by_itself(drill)
+    recovery = judge_self_healing(drill)
     verdict = worst([safety, *(promise.verdict for promise in promises), recovery.verdict])
     return DrillRecord(
         name=drill.scenario.name,
         title=drill.scenario.title,
         verdict=verdict,
-        reason=reason if verdict is safety else first_broken((*promises, recovery)),
+        reason=reason if verdict is safety else describe_first_unkept((*promises, recovery)),
         begun=begun,
         seed=drill.seed,
         length_s=drill.length_s,
@@ -98,11 +98,11 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
     if drill.gone_s is not None:
         ledgers = {name: without_tail(ledger, drill.gone_s) for name, ledger in ledgers.items()}
     checked = (
-        *(result for name, ledger in ledgers.items() for result in _checked(name, ledger, check_ledger)),
-        *_checked("registers", loads.registers.history if loads.registers else None, check_register),
-        *_checked("bank", loads.bank.history if loads.bank else None, check_bank),
-        *_checked("cache", loads.cache.history(CACHE_BOUND_S, failures_s) if loads.cache else None, check_cache),
-        *_checked("files", loads.files.history if loads.files else None, check_files),
+        *(result for name, ledger in ledgers.items() for result in _run_checker(name, ledger, check_ledger)),
+        *_run_checker("registers", loads.registers.history if loads.registers else None, check_register),
+        *_run_checker("bank", loads.bank.history if loads.bank else None, check_bank),
+        *_run_checker("cache", loads.cache.history(CACHE_BOUND_S, failures_s) if loads.cache else None, check_cache),
+        *_run_checker("files", loads.files.history if loads.files else None, check_files),
     )
     unread = tuple(
         CheckResult(f"read back {member}", Verdict.UNKNOWN, f"{member} could not be read back: {reason}")
@@ -117,7 +117,9 @@ def _ledgers(drill: DrillRun) -> dict[str, LedgerHistory]:
     return {name: history for name, history in histories.items() if history}
 
 
-def _checked(name: str, history: H | None, check: Callable[[H], tuple[CheckResult, ...]]) -> tuple[CheckResult, ...]:
+def _run_checker(
+    name: str, history: H | None, check: Callable[[H], tuple[CheckResult, ...]]
+) -> tuple[CheckResult, ...]:
     if history is None:
         return ()
     try:
@@ -128,7 +130,7 @@ def _checked(name: str, history: H | None, check: Callable[[H], tuple[CheckResul
     return tuple(replace(result, rule=f"{name}: {result.rule}") for result in results)
 
 
-def safety_of(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verdict, str]:
+def judge_safety(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verdict, str]:
     """Judge whether any acknowledged write was lost or contradicted, and whether the drill really tested that."""
     histories = drill.loads.histories.values()
     writes = [request for history in histories for request in history if request.kind is Kind.WRITE]
@@ -136,12 +138,12 @@ def safety_of(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verdict
     writes_during_fault = sum(drill.fault_s <= request.started_s <= drill.healed_s + 1.0 for request in writes)
     confirmed, present = all(fault.confirmed for fault in drill.faults), drill.loads.present
     if not present:
-        return without_writes(reads, confirmed, anybody=bool(drill.loads.all))
+        return judge_read_only(reads, confirmed, anybody=bool(drill.loads.all))
     # A cache may lose writes, so its final read counts only if there is no other write path.
     final_keys = [keys for path, keys in present.items() if without_application(path) in WRITE_PATHS] or [
         *present.values()
     ]
-    return overall(
+    return overall_verdict(
         checks,
         acknowledged=sum(write.ok for write in writes),
         reads=reads,
@@ -151,7 +153,7 @@ def safety_of(drill: DrillRun, checks: tuple[CheckResult, ...]) -> tuple[Verdict
     )
 
 
-def without_writes(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verdict, str]:
+def judge_read_only(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verdict, str]:
     """Judge the safety of a cluster in which no client can write, so that only successful reads matter.
 
     ``anybody`` is whether any client can reach the cluster at all.
@@ -166,7 +168,7 @@ def without_writes(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verdi
     return Verdict.KEPT, f"{reads} reads succeeded. No client writes: the file has {data}."
 
 
-def recovers_in_time(
+def judge_recovery_time(
     paths: Sequence[PathNumbers], rto_s: float, writes_from_s: float | None = None, room: float = 1.0
 ) -> tuple[Promise, ...]:
     """Compare the longest gaps in the clients' service with the promised recovery time.
@@ -174,25 +176,27 @@ def recovers_in_time(
     ``writes_from_s`` is when the recovery time of writes starts, for a drill in which they must stop until then.
     ``room`` is the factor by which the limit is extended on a busy computer.
     """
-    reads = [(path, "reads", path.longest_gap_s) for path in _served(paths, READ_PATHS)]
-    writes = [(path, "writes", path.longest_gap_s) for path in _served(paths, WRITE_PATHS)]
+    reads = [(path, "reads", path.longest_gap_s) for path in _served_paths(paths, READ_PATHS)]
+    writes = [(path, "writes", path.longest_gap_s) for path in _served_paths(paths, WRITE_PATHS)]
     if writes_from_s is not None:
-        writes = [(path, "after the healing writes", _gap_to_s(path) - writes_from_s) for path, *_ in writes]
-    return tuple(_back(path, label, max(0.0, outage_s), rto_s, room) for path, label, outage_s in (*writes, *reads))
+        writes = [(path, "after the healing writes", _gap_end_s(path) - writes_from_s) for path, *_ in writes]
+    return tuple(
+        _judge_outage(path, label, max(0.0, outage_s), rto_s, room) for path, label, outage_s in (*writes, *reads)
+    )
 
 
-def _served(paths: Sequence[PathNumbers], names: Sequence[str]) -> tuple[PathNumbers, ...]:
+def _served_paths(paths: Sequence[PathNumbers], names: Sequence[str]) -> tuple[PathNumbers, ...]:
     """Return, for each application, the path with the first of ``names`` that has acknowledged requests."""
     served = [(without_application(path.name), path) for path in paths if path.acknowledged]
     first_name = next((name for name in names if name in dict(served)), "")
     return tuple(path for name, path in served if name == first_name)
 
 
-def _gap_to_s(path: PathNumbers) -> float:
+def _gap_end_s(path: PathNumbers) -> float:
     return path.gap_from_s + path.longest_gap_s
 
 
-def _back(path: PathNumbers, label: str, outage_s: float, rto_s: float, slack_factor: float) -> Promise:
+def _judge_outage(path: PathNumbers, label: str, outage_s: float, rto_s: float, slack_factor: float) -> Promise:
     recovered = path.recovered_s is not None
     measured = f"{outage_s:.2f} s" + ("" if recovered else ", and not back in the end")
     verdict = Verdict.KEPT if outage_s <= rto_s * slack_factor and recovered else Verdict.BROKEN
@@ -201,18 +205,18 @@ def _back(path: PathNumbers, label: str, outage_s: float, rto_s: float, slack_fa
     return Promise(f"{label}{suffix} are back within the promised time", target, measured, verdict)
 
 
-def writing_stops(drill: DrillRun, paths: Sequence[PathNumbers]) -> tuple[Promise, ...]:
+def judge_writes_stop(drill: DrillRun, paths: Sequence[PathNumbers]) -> tuple[Promise, ...]:
     """Return whether writing had stopped by the time the first fault was undone, in a drill that demands it."""
-    if not drill.scenario.gives_up or not (write_paths := _served(paths, WRITE_PATHS)):
+    if not drill.scenario.gives_up or not (write_paths := _served_paths(paths, WRITE_PATHS)):
         return ()
     write_path, undone_s = write_paths[0], min((fault.to_s for fault in drill.faults), default=drill.healed_s)
-    stopped = write_path.gap_from_s < undone_s < _gap_to_s(write_path)
+    stopped = write_path.gap_from_s < undone_s < _gap_end_s(write_path)
     measured = f"the last write was acknowledged {write_path.gap_from_s - drill.fault_s:.2f} s after the first fault"
     verdict = Verdict.KEPT if stopped else Verdict.BROKEN
     return (Promise("without a quorum writing stops", "before the first fault is undone", measured, verdict),)
 
 
-def no_request_fails(requests: Mapping[str, History]) -> tuple[Promise, ...]:
+def judge_failed_requests(requests: Mapping[str, History]) -> tuple[Promise, ...]:
     """Judge that no request at the edge failed. A try that a customer had to repeat counts as failed."""
     failed, total = _edge_tries(requests)
     verdict = Verdict.BROKEN if failed else Verdict.KEPT if total else Verdict.UNKNOWN
@@ -227,7 +231,7 @@ def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
     return failed, sum(request.tries for history in histories for request in history)
 
 
-def loses_nothing(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promise, ...]:
+def judge_no_loss(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promise, ...]:
     """Judge that no acknowledged write is missing on the paths that must lose nothing, if there are any."""
     write_paths = [path for path in paths if without_application(path.name) in WRITE_PATHS]
     counted = [path for path in write_paths if path.lost is not None]
@@ -237,7 +241,7 @@ def loses_nothing(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promis
     return (promise,) if write_paths else ()
 
 
-def loses_little(
+def judge_recovery_point(
     ledgers: Collection[LedgerHistory], gone_s: float, rpo_s: float, safety: Verdict
 ) -> tuple[Promise, ...]:
     """Compare the writes lost with a site to the promised recovery point. Any other loss breaks ``safety``."""
@@ -253,7 +257,7 @@ def loses_little(
     return (Promise("only the site's last writes are lost", f"{rpo_s:g} s", measured, verdict),)
 
 
-def one_leader_at_a_time(drill: DrillRun) -> tuple[Promise, ...]:
+def judge_single_leader(drill: DrillRun) -> tuple[Promise, ...]:
     """Judge that no two hosts held the same leading role at the same time."""
     violations = drill.seen.violations
     longest_s = max(((violation.until_s or drill.length_s) - violation.at_s for violation in violations), default=0.0)
@@ -262,21 +266,21 @@ def one_leader_at_a_time(drill: DrillRun) -> tuple[Promise, ...]:
     return (Promise("one host at a time has each leading role", "0 s with two", measured, verdict),)
 
 
-def served_by_two(
+def report_vip_overlaps(
     overlaps: Sequence[Moment], paths: Sequence[PathNumbers], requests: Mapping[str, History]
 ) -> tuple[Promise, ...]:
     """Report the effect on customers while two hosts, cut off from each other, both held the floating address."""
     if not overlaps:
         return ()
     length_s = sum((overlap.until_s or overlap.at_s) - overlap.at_s for overlap in overlaps)
-    gap_s = max((path.longest_gap_s for path in _served(paths, READ_PATHS)), default=0.0)
+    gap_s = max((path.longest_gap_s for path in _served_paths(paths, READ_PATHS)), default=0.0)
     failed, total = _edge_tries(requests)
     measured = f"{length_s:.1f} s with two; {failed} of {total} requests failed, {gap_s:.1f} s without a page at most"
     sentence = "customers are served while two hosts that are cut off from each other hold the floating address"
     return (Promise(sentence, "in the promised time", measured, Verdict.KEPT),)
 
 
-def maintenance_ends(scenario: Scenario, maintenance: MaintenanceResult) -> tuple[Promise, ...]:
+def judge_maintenance(scenario: Scenario, maintenance: MaintenanceResult) -> tuple[Promise, ...]:
     """Judge whether the drill's maintenance operation completed and left nothing behind.
 
     Without a fault it must complete. Under a fault it may fail, but only after it began, or nothing was tested.
@@ -294,7 +298,7 @@ def maintenance_ends(scenario: Scenario, maintenance: MaintenanceResult) -> tupl
     return tuple(promises)
 
 
-def runs_to_its_end(stopped: str) -> tuple[Promise, ...]:
+def judge_completion(stopped: str) -> tuple[Promise, ...]:
     """Return an unknown verdict with the reason ``stopped`` if the drill was stopped early."""
     return (Promise("the drill is played to its end", "to its end", stopped, Verdict.UNKNOWN),) if stopped else ()
 
@@ -305,7 +309,7 @@ def _sql_writes(drill: DrillRun) -> History:
     return tuple(write for write in writes if write.outcome is Outcome.OK)
 
 
-def leader_stays(writes: History, fault_s: float) -> tuple[Promise, ...]:
+def judge_no_failover(writes: History, fault_s: float) -> tuple[Promise, ...]:
     """Judge that the database never failed over, by the timelines (or else the hosts) that acknowledged writes.
 
     In a multi-primary database, all hosts that acknowledged writes before ``fault_s`` count as one leader.
@@ -318,7 +322,7 @@ def leader_stays(writes: History, fault_s: float) -> tuple[Promise, ...]:
     return (Promise(sentence, target, f"{failovers} failovers" if leaders else "not told", verdict),)
 
 
-def recovers_by_itself(drill: DrillRun) -> Promise:
+def judge_self_healing(drill: DrillRun) -> Promise:
     """Return whether the cluster healed itself after the faults were undone."""
     limit = f"healthy within {drill.scenario.settle_s:g} s of healing"
     if drill.whole_after_s is None:
@@ -327,7 +331,7 @@ def recovers_by_itself(drill: DrillRun) -> Promise:
     return Promise("the cluster recovers by itself", limit, f"{drill.whole_after_s:.1f} s", verdict)
 
 
-def first_broken(promises: Iterable[Promise]) -> str:
+def describe_first_unkept(promises: Iterable[Promise]) -> str:
     """Describe the first broken promise, or else the first unknown one; "" if all were kept."""
     unkept = (
         promise for verdict in (Verdict.BROKEN, Verdict.UNKNOWN) for promise in promises if promise.verdict is verdict

@@ -5,7 +5,7 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 
-UnderWay = Callable[[], None]
+ChangeCallback = Callable[[], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,7 +18,7 @@ class Maintenance:
     there is nothing to undo.
     """
 
-    do: Callable[[UnderWay], Awaitable[object]]
+    do: Callable[[ChangeCallback], Awaitable[object]]
     undo: Callable[[], Awaitable[object]] | None = None
 
 

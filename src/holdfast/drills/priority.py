@@ -11,7 +11,7 @@ NICE = -10
 AUTOGROUP = Path("/proc/self/autogroup")
 
 
-def go_first(autogroup: Path = AUTOGROUP) -> bool:
+def raise_priority(autogroup: Path = AUTOGROUP) -> bool:
     """Raise the priority of the calling thread and its session. Returns False if that is not permitted.
 
     Children do not inherit the thread's priority. In a lab, the clients share CPUs with the servers they measure.
@@ -27,17 +27,17 @@ def go_first(autogroup: Path = AUTOGROUP) -> bool:
 
 
 @contextmanager
-def going_first(autogroup: Path = AUTOGROUP) -> Iterator[bool]:
+def raised_priority(autogroup: Path = AUTOGROUP) -> Iterator[bool]:
     """Raise the priority for the block, then restore the niceness of the session, which the shell shares."""
-    previous_niceness = _niceness(autogroup)
+    previous_niceness = _read_niceness(autogroup)
     try:
-        yield go_first(autogroup)
+        yield raise_priority(autogroup)
     finally:
         with suppress(OSError):
             autogroup.write_text(previous_niceness)
 
 
-def _niceness(autogroup: Path) -> str:
+def _read_niceness(autogroup: Path) -> str:
     """Return the session's niceness: the last field of a line such as ``/autogroup-25 nice 0``."""
     try:
         return autogroup.read_text().split()[-1]

@@ -66,6 +66,6 @@ class Scenario:
         return self.during == SITE_FAILOVER
 
 
-def other_seed(seed: int, name: str) -> int:
+def derive_drill_seed(seed: int, name: str) -> int:
     """Derive the seed of one drill deterministically from the suite's seed and the drill's name."""
     return random.Random(f"{seed}/{name}").randrange(1_000_000)  # noqa: S311

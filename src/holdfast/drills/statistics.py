@@ -27,7 +27,7 @@ class Gap:
         return self.to_s - self.from_s
 
 
-def successes(history: Iterable[Request], kind: Kind) -> tuple[float, ...]:
+def success_times(history: Iterable[Request], kind: Kind) -> tuple[float, ...]:
     """Return the sorted times at which requests of a kind were acknowledged."""
     return tuple(sorted(request.ended_s for request in of_kind(history, kind) if request.ok))
 
@@ -45,12 +45,12 @@ def longest_gap(moments_s: Iterable[float], begin_s: float, end_s: float) -> Gap
     return max(gaps, key=lambda gap: gap.length_s)
 
 
-def steady(moments_s: Iterable[float], now_s: float, window_s: float, gap_max_s: float) -> bool:
+def is_steady(moments_s: Iterable[float], now_s: float, window_s: float, gap_max_s: float) -> bool:
     """Return whether no gap between successes exceeded ``gap_max_s`` in the last ``window_s`` seconds."""
     return longest_gap(moments_s, now_s - window_s, now_s).length_s <= gap_max_s
 
 
-def kept_up(history: Iterable[Request], now_s: float, window_s: float, late_s: float) -> bool:
+def is_keeping_up(history: Iterable[Request], now_s: float, window_s: float, late_s: float) -> bool:
     """Return whether the cluster keeps up with the load, completing requests within ``late_s``.
 
     The window ends ``late_s`` before now, so any unfinished request in it is late. Individual requests may be late or
@@ -59,7 +59,7 @@ def kept_up(history: Iterable[Request], now_s: float, window_s: float, late_s: f
     on_time_s = [
         request.intended_s for request in history if request.ok and request.ended_s - request.intended_s <= late_s
     ]
-    return steady(on_time_s, now_s - late_s, window_s, late_s)
+    return is_steady(on_time_s, now_s - late_s, window_s, late_s)
 
 
 def percentile(values: Sequence[float], percent: float) -> float | None:
@@ -70,18 +70,18 @@ def percentile(values: Sequence[float], percent: float) -> float | None:
     return sorted(values)[rank - 1]
 
 
-def rounded_up(value: float, digits: int = 1) -> float:
+def round_up(value: float, digits: int = 1) -> float:
     """Round a number up, so that a printed result is never better than the measured one."""
     scale: int = 10**digits
     # The subtraction keeps floating-point error from turning 0.3 into 0.4.
     return math.ceil(value * scale - 1e-9) / scale
 
 
-def seconds(value_s: float | None) -> str:
+def format_seconds(value_s: float | None) -> str:
     """Format a duration for display, rounded up."""
     if value_s is None:
         return "–"
-    return f"{rounded_up(value_s * 1000, 0):.0f} ms" if value_s < 1 else f"{rounded_up(value_s):.1f} s"
+    return f"{round_up(value_s * 1000, 0):.0f} ms" if value_s < 1 else f"{round_up(value_s):.1f} s"
 
 
 def path_numbers(
@@ -105,29 +105,31 @@ def path_numbers(
         acknowledged=outcomes[Outcome.OK],
         failed=outcomes[Outcome.FAIL],
         indeterminate=outcomes[Outcome.INDETERMINATE],
-        took_effect=_counted(operations, Outcome.INDETERMINATE, present, there=True),
-        lost=_counted(operations, Outcome.OK, present, there=False),
-        longest_gap_s=rounded_up(gap.length_s, DIGITS),
+        took_effect=_count_writes(operations, Outcome.INDETERMINATE, present, there=True),
+        lost=_count_writes(operations, Outcome.OK, present, there=False),
+        longest_gap_s=round_up(gap.length_s, DIGITS),
         gap_from_s=gap.from_s,
-        recovered_s=recovered_s(moments_s, begin_s, first_fault_s, end_s),
-        p50_s=_up(percentile(latencies_s, 50)),
-        p99_s=_up(percentile(latencies_s, 99)),
-        p999_s=_up(percentile(latencies_s, 99.9)),
+        recovered_s=recovery_time_s(moments_s, begin_s, first_fault_s, end_s),
+        p50_s=_round_up_optional(percentile(latencies_s, 50)),
+        p99_s=_round_up_optional(percentile(latencies_s, 99)),
+        p999_s=_round_up_optional(percentile(latencies_s, 99.9)),
     )
 
 
-def _counted(operations: History, outcome: Outcome, present: Collection[str] | None, *, there: bool) -> int | None:
+def _count_writes(
+    operations: History, outcome: Outcome, present: Collection[str] | None, *, there: bool
+) -> int | None:
     if present is None:
         return None
     writes = of_kind(operations, Kind.WRITE)
     return sum((request.key in present) is there for request in writes if request.outcome is outcome)
 
 
-def _up(value: float | None) -> float | None:
-    return None if value is None else rounded_up(value, DIGITS)
+def _round_up_optional(value: float | None) -> float | None:
+    return None if value is None else round_up(value, DIGITS)
 
 
-def recovered_s(
+def recovery_time_s(
     moments_s: tuple[float, ...], begin_s: float, first_fault_s: float | None, end_s: float
 ) -> float | None:
     """Return the time from the first fault to the first success after the longest gap that follows it.
@@ -141,4 +143,4 @@ def recovered_s(
     baseline_gap_s = longest_gap(moments_s, begin_s, first_fault_s).length_s
     if gap.length_s <= max(UNINTERRUPTED_S, 2 * baseline_gap_s):
         return 0.0
-    return rounded_up(gap.to_s - first_fault_s, DIGITS) if gap.to_s in moments_s else None
+    return round_up(gap.to_s - first_fault_s, DIGITS) if gap.to_s in moments_s else None

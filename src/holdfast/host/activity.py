@@ -71,7 +71,7 @@ def process_tree(pid: int) -> list[int]:
     children: dict[int, list[int]] = {}
     for folder in PROC.glob("[0-9]*"):
         with suppress(OSError, IndexError):
-            children.setdefault(int(_stat_fields(folder)[1]), []).append(int(folder.name))
+            children.setdefault(int(_read_stat_fields(folder)[1]), []).append(int(folder.name))
     tree = [pid]
     for parent in tree:
         tree += children.pop(parent, [])
@@ -100,21 +100,21 @@ def activity_of(pids: Iterable[int]) -> Activity:
     for folder in (PROC / str(pid) for pid in pids):
         with suppress(OSError):
             # utime, stime, cutime and cstime.
-            ticks += sum(map(int, _stat_fields(folder)[11:15]))
+            ticks += sum(map(int, _read_stat_fields(folder)[11:15]))
             for thread in (folder / "task").iterdir():
-                wakeups += _counters(thread / "status").get(b"voluntary_ctxt_switches", 0)
-        traffic = _counters(folder / "io")
+                wakeups += _read_counters(thread / "status").get(b"voluntary_ctxt_switches", 0)
+        traffic = _read_counters(folder / "io")
         written_bytes += traffic.get(b"wchar", 0)
         disk_bytes += traffic.get(b"read_bytes", 0) + traffic.get(b"write_bytes", 0)
     return Activity(written_bytes, disk_bytes, ticks / os.sysconf("SC_CLK_TCK"), wakeups)
 
 
-def _stat_fields(folder: Path) -> list[bytes]:
+def _read_stat_fields(folder: Path) -> list[bytes]:
     """Return the fields of proc_pid_stat(5) after the process name, which may contain any character."""
     return (folder / "stat").read_bytes().rpartition(b")")[2].split()
 
 
-def _counters(path: Path) -> dict[bytes, int]:
+def _read_counters(path: Path) -> dict[bytes, int]:
     try:
         pairs = [line.partition(b":") for line in path.read_bytes().splitlines()]
     except OSError:

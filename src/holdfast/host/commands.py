@@ -106,7 +106,7 @@ def run(
         process = _spawn(argv, options)
     except OSError as error:
         return Result(Path(argv[0]).name, NOT_FOUND, stderr=f"{argv[0]}: {error.strerror}")
-    with _reaped(process):
+    with _reap_on_exit(process):
         if on_start:
             on_start(process.pid)
         data = feed.encode() if isinstance(feed, str) else feed
@@ -132,12 +132,12 @@ def started(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterato
     Raises OSError if it cannot start, and TimedOut after the block if the timeout has killed it.
     """
     process = _spawn(argv, options)
-    with _reaped(process), _limited(process, timeout_s) as expired:
+    with _reap_on_exit(process), _enforce_limit(process, timeout_s) as expired:
         try:
             yield process
         finally:
             if expired.is_set():
-                raise TimedOut(f"{Path(argv[0]).name} {_expiry(timeout_s)}")
+                raise TimedOut(f"{Path(argv[0]).name} {_describe_expiry(timeout_s)}")
 
 
 def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Result:
@@ -157,7 +157,7 @@ def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options])
             producer.stdout.close()
             exit_code = producer.wait()
         stderr_file.seek(0)
-        source_result = Result(Path(source[0]).name, exit_code, stderr=_text(stderr_file.read()))
+        source_result = Result(Path(source[0]).name, exit_code, stderr=_decode(stderr_file.read()))
     if sink_result.ok:
         return sink_result if source_result.ok else source_result
     # Either may be the cause of the other's failure.
@@ -199,7 +199,7 @@ def _collect(
             feed, waited_s = None, time.monotonic() - started_s
             limit_s = max(limit_s, timeout_s * slowness()) if stretch else limit_s
         else:
-            return Result(program, process.returncode, _text(stdout), _text(stderr))
+            return Result(program, process.returncode, _decode(stdout), _decode(stderr))
     _kill(process)
     return Result(program, TIMED_OUT, stderr=f"timed out after {round(limit_s, 1):g} s")
 
@@ -216,9 +216,9 @@ def _collect_until_stall(process: "subprocess.Popen[bytes]", argv: Argv, stall: 
         except subprocess.TimeoutExpired:
             if watch.has_stalled():
                 _kill(process)
-                return Result(program, TIMED_OUT, stderr=_expiry(stall))
+                return Result(program, TIMED_OUT, stderr=_describe_expiry(stall))
         else:
-            return Result(program, process.returncode, _text(stdout), _text(stderr))
+            return Result(program, process.returncode, _decode(stdout), _decode(stderr))
 
 
 def _feed(stream: IO[bytes], data: bytes) -> None:
@@ -227,7 +227,7 @@ def _feed(stream: IO[bytes], data: bytes) -> None:
 
 
 @contextmanager
-def _limited(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator[threading.Event]:
+def _enforce_limit(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator[threading.Event]:
     """Kill a command that reaches its limit while the block runs; yield an event that is set in that case."""
     ended, expired = threading.Event(), threading.Event()
 
@@ -250,16 +250,16 @@ def _limited(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator[threa
         ended.set()
 
 
-def _expiry(limit: Limit) -> str:
+def _describe_expiry(limit: Limit) -> str:
     return f"made no progress for {limit.seconds:g} s" if isinstance(limit, Stall) else f"timed out after {limit:g} s"
 
 
-def _text(data: bytes | None) -> str:
+def _decode(data: bytes | None) -> str:
     return (data or b"").decode(errors="replace")
 
 
 @contextmanager
-def _reaped(process: "subprocess.Popen[bytes]") -> Iterator[None]:
+def _reap_on_exit(process: "subprocess.Popen[bytes]") -> Iterator[None]:
     try:
         yield
     finally:

@@ -41,14 +41,14 @@ class NoRoom(Failed):
 
 def used_percent(folder: Path) -> float:
     """Return how much of a folder's disk is used, as df(1) counts it. Raises OSError."""
-    stats = os.statvfs(_existing(folder))
+    stats = os.statvfs(_find_existing_ancestor(folder))
     used_blocks = stats.f_blocks - stats.f_bfree
     return 100 * used_blocks / max(1, used_blocks + stats.f_bavail)
 
 
 def lacks_room(folder: Path, least_mib: int = ROOM_MIB) -> str:
     """Return a message if a folder's disk is too full for non-root users to write, else "". Raises OSError."""
-    stats = os.statvfs(_existing(folder))
+    stats = os.statvfs(_find_existing_ancestor(folder))
     if (free_mib := stats.f_bavail * stats.f_frsize // MIB) < least_mib:
         return f"its disk is full: {free_mib} MB are left"
     # Some file systems count no inodes.
@@ -62,7 +62,7 @@ def refuses_backups(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT)
 
 def refuses_copy(folder: Path, size_bytes: int = 0) -> str:
     """Return the reason why a copy of this size does not fit in a folder, or "" if it does. Raises OSError."""
-    stats = os.statvfs(_existing(folder))
+    stats = os.statvfs(_find_existing_ancestor(folder))
     used_blocks = stats.f_blocks - stats.f_bfree
     available_bytes = ((used_blocks + stats.f_bavail) * UPLOADS_REFUSED_PERCENT // 100 - used_blocks) * stats.f_frsize
     if size_bytes < available_bytes:
@@ -94,7 +94,7 @@ def run_backup(
     raise NoRoom(reason)
 
 
-def _existing(folder: Path) -> Path:
+def _find_existing_ancestor(folder: Path) -> Path:
     return next(path for path in (folder, *folder.parents) if path.exists())
 
 
@@ -131,7 +131,7 @@ class DiskMonitor:
         # A full disk has no space for the file, and a failed disk rejects writes. In both cases, recreate the file.
         for _ in polls(FOREVER, WRITE_EVERY_S):
             try:
-                with tempfile.TemporaryFile(dir=_existing(self._folder), buffering=0) as file:
+                with tempfile.TemporaryFile(dir=_find_existing_ancestor(self._folder), buffering=0) as file:
                     self._overwrite(file.fileno())
             except OSError as error:
                 # An I/O error counts as a missed write; other errors do not indicate a slow disk.

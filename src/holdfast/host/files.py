@@ -36,8 +36,8 @@ ABANDONED_S = 24 * 3600
 # Where packages, users and units are written; each may be a file system of its own.
 SYSTEM = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
 # The operator's computer may have no O_PATH.
-_HANDLE = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
-_NEW = os.O_RDWR | os.O_CREAT | os.O_EXCL
+_PATH_FLAGS = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
+_CREATE_FLAGS = os.O_RDWR | os.O_CREAT | os.O_EXCL
 
 
 class Refused(Failed, OSError):
@@ -52,12 +52,12 @@ def opened(path: Path, make: bool = False) -> Iterator[int]:
     """
     if not path.is_absolute() or ".." in path.parts:
         raise Refused(f"{path} is no whole path from / on: nothing is done there")
-    current, remaining, link_count, trusted = os.open("/", _HANDLE), [*reversed(path.parts[1:])], 0, True
+    current, remaining, link_count, trusted = os.open("/", _PATH_FLAGS), [*reversed(path.parts[1:])], 0, True
     try:
         while remaining:
             name = remaining.pop()
-            trusted = trusted and _only_root_writes(current)
-            child = _below(current, name, make)
+            trusted = trusted and _is_root_only_writable(current)
+            child = _open_child(current, name, make)
             metadata = os.fstat(child)
             if not stat.S_ISLNK(metadata.st_mode):
                 os.close(current)
@@ -67,18 +67,18 @@ def opened(path: Path, make: bool = False) -> Iterator[int]:
             os.close(child)
             link_count += 1
             if not trusted or metadata.st_uid not in (0, os.geteuid()) or link_count > LINKS_MAX:
-                raise Refused(_refusal(f"{_place(current)}/{name}", target, metadata.st_uid))
+                raise Refused(_format_link_refusal(f"{_describe_path(current)}/{name}", target, metadata.st_uid))
             if target.startswith("/"):
                 os.close(current)
-                current = os.open("/", _HANDLE)
+                current = os.open("/", _PATH_FLAGS)
             remaining += [part for part in reversed(target.split("/")) if part not in ("", ".")]
         yield current
     finally:
         os.close(current)
 
 
-def _below(folder: int, name: str, make: bool) -> int:
-    flags = _HANDLE | os.O_NOFOLLOW
+def _open_child(folder: int, name: str, make: bool) -> int:
+    flags = _PATH_FLAGS | os.O_NOFOLLOW
     try:
         return os.open(name, flags, dir_fd=folder)
     except FileNotFoundError:
@@ -86,23 +86,23 @@ def _below(folder: int, name: str, make: bool) -> int:
             raise
     with suppress(FileExistsError):
         os.mkdir(name, 0o755, dir_fd=folder)
-        _flush_names(folder)
+        _fsync_folder(folder)
     return os.open(name, flags, dir_fd=folder)
 
 
-def _only_root_writes(folder: int) -> bool:
+def _is_root_only_writable(folder: int) -> bool:
     metadata = os.fstat(folder)
     return metadata.st_uid in (0, os.geteuid()) and not metadata.st_mode & 0o022
 
 
-def _place(descriptor: int) -> str:
+def _describe_path(descriptor: int) -> str:
     # Without /proc, a refusal must not turn into "no such file".
     with suppress(FileNotFoundError):
         return str(Path(f"/proc/self/fd/{descriptor}").readlink()).rstrip("/")
     return "…"
 
 
-def _refusal(link: str, target: str, owner: int) -> str:
+def _format_link_refusal(link: str, target: str, owner: int) -> str:
     try:
         username = pwd.getpwuid(owner).pw_name
     except KeyError:
@@ -170,14 +170,14 @@ def make_folder(path: Path, mode: int = 0o755, owner: int = -1, group: int = -1)
     """Create a directory if it is missing, and set its owner and mode. Raises Refused for another file type."""
     with opened(path.parent, make=True) as parent, suppress(FileExistsError):
         os.mkdir(path.name, 0o700, dir_fd=parent)
-        _flush_names(parent)
+        _fsync_folder(parent)
     with opened(path) as descriptor:
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
             raise Refused(f"{path} is no directory: move it away, and run this again")
-        with _entered(descriptor) as folder:
+        with _open_readable(descriptor) as folder:
             os.fchown(folder, owner, group)
             os.fchmod(folder, mode)
-        _flush_names(descriptor)
+        _fsync_folder(descriptor)
 
 
 def replace(path: Path, data: bytes | str, mode: int = 0o644, owner: int = -1, group: int = -1) -> None:
@@ -189,8 +189,8 @@ def replace(path: Path, data: bytes | str, mode: int = 0o644, owner: int = -1, g
 @contextmanager
 def replacing(path: Path, mode: int = 0o644, owner: int = -1, group: int = -1) -> Iterator[IO[bytes]]:
     """Yield a file that replaces ``path`` if the block succeeds. With several writers, the last one wins."""
-    with opened(path.parent, make=True) as folder, _draft(folder) as draft:
-        with os.fdopen(os.open(draft, _NEW, 0o600, dir_fd=folder), "wb") as file:
+    with opened(path.parent, make=True) as folder, _reserve_draft(folder) as draft:
+        with os.fdopen(os.open(draft, _CREATE_FLAGS, 0o600, dir_fd=folder), "wb") as file:
             os.fchown(file.fileno(), owner, group)
             os.fchmod(file.fileno(), mode)
             yield file
@@ -212,14 +212,18 @@ def copy(source: Path, target: Path) -> None:
 
 def link(path: Path, target: str) -> None:
     """Create or replace a symbolic link atomically."""
-    with opened(path.parent, make=True) as folder, _draft(folder) as draft:
+    with opened(path.parent, make=True) as folder, _reserve_draft(folder) as draft:
         os.symlink(target, draft, dir_fd=folder)
         _rename(folder, draft, folder, path.name)
 
 
 def hard_link(path: Path, source: Path) -> None:
     """Create a hard link to a regular file atomically. Raises Refused for other file types."""
-    with opened(path.parent, make=True) as folder, opened(source.parent) as other_folder, _draft(folder) as draft:
+    with (
+        opened(path.parent, make=True) as folder,
+        opened(source.parent) as other_folder,
+        _reserve_draft(folder) as draft,
+    ):
         if not stat.S_ISREG(os.stat(source.name, dir_fd=other_folder, follow_symlinks=False).st_mode):
             raise Refused(f"{source} is no file")
         os.link(source.name, draft, src_dir_fd=other_folder, dst_dir_fd=folder, follow_symlinks=False)
@@ -233,7 +237,7 @@ def remove(path: Path) -> None:
     """
     with suppress(FileNotFoundError, NotADirectoryError), opened(path.parent) as folder:
         _remove(folder, path.name)
-        _flush_names(folder)
+        _fsync_folder(folder)
 
 
 def discard(path: Path) -> None:
@@ -246,7 +250,7 @@ def remove_empty(folder: Path) -> None:
     """Remove a directory if it is empty."""
     with suppress(FileNotFoundError), opened(folder.parent) as parent, suppress(OSError):
         os.rmdir(folder.name, dir_fd=parent)
-        _flush_names(parent)
+        _fsync_folder(parent)
 
 
 def move(path: Path, target: Path) -> None:
@@ -266,7 +270,7 @@ def flush(*folders: Path) -> None:
     Links are followed, since flushing changes nothing.
     """
     for folder in {path.stat().st_dev: path for path in folders if path.is_dir()}.values():
-        descriptor = os.open(folder, _HANDLE | os.O_DIRECTORY)
+        descriptor = os.open(folder, _PATH_FLAGS | os.O_DIRECTORY)
         try:
             _flush_disk(descriptor)
         finally:
@@ -276,7 +280,7 @@ def flush(*folders: Path) -> None:
 @contextmanager
 def scratch(folder: Path) -> Iterator[Path]:
     """Yield a new directory in ``folder``, and remove it afterwards unless it was moved away."""
-    with opened(folder, make=True) as descriptor, _draft(descriptor) as draft:
+    with opened(folder, make=True) as descriptor, _reserve_draft(descriptor) as draft:
         os.mkdir(draft, 0o700, dir_fd=descriptor)
         yield folder / draft
 
@@ -291,9 +295,9 @@ def locking(path: Path) -> Iterator[TextIO]:
 
 
 @contextmanager
-def _draft(folder: int) -> Iterator[str]:
+def _reserve_draft(folder: int) -> Iterator[str]:
     """Remove abandoned drafts and yield an unused name in a folder; remove any file with that name afterwards."""
-    with _entered(folder) as readable, os.scandir(readable) as entries:
+    with _open_readable(folder) as readable, os.scandir(readable) as entries:
         drafts = [entry.name for entry in entries if DRAFT.fullmatch(entry.name)]
     for name in drafts:
         with suppress(OSError):
@@ -317,11 +321,11 @@ def _remove(folder: int, name: str) -> None:
 def _rename(folder: int, name: str, other_folder: int, new_name: str) -> None:
     os.rename(name, new_name, src_dir_fd=folder, dst_dir_fd=other_folder)
     for descriptor in {other_folder, folder}:
-        _flush_names(descriptor)
+        _fsync_folder(descriptor)
 
 
 @contextmanager
-def _entered(folder: int) -> Iterator[int]:
+def _open_readable(folder: int) -> Iterator[int]:
     """Reopen a folder as a descriptor that can be listed and flushed, unlike a descriptor from `opened`."""
     readable = os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=folder)
     try:
@@ -330,8 +334,8 @@ def _entered(folder: int) -> Iterator[int]:
         os.close(readable)
 
 
-def _flush_names(folder: int) -> None:
-    with _entered(folder) as readable:
+def _fsync_folder(folder: int) -> None:
+    with _open_readable(folder) as readable:
         try:
             os.fsync(readable)
         except OSError as error:
@@ -343,7 +347,7 @@ def _flush_names(folder: int) -> None:
 def _flush_disk(folder: int) -> None:
     """Flush a whole file system with syncfs(2). Falls back to sync(2), which waits for every mount."""
     syncfs = getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)
-    with _entered(folder) as readable:
+    with _open_readable(folder) as readable:
         if syncfs is None:
             os.sync()
         elif syncfs(readable):

@@ -19,7 +19,7 @@ STOP_S, END_S = 0.3, 5.0
 
 def held(pid: int) -> str:
     """Return a message if a debugger is attached to the process, else ""."""
-    tracer = _field(pid, "TracerPid:")
+    tracer = _read_status_field(pid, "TracerPid:")
     return f"a debugger (process {tracer}) holds it" if tracer not in ("", "0") else ""
 
 
@@ -33,11 +33,11 @@ def end(pid: int, pid_file: Path, wait_s: float = END_S) -> str:
     try:
         if not works_in(pid, pid_file.parent):
             return f"process {pid} is not the database's any more: nothing was killed"
-        _halt(pid, main_pidfd)
-        pidfds |= _children(pid)
+        _suspend(pid, main_pidfd)
+        pidfds |= _open_children(pid)
         for pidfd in pidfds.values():
-            _send(pidfd, signal.SIGKILL)
-        survivors = _wait(pidfds, wait_s)
+            _send_signal(pidfd, signal.SIGKILL)
+        survivors = _wait_for_exit(pidfds, wait_s)
     finally:
         for pidfd in pidfds.values():
             os.close(pidfd)
@@ -53,13 +53,13 @@ def works_in(pid: int, folder: Path) -> bool:
         return False
 
 
-def _halt(pid: int, pidfd: int) -> None:
+def _suspend(pid: int, pidfd: int) -> None:
     """Suspend a process, so that it cannot fork while its children are listed."""
-    _send(pidfd, signal.SIGSTOP)
-    holds_within(lambda: _field(pid, "State:")[:1] in ("T", "t", "Z", ""), STOP_S, interval_s=0.002)
+    _send_signal(pidfd, signal.SIGSTOP)
+    holds_within(lambda: _read_status_field(pid, "State:")[:1] in ("T", "t", "Z", ""), STOP_S, interval_s=0.002)
 
 
-def _children(pid: int) -> dict[int, int]:
+def _open_children(pid: int) -> dict[int, int]:
     """Return pid → pidfd for the children of a process. Unlike a pid, a pidfd cannot pass to another process."""
     children = {}
     for folder in Path("/proc").iterdir():
@@ -77,10 +77,10 @@ def _children(pid: int) -> dict[int, int]:
 
 def parent(pid: int) -> int:
     """Return the parent's pid, or 0 if the process is gone."""
-    return int(_field(pid, "PPid:") or 0)
+    return int(_read_status_field(pid, "PPid:") or 0)
 
 
-def _field(pid: int, name: str) -> str:
+def _read_status_field(pid: int, name: str) -> str:
     try:
         lines = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
     except OSError:
@@ -88,12 +88,12 @@ def _field(pid: int, name: str) -> str:
     return next((line.split()[1] for line in lines if line.startswith(name)), "")
 
 
-def _send(pidfd: int, signal_number: signal.Signals) -> None:
+def _send_signal(pidfd: int, signal_number: signal.Signals) -> None:
     with suppress(ProcessLookupError):
         signal.pidfd_send_signal(pidfd, signal_number)
 
 
-def _wait(processes: dict[int, int], wait_s: float) -> list[int]:
+def _wait_for_exit(processes: dict[int, int], wait_s: float) -> list[int]:
     """Wait for processes to exit; return the pids that are still alive after ``wait_s``."""
     deadline, survivors = time.monotonic() + wait_s, dict(processes)
     while survivors and (remaining_s := deadline - time.monotonic()) > 0:

@@ -92,7 +92,7 @@ def _load(kind: Any, data: Any, location: str) -> Any:
         return _load_record(kind, data, location)
     if origin in (dict, Mapping) and isinstance(data, dict):
         return {
-            _key(type_args[0], key, location): _load(type_args[1], item, f"{location}.{key}")
+            _load_key(type_args[0], key, location): _load(type_args[1], item, f"{location}.{key}")
             for key, item in data.items()
         }
     if origin in (list, tuple, frozenset, Sequence) and isinstance(data, list | tuple):
@@ -103,7 +103,7 @@ def _load(kind: Any, data: Any, location: str) -> Any:
     return _load_scalar(kind, data, location)
 
 
-def _key(kind: Any, key: str, location: str) -> Any:
+def _load_key(kind: Any, key: str, location: str) -> Any:
     """Load a mapping key, converting it to int if required: JSON keys are always strings."""
     return _load(kind, int(key) if kind is int and str(key).isdecimal() else key, location)
 

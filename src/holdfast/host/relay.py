@@ -108,13 +108,13 @@ async def session(
         except (OSError, Failed) as error:
             print(f"no session with port {port}: {str(error) or 'it timed out'}", file=sys.stderr, flush=True)
             return
-        tasks = [asyncio.create_task(_pass_on(*ends)) for ends in ((client, server), (server, client))]
+        tasks = [asyncio.create_task(_forward(*ends)) for ends in ((client, server), (server, client))]
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in tasks:
             task.cancel()
 
 
-async def _pass_on(source: Stream, target: Stream) -> None:
+async def _forward(source: Stream, target: Stream) -> None:
     with suppress(OSError):
         while data := await source.reader.read(CHUNK_BYTES):
             target.writer.write(data)

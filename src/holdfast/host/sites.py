@@ -25,19 +25,19 @@ def view() -> SiteView:
 def report(layer: str, layer_report: Report | None) -> None:
     """Publish this host's report on a layer, or withdraw it (None). It expires after `FRESH_S`. Raises OSError."""
     if layer_report:
-        records.write(_path(layer), layer_report)
+        records.write(_report_path(layer), layer_report)
     else:
-        files.remove(_path(layer))
+        files.remove(_report_path(layer))
 
 
 def fresh_report(layer: str) -> Report | None:
     """Return this host's report on a layer; None if it is missing, malformed or has expired."""
     try:
-        is_fresh = time.time() - _path(layer).stat().st_mtime < FRESH_S
-        return records.read(Report, _path(layer)) if is_fresh else None
+        is_fresh = time.time() - _report_path(layer).stat().st_mtime < FRESH_S
+        return records.read(Report, _report_path(layer)) if is_fresh else None
     except (OSError, records.Malformed):
         return None
 
 
-def _path(layer: str) -> Path:
+def _report_path(layer: str) -> Path:
     return Path(REPORTS, layer, "report.json")

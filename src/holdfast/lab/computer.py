@@ -49,17 +49,19 @@ Say = Callable[[str], None]
 
 def run(argv: Sequence[str], stdin: str = "") -> str:
     """Run a host command and return its stdout. Raises LabError with its error output if it fails."""
-    result = attempt(argv, stdin)
+    result = run_unchecked(argv, stdin)
     if result.returncode != 0:
         error_text = (result.stderr or result.stdout).strip() or f"exit code {result.returncode}"
         raise LabError(f"`{' '.join(argv[:4])}` failed: {error_text}")
     return result.stdout
 
 
-def attempt(argv: Sequence[str], stdin: str = "") -> subprocess.CompletedProcess[str]:
+def run_unchecked(argv: Sequence[str], stdin: str = "") -> subprocess.CompletedProcess[str]:
     """Run a host command without checking its exit code. Raises LabError if the program is missing."""
     try:
-        return subprocess.run(argv, input=stdin, capture_output=True, text=True, env=environment(), check=False)
+        return subprocess.run(
+            argv, input=stdin, capture_output=True, text=True, env=command_environment(), check=False
+        )
     except FileNotFoundError:
         raise LabError(f"this computer has no `{argv[0]}` command") from None
 
@@ -72,12 +74,12 @@ def detach(argv: Sequence[str]) -> None:
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
         cwd="/",
-        env=environment(),
+        env=command_environment(),
         check=True,
     )
 
 
-def environment() -> dict[str, str]:
+def command_environment() -> dict[str, str]:
     """Return the environment for host commands: English messages, and sbin on the PATH, where root may lack it."""
     path = os.environ.get("PATH", "/usr/bin:/bin")
     return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
@@ -96,12 +98,12 @@ def run_main(main: Callable[[Sequence[str]], str | None]) -> None:
         sys.exit(str(error))
 
 
-def program(name: str) -> str | None:
+def find_program(name: str) -> str | None:
     """Return the path of a host program, or None if it is not installed."""
-    return shutil.which(name, path=environment()["PATH"])
+    return shutil.which(name, path=command_environment()["PATH"])
 
 
-def systemd_host() -> bool:
+def is_systemd_host() -> bool:
     """Return whether this computer's PID 1 is systemd."""
     return Path("/run/systemd/system").is_dir()
 
@@ -110,12 +112,12 @@ def lab_obstacle() -> str | None:
     """Return the reason why this computer cannot run a lab, or None if it can."""
     if os.geteuid() != 0:
         return "a lab needs root: run the same command with sudo"
-    missing = sorted({PROGRAMS[name] for name in PROGRAMS if not program(name)})
+    missing = sorted({PROGRAMS[name] for name in PROGRAMS if not find_program(name)})
     if missing:
         return f"programs are missing: apt-get install {' '.join(missing)}"
     if not KEYRING.exists():
         return "Debian's signing keys are missing: apt-get install debian-archive-keyring"
-    probe = attempt([*PRIVATE_MOUNTS, "true"])
+    probe = run_unchecked([*PRIVATE_MOUNTS, "true"])
     if probe.returncode != 0:
         return f"this root may not make mount namespaces ({probe.stderr.strip()}): use a real or virtual machine"
     return None
@@ -131,7 +133,7 @@ def require_lab() -> None:
 def locked(name: str, say: Say) -> Iterator[None]:
     """Hold the lock `name` during the block. The kernel releases it even if this process is killed."""
     path = LOCKS / name
-    descriptor = _take(path, say)
+    descriptor = _acquire_lock(path, say)
     try:
         yield
     finally:
@@ -139,7 +141,7 @@ def locked(name: str, say: Say) -> Iterator[None]:
         os.close(descriptor)
 
 
-def held(name: str) -> bool:
+def is_lock_held(name: str) -> bool:
     """Return whether a running process holds the lock `name`."""
     try:
         with (LOCKS / name).open() as file:
@@ -151,7 +153,7 @@ def held(name: str) -> bool:
     return False
 
 
-def _take(path: Path, say: Say) -> int:
+def _acquire_lock(path: Path, say: Say) -> int:
     # Owner only: the machines' disks hold secrets, and setuid programs that must not be run outside the machine.
     STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(exist_ok=True)
@@ -162,12 +164,12 @@ def _take(path: Path, say: Say) -> int:
         except BlockingIOError:
             say(f"waiting for another holdfast command to finish with the {path.name}")
             fcntl.flock(descriptor, fcntl.LOCK_EX)
-        if _still_there(path, descriptor):
+        if _is_same_file(path, descriptor):
             return descriptor
         os.close(descriptor)
 
 
-def _still_there(path: Path, descriptor: int) -> bool:
+def _is_same_file(path: Path, descriptor: int) -> bool:
     """Return False if the previous holder removed the lock file while this process waited for it."""
     try:
         return path.stat().st_ino == os.fstat(descriptor).st_ino

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from holdfast.host.waiting import holds_within
-from holdfast.lab.computer import LABS, program, run
+from holdfast.lab.computer import LABS, find_program, run
 from holdfast.lab.plan import LabError
 
 DEFAULT_SIZE_GB = 8
@@ -54,9 +54,9 @@ exec "$@"
 """
 
 
-def obstacle() -> str:
+def unsupported_reason() -> str:
     """Return the reason why this computer cannot give machines disk images, or "" if it can."""
-    if not program("mkfs.ext4"):
+    if not find_program("mkfs.ext4"):
         return "this computer has no `mkfs.ext4` command: apt-get install e2fsprogs"
     if not Path("/dev/loop-control").exists():
         return "this computer has no loop devices"
@@ -69,7 +69,7 @@ def make(machine_dir: Path, size_gb: int) -> None:
 
     The file is sparse: it takes only the space that the machine has written.
     """
-    if obstacle():
+    if unsupported_reason():
         return
     (machine_dir / MOUNT).mkdir()
     with (machine_dir / IMAGE).open("wb") as file:
@@ -79,29 +79,29 @@ def make(machine_dir: Path, size_gb: int) -> None:
     run(["mkfs.ext4", "-q", "-F", "-m", "0", "-E", lazy_options, str(machine_dir / IMAGE)])
 
 
-def is_own(machine_dir: Path) -> bool:
+def has_image(machine_dir: Path) -> bool:
     """Return whether a machine has a disk image."""
     return (machine_dir / IMAGE).exists()
 
 
-def layers(machine_dir: Path) -> tuple[Path, Path]:
+def overlay_dirs(machine_dir: Path) -> tuple[Path, Path]:
     """Return the upper and work directories of a machine's overlay. The upper one receives the machine's writes."""
-    base = machine_dir / MOUNT if is_own(machine_dir) else machine_dir
+    base = machine_dir / MOUNT if has_image(machine_dir) else machine_dir
     return base / "upper", base / "work"
 
 
-def plain(machine_dir: Path) -> Path:
+def plain_dir(machine_dir: Path) -> Path:
     """Return the parent of a machine's folders outside the overlay. Some engines need a native file system."""
-    return layers(machine_dir)[0].parent
+    return overlay_dirs(machine_dir)[0].parent
 
 
-def launcher(machine_dir: Path) -> tuple[str, ...]:
+def mount_prefix(machine_dir: Path) -> tuple[str, ...]:
     """Return the argv prefix that mounts the machine's disk before running a command."""
-    return ("sh", "-c", MOUNT_DISK, "holdfast-lab", str(machine_dir)) if is_own(machine_dir) else ()
+    return ("sh", "-c", MOUNT_DISK, "holdfast-lab", str(machine_dir)) if has_image(machine_dir) else ()
 
 
 @contextmanager
-def opened(machine_dir: Path, supervisor: int) -> Iterator[int | None]:
+def open_mount(machine_dir: Path, supervisor: int) -> Iterator[int | None]:
     """Open a machine's disk in its supervisor's mount namespace. Yields None if the supervisor has just exited."""
     try:
         descriptor = os.open(
@@ -121,17 +121,17 @@ def shut_down(descriptor: int, machine_dir: Path) -> None:
 
     Raises LabError unless the file system is on that machine's loop device: it could be this computer's own.
     """
-    if not _lies_on_disk(descriptor, machine_dir):
+    if not _is_on_machine_disk(descriptor, machine_dir):
         raise LabError(f"refused to shut down a file system that is not on {machine_dir / IMAGE}")
     fcntl.ioctl(descriptor, SHUTDOWN, NO_LOG_FLUSH)
 
 
-def _lies_on_disk(descriptor: int, machine_dir: Path) -> bool:
+def _is_on_machine_disk(descriptor: int, machine_dir: Path) -> bool:
     """Return whether a file is on the machine's loop device. The open file pins the device, so there is no race."""
     device_number = os.fstat(descriptor).st_dev
     return (
         machine_dir.is_relative_to(LABS)
-        and device(machine_dir) == f"{os.major(device_number)}:{os.minor(device_number)}"
+        and loop_device_number(machine_dir) == f"{os.major(device_number)}:{os.minor(device_number)}"
     )
 
 
@@ -148,7 +148,7 @@ def revert(machine_dir: Path) -> None:
 def _copy_image(machine_dir: Path, source: str, target: str) -> None:
     if not (machine_dir / source).exists():
         raise LabError(f"machine {machine_dir.name} has no {source}")
-    if not holds_within(lambda: not device(machine_dir), RELEASED_WITHIN_S, POLL_S):
+    if not holds_within(lambda: not loop_device_number(machine_dir), RELEASED_WITHIN_S, POLL_S):
         raise LabError(f"the disk of machine {machine_dir.name} is still in use")
     # Not flushed: that would stall the disks of the other machines.
     temp_image = machine_dir / f"{target}.tmp"
@@ -158,21 +158,21 @@ def _copy_image(machine_dir: Path, source: str, target: str) -> None:
 
 def wait_released(lab: str) -> None:
     """Wait until no disk of a lab is in use. Raises LabError on timeout."""
-    if not holds_within(lambda: not in_use(lab), RELEASED_WITHIN_S, POLL_S):
-        raise LabError(f"{', '.join(in_use(lab))} is still in use though its machine is off")
+    if not holds_within(lambda: not images_in_use(lab), RELEASED_WITHIN_S, POLL_S):
+        raise LabError(f"{', '.join(images_in_use(lab))} is still in use though its machine is off")
 
 
-def in_use(lab: str) -> list[str]:
+def images_in_use(lab: str) -> list[str]:
     """Return the paths of a lab's disk images that are attached to a loop device."""
-    return [path for path in _devices() if path.startswith(f"{LABS / lab}/")]
+    return [path for path in _loop_devices() if path.startswith(f"{LABS / lab}/")]
 
 
-def device(machine_dir: Path) -> str:
+def loop_device_number(machine_dir: Path) -> str:
     """Return the device number of a machine's disk, such as "7:1", or "" if the disk is not attached."""
-    return _devices().get(str(machine_dir / IMAGE), "")
+    return _loop_devices().get(str(machine_dir / IMAGE), "")
 
 
-def _devices() -> dict[str, str]:
+def _loop_devices() -> dict[str, str]:
     """Return the number of each loop device in use, by backing file."""
     devices = {}
     for path in Path("/sys/block").glob("loop*/loop/backing_file"):

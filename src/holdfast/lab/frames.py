@@ -20,14 +20,14 @@ ETH_P_ALL = 3
 FRAME_BYTES = 70_000
 BUFFER_BYTES = 8 * 2**20
 # Frames beyond this queue length are dropped, as on a real link.
-HELD_FRAMES = 10_000
+MAX_QUEUED_FRAMES = 10_000
 # The number of frames read from one interface before the other has its turn.
-AT_ONCE = 64
+BATCH_FRAMES = 64
 # The interface is down or was deleted.
-GONE = {errno.ENETDOWN, errno.ENXIO, errno.ENODEV}
+LINK_DOWN_ERRNOS = {errno.ENETDOWN, errno.ENXIO, errno.ENODEV}
 
 
-def tap(link: str) -> socket.socket:
+def open_tap(link: str) -> socket.socket:
     """Open a packet socket for an interface's incoming frames, each with its virtio-net header.
 
     The header describes pending checksum and segmentation work, so offloading can stay enabled.
@@ -63,7 +63,7 @@ class DelayQueue:
 
     def hold(self, frame: bytes, target: socket.socket, now_s: float) -> None:
         """Queue a frame until it is due, or drop it if the queue is full."""
-        if len(self._waiting) < HELD_FRAMES:
+        if len(self._waiting) < MAX_QUEUED_FRAMES:
             due_s = now_s + self.delay_s + self._dice.uniform(-self.jitter_s, self.jitter_s)
             heapq.heappush(self._waiting, (due_s, next(self._count), frame, target))
 
@@ -80,7 +80,7 @@ class DelayQueue:
         return max(0.0, self._waiting[0][0] - now_s) if self._waiting else None
 
 
-def carry(taps: tuple[socket.socket, socket.socket], alive: int, queue: DelayQueue) -> None:
+def forward_frames(taps: tuple[socket.socket, socket.socket], alive: int, queue: DelayQueue) -> None:
     """Forward frames both ways until an interface is gone, or the other end of the pipe `alive` is closed."""
     targets = {taps[0]: taps[1], taps[1]: taps[0]}
     watched: list[socket.socket | int] = [*taps, alive]
@@ -91,14 +91,14 @@ def carry(taps: tuple[socket.socket, socket.socket], alive: int, queue: DelayQue
                 return
             for source in taps:
                 if source in ready:
-                    take(source, targets[source], queue)
+                    receive_frames(source, targets[source], queue)
             for frame, target in queue.due(time.monotonic()):
-                put(frame, target)
+                send_frame(frame, target)
 
 
-def take(source: socket.socket, target: socket.socket, queue: DelayQueue) -> None:
+def receive_frames(source: socket.socket, target: socket.socket, queue: DelayQueue) -> None:
     """Queue a batch of received frames. Raises ConnectionAbortedError if the interface is gone."""
-    for _ in range(AT_ONCE):
+    for _ in range(BATCH_FRAMES):
         try:
             frame = source.recv(FRAME_BYTES)
         except BlockingIOError:
@@ -108,10 +108,10 @@ def take(source: socket.socket, target: socket.socket, queue: DelayQueue) -> Non
         queue.hold(frame, target, time.monotonic())
 
 
-def put(frame: bytes, target: socket.socket) -> None:
+def send_frame(frame: bytes, target: socket.socket) -> None:
     """Send a frame, or drop it if it does not fit. Raises ConnectionAbortedError if the interface is gone."""
     try:
         target.send(frame)
     except OSError as error:
-        if error.errno in GONE:
+        if error.errno in LINK_DOWN_ERRNOS:
             raise ConnectionAbortedError from error

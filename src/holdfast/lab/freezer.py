@@ -6,8 +6,8 @@ VERB is ``freeze``, ``thaw``, or ``show``, which prints the state as the kernel 
 from collections.abc import Sequence
 from pathlib import Path
 
-from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS, attempt, run, run_main, systemd_host
-from holdfast.lab.processes import directory, running
+from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS, is_systemd_host, run, run_main, run_unchecked
+from holdfast.lab.processes import find_running_machines, machine_directory
 
 # Arguments: the cgroup, then 1 to freeze, 0 to thaw or "" to query. Waits up to 5 s for the change, then prints the
 # state. Prints nothing if the cgroup is gone.
@@ -25,23 +25,23 @@ fi
 grep frozen cgroup.events
 """
 FROZEN = "frozen 1"
-VALUES = {"freeze": "1", "thaw": "0", "show": ""}
+FREEZE_VALUES = {"freeze": "1", "thaw": "0", "show": ""}
 # nspawn creates these below the cgroup that it was started in.
-PARTS = ("supervisor", "payload")
+NSPAWN_SUBGROUPS = ("supervisor", "payload")
 
 
-def obstacle() -> str:
+def unsupported_reason() -> str:
     """Return the reason why this computer cannot freeze machines, or "" if it can."""
     if "cgroup2" not in Path("/proc/filesystems").read_text().split():
         return "the kernel of this computer has no cgroup v2"
-    result = attempt([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_CGROUPS])
+    result = run_unchecked([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_CGROUPS])
     return "" if result.returncode == 0 else f"cgroup v2 cannot be mounted: {result.stderr.strip()}"
 
 
 def freezer(verb: str, lab: str, host: str) -> str:
     """Freeze, thaw or query a machine. Returns its freezer state, or "" if it is off. Raises LabError."""
-    group = group_of_machine(lab, host)
-    return run([*PRIVATE_MOUNTS, "sh", "-c", FREEZE, "holdfast-lab", group, VALUES[verb]]) if group else ""
+    group = machine_cgroup(lab, host)
+    return run([*PRIVATE_MOUNTS, "sh", "-c", FREEZE, "holdfast-lab", group, FREEZE_VALUES[verb]]) if group else ""
 
 
 def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
@@ -52,29 +52,29 @@ def thaw_all(lab: str, hosts: Sequence[str]) -> list[str]:
     return [f"frozen {host}" for host in frozen]
 
 
-def group_of_machine(lab: str, host: str) -> str:
+def machine_cgroup(lab: str, host: str) -> str:
     """Return a machine's cgroup, or "" if it has none, like a stopped machine under systemd."""
-    if not systemd_host():
+    if not is_systemd_host():
         return f"holdfast/{lab}/{host}"
-    machine = running(lab).get(host)
+    machine = find_running_machines(lab).get(host)
     try:
-        return group_of(Path(f"/proc/{machine.supervisor}/cgroup").read_text()) if machine else ""
+        return parse_machine_cgroup(Path(f"/proc/{machine.supervisor}/cgroup").read_text()) if machine else ""
     except OSError:
         # The machine stopped after it was listed.
         return ""
 
 
-def group_of(text: str) -> str:
+def parse_machine_cgroup(text: str) -> str:
     """Return a machine's top-level cgroup, given the contents of /proc/PID/cgroup of its nspawn process."""
     lines = [line.removeprefix("0::/") for line in text.splitlines() if line.startswith("0::/")]
     group = Path(lines[0]) if lines else Path()
-    return str(group.parent if group.name in PARTS else group)
+    return str(group.parent if group.name in NSPAWN_SUBGROUPS else group)
 
 
 def main(arguments: Sequence[str]) -> str:
     """Run the command VERB LAB HOST. Raises LabError."""
     verb, lab, host = arguments
-    if not directory(lab, host).is_dir():
+    if not machine_directory(lab, host).is_dir():
         return ""
     return freezer(verb, lab, host)
 

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator
 
 from holdfast.lab.plan import LabPlan, MachinePlan, Topology
-from holdfast.lab.topology import Card, cards
+from holdfast.lab.topology import NetworkInterface, machine_interfaces
 
 # All topologies share one image.
 PACKAGES = ("cloud-init", "ifupdown", "netplan.io")
@@ -21,13 +21,13 @@ cloud_final_modules: []
 """
 
 
-def files(plan: LabPlan, machine: MachinePlan) -> dict[str, str]:
+def guest_files(plan: LabPlan, machine: MachinePlan) -> dict[str, str]:
     """Return the contents of each file, by path relative to the machine's root."""
-    interfaces = cards(plan, machine)
+    interfaces = machine_interfaces(plan, machine)
     if plan.topology in WITH_IFUPDOWN:
-        network = {"etc/network/interfaces.d/50-cloud-init": "\n".join(map(stanza, interfaces))}
+        network = {"etc/network/interfaces.d/50-cloud-init": "\n".join(map(render_stanza, interfaces))}
     else:
-        network = {"etc/netplan/50-cloud-init.yaml": netplan(interfaces)}
+        network = {"etc/netplan/50-cloud-init.yaml": render_netplan(interfaces)}
     return network | {
         "etc/cloud/cloud.cfg.d/99-lab.cfg": CLOUD_CONFIG,
         f"{SEED}/meta-data": f'instance-id: "{machine.name}"\nlocal-hostname: "{machine.name}"\n',
@@ -36,28 +36,30 @@ def files(plan: LabPlan, machine: MachinePlan) -> dict[str, str]:
     }
 
 
-def links(plan: LabPlan) -> dict[str, str]:
+def guest_symlinks(plan: LabPlan) -> dict[str, str]:
     """Return the symlinks that enable or mask units, by path. Nearly all units are disabled in an image."""
-    symlinks = dict(_wanted("cloud-init.target", unit) for unit in CLOUD_INIT_UNITS)
+    symlinks = dict(_wants_symlink("cloud-init.target", unit) for unit in CLOUD_INIT_UNITS)
     if plan.topology in WITH_IFUPDOWN:
-        symlinks |= dict(_wanted(target, "networking") for target in ("multi-user.target", "network-online.target"))
+        symlinks |= dict(
+            _wants_symlink(target, "networking") for target in ("multi-user.target", "network-online.target")
+        )
         # This unit would wait two minutes for an interface managed by networkd.
         symlinks["etc/systemd/system/systemd-networkd-wait-online.service"] = "/dev/null"
     return symlinks
 
 
-def _wanted(target: str, service: str) -> tuple[str, str]:
+def _wants_symlink(target: str, service: str) -> tuple[str, str]:
     return f"etc/systemd/system/{target}.wants/{service}.service", f"/usr/lib/systemd/system/{service}.service"
 
 
-def stanza(interface: Card) -> str:
+def render_stanza(interface: NetworkInterface) -> str:
     """Render the ifupdown stanza of an interface."""
     return f"auto {interface.name}\niface {interface.name} inet static\n" + "".join(
-        f"    {line}\n" for line in _options(interface)
+        f"    {line}\n" for line in _stanza_options(interface)
     )
 
 
-def _options(interface: Card) -> Iterator[str]:
+def _stanza_options(interface: NetworkInterface) -> Iterator[str]:
     yield from (f"address {interface.addresses[0]}", f"mtu {interface.mtu}")
     if interface.gateway and interface.leads_to == "default":
         yield f"gateway {interface.gateway}"
@@ -66,7 +68,7 @@ def _options(interface: Card) -> Iterator[str]:
         yield f"post-up ip route add {interface.leads_to} via {interface.gateway} dev {interface.name}"
 
 
-def netplan(interfaces: tuple[Card, ...]) -> str:
+def render_netplan(interfaces: tuple[NetworkInterface, ...]) -> str:
     """Render the netplan configuration of the interfaces as JSON, which is valid YAML."""
     ethernets = {
         interface.name: {

@@ -4,10 +4,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from holdfast.lab import disk, freezer, memory, partitions, slow_disk, slow_link
-from holdfast.lab.computer import attempt, lab_obstacle, module_argv
+from holdfast.lab.computer import lab_obstacle, module_argv, run_unchecked
 from holdfast.lab.partitions import Cut
-from holdfast.lab.plan import LabPlan, machine_of, plan_text
-from holdfast.lab.processes import directory
+from holdfast.lab.plan import LabPlan, find_machine, serialize_plan
+from holdfast.lab.processes import machine_directory
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 
@@ -25,19 +25,19 @@ class LabHypervisor:
     def lacks(self, capability: str) -> str:
         """Return the reason why this computer lacks a capability, or "" if it has it. The result is cached."""
         if capability not in self._lacks:
-            self._lacks[capability] = _lacks(self.plan, capability)
+            self._lacks[capability] = _capability_obstacle(self.plan, capability)
         return self._lacks[capability]
 
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of machines simultaneously. Healing starts them and waits until they answer SSH."""
         for host in hosts:
-            machine_of(self.plan, host)
+            find_machine(self.plan, host)
         name, subject = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
         evidence = Evidence(
-            module_argv("power", "show", name, *hosts), _said("off", f"{subject} no process and no cable")
+            module_argv("power", "show", name, *hosts), _expect_stdout("off", f"{subject} no process and no cable")
         )
-        heal = module_argv("power_on", plan_text(self.plan), *hosts)
-        return _injection(module_argv("power", "off", name, *hosts), heal, evidence)
+        heal = module_argv("power_on", serialize_plan(self.plan), *hosts)
+        return _make_injection(module_argv("power", "off", name, *hosts), heal, evidence)
 
     def snapshot(self, host: str) -> Injection:
         """Cut a machine's power, and save its disk; healing starts it again."""
@@ -55,7 +55,8 @@ class LabHypervisor:
         """
         name, silence = self.plan.name, partitions.silence(self.plan, host)
         evidence = Evidence(
-            module_argv("freezer", "show", name, host), _said(freezer.FROZEN, f"all processes of {host} are frozen")
+            module_argv("freezer", "show", name, host),
+            _expect_stdout(freezer.FROZEN, f"all processes of {host} are frozen"),
         )
         return Injection(
             HYPERVISOR,
@@ -69,107 +70,115 @@ class LabHypervisor:
 
         SSH between this computer and a machine's own address always passes.
         """
-        return _cut(partitions.cut(self.plan, directions))
+        return _cut_injection(partitions.cut(self.plan, directions))
 
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop a random ``percent`` of all frames to and from ``hosts``."""
-        return _cut(partitions.lose(self.plan, hosts, percent))
+        return _cut_injection(partitions.lose(self.plan, hosts, percent))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host by ``delay_ms``, plus or minus up to ``jitter_ms``.
 
         If the host has two interfaces, only the private one is delayed.
         """
-        machine_of(self.plan, host)
-        name, namespace_prefix = self.plan.name, partitions.place_of(self.plan)
-        evidence = Evidence((*namespace_prefix, *slow_link.argv("show", name, host)), _delayed)
-        inject = (*namespace_prefix, *slow_link.argv("start", name, host, delay_ms, jitter_ms))
-        return _injection(inject, (*namespace_prefix, *slow_link.argv("stop", name, host)), evidence)
+        find_machine(self.plan, host)
+        name, namespace_prefix = self.plan.name, partitions.bridge_prefix(self.plan)
+        evidence = Evidence((*namespace_prefix, *slow_link.slow_link_argv("show", name, host)), _describe_delay)
+        inject = (*namespace_prefix, *slow_link.slow_link_argv("start", name, host, delay_ms, jitter_ms))
+        return _make_injection(inject, (*namespace_prefix, *slow_link.slow_link_argv("stop", name, host)), evidence)
 
     def slow_disk(self, host: str, writes_per_s: int) -> Injection:
         """Throttle the writes to a machine's disk. Reads are unaffected."""
-        machine_of(self.plan, host)
+        find_machine(self.plan, host)
         name = self.plan.name
         evidence = Evidence(
-            module_argv("slow_disk", "show", name, host), lambda output: _slow(output, host), timeout_s=20.0
+            module_argv("slow_disk", "show", name, host),
+            lambda output: _describe_slow_disk(output, host),
+            timeout_s=20.0,
         )
         slow = module_argv("slow_disk", "slow", name, host, str(writes_per_s))
-        return _injection(slow, module_argv("slow_disk", "free", name, host), evidence)
+        return _make_injection(slow, module_argv("slow_disk", "free", name, host), evidence)
 
     def hang_disk(self, host: str) -> Injection:
         """Block all writes to a machine's disk. Reads are unaffected."""
-        machine_of(self.plan, host)
+        find_machine(self.plan, host)
         hang, free, hangs = (
             module_argv("slow_disk", verb, self.plan.name, host) for verb in ("hang", "free", "hangs")
         )
-        return _injection(hang, free, Evidence(hangs, _said("yes", f"no write reaches the disk of {host}")))
+        return _make_injection(
+            hang, free, Evidence(hangs, _expect_stdout("yes", f"no write reaches the disk of {host}"))
+        )
 
     def limit_memory(self, host: str) -> Injection:
         """Limit a machine to the memory that its processes currently use."""
-        machine_of(self.plan, host)
+        find_machine(self.plan, host)
         limit, free, show = (module_argv("memory", verb, self.plan.name, host) for verb in ("limit", "free", "show"))
-        return _injection(limit, free, Evidence(show, lambda output: _starved(output, host)))
+        return _make_injection(limit, free, Evidence(show, lambda output: _describe_oom(output, host)))
 
 
-def _injection(inject: tuple[str, ...], heal: tuple[str, ...], evidence: Evidence) -> Injection:
+def _make_injection(inject: tuple[str, ...], heal: tuple[str, ...], evidence: Evidence) -> Injection:
     return Injection(HYPERVISOR, (inject,), (heal,), (evidence,))
 
 
-def _cut(cut: Cut) -> Injection:
-    return _injection(cut.inject, cut.heal, cut.evidence)
+def _cut_injection(cut: Cut) -> Injection:
+    return _make_injection(cut.inject, cut.heal, cut.evidence)
 
 
-def _said(expected_stdout: str, sentence: str) -> Callable[[Output], str]:
+def _expect_stdout(expected_stdout: str, sentence: str) -> Callable[[Output], str]:
     return lambda output: sentence if output.exit_code == 0 and output.stdout.strip() == expected_stdout else ""
 
 
-def _delayed(output: Output) -> str:
+def _describe_delay(output: Output) -> str:
     frames = int(output.stdout) if output.exit_code == 0 else 0
     return f"{frames:,} frames delayed" if frames else ""
 
 
-def _slow(output: Output, host: str) -> str:
+def _describe_slow_disk(output: Output, host: str) -> str:
     limit, took_s = output.stdout.split() if output.exit_code == 0 and output.stdout else ("0", "0")
     if limit == "0":
         return ""
     return f"{limit} writes a second reach the disk of {host}, and one took {float(took_s):.2f} s"
 
 
-def _starved(output: Output, host: str) -> str:
+def _describe_oom(output: Output, host: str) -> str:
     hits, kills = map(int, output.stdout.split()) if output.exit_code == 0 and output.stdout else (0, 0)
     return f"{host} ran out of memory {hits:,} times, and the OOM killer ended {kills} processes" if kills else ""
 
 
-def _lacks(plan: LabPlan, capability: str) -> str:
+def _capability_obstacle(plan: LabPlan, capability: str) -> str:
     if reason := lab_obstacle():
         return reason
     if capability == "power":
         return ""
     if capability == "freeze":
-        return freezer.obstacle()
+        return freezer.unsupported_reason()
     if capability in ("cut", "loss"):
-        return _lacks_nft(plan)
+        return _nft_obstacle(plan)
     if capability == "delay":
-        return slow_link.obstacle()
+        return slow_link.unsupported_reason()
     if capability in ("full_disk", "snapshot"):
-        return _lacks_disks(plan)
+        return _disk_obstacle(plan)
     if capability == "slow_disk":
-        return _lacks_disks(plan) or slow_disk.obstacle()
+        return _disk_obstacle(plan) or slow_disk.unsupported_reason()
     if capability == "memory":
-        return next(filter(None, (memory.obstacle(plan.name, machine.name) for machine in plan.machines)), "")
+        return next(
+            filter(None, (memory.unsupported_reason(plan.name, machine.name) for machine in plan.machines)), ""
+        )
     return f"the lab cannot do {capability!r}"
 
 
-def _lacks_disks(plan: LabPlan) -> str:
+def _disk_obstacle(plan: LabPlan) -> str:
     """Require a disk image for every machine. Without one, a disk fault would hit this computer's disk."""
-    if reason := disk.obstacle():
+    if reason := disk.unsupported_reason():
         return reason
-    diskless = [machine.name for machine in plan.machines if not disk.is_own(directory(plan.name, machine.name))]
+    diskless = [
+        machine.name for machine in plan.machines if not disk.has_image(machine_directory(plan.name, machine.name))
+    ]
     return f"{diskless[0]} has no disk of its own: holdfast lab down, then up" if diskless else ""
 
 
-def _lacks_nft(plan: LabPlan) -> str:
+def _nft_obstacle(plan: LabPlan) -> str:
     """Have the kernel validate a table with all match types that the lab uses, without applying the table."""
     rules = partitions.lose(plan, (plan.machines[0].name,), 50).rules
-    result = attempt(Cut(plan.name, "try", rules).tried)
+    result = run_unchecked(Cut(plan.name, "try", rules).tried)
     return "" if result.returncode == 0 else f"nft refuses rules for bridges: {result.stderr.strip().splitlines()[0]}"

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.lab.computer import IMAGES, Say, environment, held, locked
+from holdfast.lab.computer import IMAGES, Say, command_environment, is_lock_held, locked
 from holdfast.lab.plan import IMAGE_NAME_LENGTH, LabError, LabPlan
 
 SUITE = "trixie"
@@ -33,9 +33,9 @@ BASE_PACKAGES = (
 )
 # The units that stay enabled, as shell patterns. The rest are disabled: apply decides what runs, an application's
 # package may bring a service that takes another's port, and some timers would hold apt's lock during an apply.
-STARTED = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer|lab-writeback.timer"
+ENABLED_UNITS = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer|lab-writeback.timer"
 HEARTBEAT_S = 5.0
-NOTE = "image.json"
+METADATA_FILE = "image.json"
 # The line that a build prints at the start of each phase, and the progress message for it.
 PHASES = {
     "I: running apt-get update...": "reading the package lists",
@@ -96,7 +96,7 @@ DISABLE_HOOK = f"""\
 set -eu
 for unit in $(chroot "$1" systemctl list-unit-files --state=enabled --no-legend | cut -d ' ' -f 1); do
   case "$unit" in
-    {STARTED}) ;;
+    {ENABLED_UNITS}) ;;
     *) chroot "$1" systemctl --quiet disable "$unit" ;;
   esac
 done
@@ -113,7 +113,7 @@ MMDEBSTRAP = (
 )
 
 # Arguments: the new image's mount point, overlay options, shell commands to run in it, a final hook, packages.
-LAYER = r"""set -eu
+LAYER_SCRIPT = r"""set -eu
 root=$1 options=$2 commands=$3 hook=$4
 shift 4
 mount -t overlay overlay -o "$options" "$root"
@@ -138,11 +138,11 @@ sh -c "$hook" holdfast-lab "$root"
 """
 
 # Part of every image name, so images built with other scripts are never reused.
-METHOD = hashlib.sha256(json.dumps([MMDEBSTRAP, LAYER]).encode()).hexdigest()
+RECIPE_DIGEST = hashlib.sha256(json.dumps([MMDEBSTRAP, LAYER_SCRIPT]).encode()).hexdigest()
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class ImageContents:
     """The additions of an image to the base: Debian packages, and the results of shell commands."""
 
     packages: frozenset[str] = frozenset()
@@ -151,19 +151,19 @@ class Contents:
     @property
     def name(self) -> str:
         """The digest of everything the image is made from."""
-        text = json.dumps([METHOD, sorted(self.packages), sorted(self.commands)])
+        text = json.dumps([RECIPE_DIGEST, sorted(self.packages), sorted(self.commands)])
         return hashlib.sha256(text.encode()).hexdigest()[:IMAGE_NAME_LENGTH]
 
 
-BASE = Contents()
+BASE = ImageContents()
 
 
-def contents(plan: LabPlan) -> Contents:
+def required_contents(plan: LabPlan) -> ImageContents:
     """Return the contents that a plan's machines need in their image."""
-    return Contents(frozenset(plan.packages) - set(BASE_PACKAGES), frozenset(map(shlex.join, plan.commands)))
+    return ImageContents(frozenset(plan.packages) - set(BASE_PACKAGES), frozenset(map(shlex.join, plan.commands)))
 
 
-def parent_of(target: Contents, built: Iterable[Contents]) -> Contents:
+def choose_parent(target: ImageContents, built: Iterable[ImageContents]) -> ImageContents:
     """Return the largest built image that is a subset of ``target``. An extra package would hide a missing one."""
     candidates = [image for image in built if image.packages <= target.packages and image.commands <= target.commands]
     return max(candidates, key=lambda image: (len(image.commands), len(image.packages), image.name), default=BASE)
@@ -171,7 +171,7 @@ def parent_of(target: Contents, built: Iterable[Contents]) -> Contents:
 
 def layers(name: str) -> list[Path]:
     """Return an image's layer directories in overlayfs order, base last. A removed layer is still listed."""
-    metadata_file = IMAGES / name / NOTE
+    metadata_file = IMAGES / name / METADATA_FILE
     parent = json.loads(metadata_file.read_text())["parent"] if metadata_file.exists() else ""
     return [IMAGES / name / "rootfs", *(layers(parent) if parent else ())]
 
@@ -186,31 +186,31 @@ def is_built(name: str) -> bool:
     return all(layer.is_dir() for layer in layers(name))
 
 
-def ensure(plan: LabPlan, say: Say) -> str:
+def ensure_image(plan: LabPlan, say: Say) -> str:
     """Build the plan's image unless it exists, and return its name. Raises LabError."""
-    target = contents(plan)
+    target = required_contents(plan)
     if not is_built(target.name):
         with locked("image", say):
             _remove_drafts()
             if not is_built(BASE.name):
                 _build_base(say)
             if not is_built(target.name):
-                _build_layer(target, parent_of(target, _built()), say)
+                _build_layer(target, choose_parent(target, _built_images()), say)
     return target.name
 
 
-def _built() -> list[Contents]:
-    metadata_by_name = {path.parent.name: json.loads(path.read_text()) for path in IMAGES.glob(f"*/{NOTE}")}
+def _built_images() -> list[ImageContents]:
+    metadata_by_name = {path.parent.name: json.loads(path.read_text()) for path in IMAGES.glob(f"*/{METADATA_FILE}")}
     images = {
-        name: Contents(frozenset(metadata["packages"]), frozenset(metadata["commands"]))
+        name: ImageContents(frozenset(metadata["packages"]), frozenset(metadata["commands"]))
         for name, metadata in metadata_by_name.items()
     }
     return [image for name, image in images.items() if image.name == name and is_built(name)]
 
 
-def sweep(say: Say) -> None:
+def clean_up_drafts(say: Say) -> None:
     """Remove the drafts of killed builds, unless a build is running."""
-    if any(IMAGES.glob("*.tmp")) and not held("image"):
+    if any(IMAGES.glob("*.tmp")) and not is_lock_held("image"):
         with locked("image", say):
             _remove_drafts()
 
@@ -222,13 +222,13 @@ def _remove_drafts() -> None:
 
 def _build_base(say: Say) -> None:
     say(f"building the base image of all labs: Debian {SUITE} (once; about a minute)")
-    _build(BASE, "", [*MMDEBSTRAP, str(_draft(BASE) / "rootfs")], say)
+    _build(BASE, "", [*MMDEBSTRAP, str(_make_draft_dir(BASE) / "rootfs")], say)
 
 
-def _build_layer(target: Contents, parent: Contents, say: Say) -> None:
+def _build_layer(target: ImageContents, parent: ImageContents, say: Say) -> None:
     packages, commands = sorted(target.packages - parent.packages), sorted(target.commands - parent.commands)
     say(f"building the machine image: {len(packages)} of its {len(target.packages)} packages are new (once)")
-    draft = _draft(target)
+    draft = _make_draft_dir(target)
     for subdirectory in ("rootfs", "work", "mount"):
         (draft / subdirectory).mkdir()
         (draft / subdirectory).chmod(0o755)
@@ -236,22 +236,22 @@ def _build_layer(target: Contents, parent: Contents, say: Say) -> None:
     plain_options = "index=off,metacopy=off,redirect_dir=off"
     options = f"{lowerdir(parent.name)},upperdir={draft}/rootfs,workdir={draft}/work,{plain_options}"
     arguments = [str(draft / "mount"), options, "\n".join(commands), DISABLE_HOOK, *packages]
-    _build(target, parent.name, ["sh", "-c", LAYER, "holdfast-lab", *arguments], say)
+    _build(target, parent.name, ["sh", "-c", LAYER_SCRIPT, "holdfast-lab", *arguments], say)
 
 
-def _draft(target: Contents) -> Path:
+def _make_draft_dir(target: ImageContents) -> Path:
     draft = IMAGES / f"{target.name}.tmp"
     draft.mkdir(parents=True, exist_ok=True)
     return draft
 
 
-def _build(target: Contents, parent: str, argv: Sequence[str], say: Say) -> None:
-    started_s, draft = time.monotonic(), _draft(target)
+def _build(target: ImageContents, parent: str, argv: Sequence[str], say: Say) -> None:
+    started_s, draft = time.monotonic(), _make_draft_dir(target)
     log = draft / "build.log"
-    if _follow([*_alone(), *argv], log, say) != 0:
-        raise LabError(f"building the machine image failed (all of it: {log}):\n{complaints(log.read_text())}")
+    if _run_build([*_isolation_prefix(), *argv], log, say) != 0:
+        raise LabError(f"building the machine image failed (all of it: {log}):\n{extract_errors(log.read_text())}")
     metadata = {"parent": parent, "packages": sorted(target.packages), "commands": sorted(target.commands)}
-    (draft / NOTE).write_text(json.dumps(metadata))
+    (draft / METADATA_FILE).write_text(json.dumps(metadata))
     # An existing image of this name has lost one of its lower layers.
     shutil.rmtree(IMAGES / target.name, ignore_errors=True)
     # A crash of this computer must not leave an image that looks complete but has empty files.
@@ -260,13 +260,13 @@ def _build(target: Contents, parent: str, argv: Sequence[str], say: Say) -> None
     say(f"image built in {time.monotonic() - started_s:.0f} s")
 
 
-def complaints(log: str) -> str:
+def extract_errors(log: str) -> str:
     """Return the error lines of a build log, or its last lines if there are none."""
     lines = [line[:200] for line in log.splitlines()]
     return "\n".join([f"  {line}" for line in lines if line.startswith(("E: ", "dpkg: error"))] or lines[-10:])
 
 
-def _alone() -> list[str]:
+def _isolation_prefix() -> list[str]:
     """Return the argv prefix for namespaces that end with this process, so a build leaves no process or mount."""
     return [
         *("setpriv", "--pdeathsig", "KILL", "--"),
@@ -274,12 +274,12 @@ def _alone() -> list[str]:
     ]
 
 
-def _follow(argv: Sequence[str], log: Path, say: Say) -> int:
+def _run_build(argv: Sequence[str], log: Path, say: Say) -> int:
     """Run a build and return its exit code. Reports each phase, and a heartbeat while the build is silent."""
     started_s = time.monotonic()
     phase = "starting"
     with log.open("w") as log_file, _spawn(argv) as process:
-        for line in _lines(process):
+        for line in _iter_output_lines(process):
             if line:
                 log_file.write(f"{line}\n")
                 log_file.flush()
@@ -296,12 +296,12 @@ def _spawn(argv: Sequence[str]) -> subprocess.Popen[bytes]:
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        env=environment(),
+        env=command_environment(),
         umask=0o022,
     )
 
 
-def _lines(process: subprocess.Popen[bytes]) -> Iterator[str]:
+def _iter_output_lines(process: subprocess.Popen[bytes]) -> Iterator[str]:
     """Yield a process's output lines as they arrive, and an empty line after each `HEARTBEAT_S` of silence."""
     assert process.stdout is not None
     partial_line = b""

@@ -26,7 +26,7 @@ from holdfast.lab import (
 )
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check, layout, refuse_change
-from holdfast.lab.processes import Processes, directory, running
+from holdfast.lab.processes import Processes, find_running_machines, machine_directory
 
 __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obstacle", "remove_images"]
 
@@ -57,7 +57,7 @@ class Lab:
         if self.plan.plays_provider:
             topology.check(self.plan)
         with self._locked():
-            network.refuse_overlap(topology.uplink(self.plan) if self.plan.plays_provider else self.plan)
+            network.refuse_overlap(topology.plan_uplink(self.plan) if self.plan.plays_provider else self.plan)
             self._record()
             self._heal()
             self._ensure_network()
@@ -70,11 +70,11 @@ class Lab:
     def down(self) -> None:
         """Stop and remove the whole lab. Its image is kept for the next lab."""
         name = self.plan.name
-        if namespaces.is_current(namespaces.outside(name)):
+        if namespaces.is_current(namespaces.outside_namespace(name)):
             raise LabError("this is the lab's outside, which cannot remove itself: leave its shell first")
         with self._locked():
             self._heal()
-            power.cut(name, machine.names(name))
+            power.cut_power(name, machine.machine_names(name))
             disk.wait_released(name)
             machine.remove_cgroups(name)
             provider.remove(name)
@@ -82,7 +82,7 @@ class Lab:
             if self._place().exists():
                 shutil.rmtree(self._place())
                 self._say(f"lab {name} is gone; its image is kept for the next one")
-        image.sweep(self._say)
+        image.clean_up_drafts(self._say)
 
     def heal(self) -> None:
         """Undo all active hypervisor faults. A machine that is off stays off."""
@@ -92,13 +92,13 @@ class Lab:
     def status(self) -> tuple[MachineState, ...]:
         """Return the current state of each machine in the plan."""
         require_lab()
-        created, running_machines = machine.names(self.plan.name), running(self.plan.name)
+        created, running_machines = machine.machine_names(self.plan.name), find_running_machines(self.plan.name)
         return tuple(self._state(machine_plan, created, running_machines) for machine_plan in self.plan.machines)
 
     def power_off(self, *names: str) -> None:
         """Cut the power of machines simultaneously. Data not yet written to their disks is lost."""
         require_lab()
-        power.cut(self.plan.name, [self._existing(name).name for name in names])
+        power.cut_power(self.plan.name, [self._existing(name).name for name in names])
 
     def power_on(self, *names: str) -> None:
         """Start machines from their existing disks, and wait until they answer SSH."""
@@ -110,16 +110,16 @@ class Lab:
     def snapshot(self, name: str) -> None:
         """Cut a machine's power, and save its disk. The machine stays off."""
         self.power_off(name)
-        disk.snapshot(directory(self.plan.name, name))
+        disk.snapshot(machine_directory(self.plan.name, name))
 
     def revert(self, name: str) -> None:
         """Cut a machine's power, and reset its disk to the last snapshot. The machine stays off."""
         self.power_off(name)
-        disk.revert(directory(self.plan.name, name))
+        disk.revert(machine_directory(self.plan.name, name))
 
     def shell_argv(self, name: str, command: Sequence[str] = ()) -> list[str]:
         """Return the command that enters a running machine as root, without SSH."""
-        processes = running(self.plan.name).get(self._existing(name).name)
+        processes = find_running_machines(self.plan.name).get(self._existing(name).name)
         if processes is None or processes.init is None:
             raise LabError(f"machine {name} is off: holdfast lab power on {name}")
         nsenter = ["nsenter", f"--target={processes.init}", *NAMESPACES, "--root", "--wd"]
@@ -129,24 +129,34 @@ class Lab:
     def outside_argv(self, command: Sequence[str]) -> list[str]:
         """Wrap a command to run in the network of the operator and the customers. A plain lab needs no wrapper."""
         require_lab()
-        if not machine.names(self.plan.name):
+        if not machine.machine_names(self.plan.name):
             raise LabError("there is no lab yet: holdfast lab up")
         namespace_prefix = (
-            namespaces.on_network(namespaces.outside(self.plan.name)) if self.plan.plays_provider else ()
+            namespaces.network_prefix(namespaces.outside_namespace(self.plan.name))
+            if self.plan.plays_provider
+            else ()
         )
         return [*namespace_prefix, *command]
 
     def outside(self) -> AbstractContextManager[None]:
-        """Move this thread into the network of the operator and the customers; see `namespaces.entered`."""
-        return namespaces.entered(namespaces.outside(self.plan.name)) if self.plan.plays_provider else nullcontext()
+        """Move this thread into the network of the operator and the customers; see `namespaces.enter_namespace`."""
+        return (
+            namespaces.enter_namespace(namespaces.outside_namespace(self.plan.name))
+            if self.plan.plays_provider
+            else nullcontext()
+        )
 
     def _ensure_network(self) -> None:
         (provider if self.plan.plays_provider else network).ensure(self.plan, self._say)
 
     def _heal(self) -> None:
-        name, hosts = self.plan.name, machine.names(self.plan.name)
-        stopped = [*slow_link.stop_all(name, hosts), *freezer.thaw_all(name, hosts), *memory.free_all(name, hosts)]
-        undone = [*stopped, *slow_disk.free_all(name, hosts), *partitions.remove_all(name)]
+        name, hosts = self.plan.name, machine.machine_names(self.plan.name)
+        stopped = [
+            *slow_link.stop_all_delays(name, hosts),
+            *freezer.thaw_all(name, hosts),
+            *memory.free_all(name, hosts),
+        ]
+        undone = [*stopped, *slow_disk.unthrottle_all(name, hosts), *partitions.remove_all(name)]
         if undone:
             self._say(f"undid faults that were still active: {', '.join(undone)}")
 
@@ -167,9 +177,9 @@ class Lab:
         """Write the layout to the state file before creating anything. Refuses to change an existing layout."""
         state_file = self._place() / "lab.json"
         previous_layout: dict[str, str] = {}
-        if state_file.exists() and (created := machine.names(self.plan.name)):
+        if state_file.exists() and (created := machine.machine_names(self.plan.name)):
             # A machine's address is fixed when it starts, or with a provider when it is created.
-            running_machines = created if self.plan.plays_provider else running(self.plan.name)
+            running_machines = created if self.plan.plays_provider else find_running_machines(self.plan.name)
             stopped_keys = {f"machine {name}" for name in created if name not in running_machines}
             previous_layout = {
                 key: value for key, value in json.loads(state_file.read_text()).items() if key not in stopped_keys
@@ -185,17 +195,17 @@ class Lab:
     def _warn(self) -> None:
         if "nameserver" not in network.resolv_conf():
             self._say("this computer's name server is for itself only: machines cannot look up names")
-        if reason := disk.obstacle():
+        if reason := disk.unsupported_reason():
             self._say(f"power cuts in this lab keep what was not flushed, unlike real ones: {reason}")
 
     def _create_missing(self, disk_gb: int) -> None:
         missing = [
             machine_plan
             for machine_plan in self.plan.machines
-            if machine_plan.name not in machine.names(self.plan.name)
+            if machine_plan.name not in machine.machine_names(self.plan.name)
         ]
         if missing:
-            image_name = image.ensure(self.plan, self._say)
+            image_name = image.ensure_image(self.plan, self._say)
             if not self.plan.authorized_key:
                 raise LabError("new machines need an SSH key that opens them")
             for machine_plan in missing:
@@ -203,7 +213,7 @@ class Lab:
 
     def _start_missing(self, machines: Sequence[MachinePlan]) -> None:
         """Start the machines that are off, then wait until all of them answer SSH."""
-        running_machines = running(self.plan.name)
+        running_machines = find_running_machines(self.plan.name)
         for machine_plan in dict.fromkeys(machines):
             if machine_plan.name not in running_machines:
                 self._say(f"starting {machine_plan.name} ({machine_plan.external_address})")
@@ -221,7 +231,7 @@ class Lab:
             time.sleep(POLL_S)
 
     def _check_alive(self, waiting: Sequence[MachinePlan], waited_s: float) -> None:
-        running_machines = running(self.plan.name)
+        running_machines = find_running_machines(self.plan.name)
         dead = [machine_plan for machine_plan in waiting if machine_plan.name not in running_machines]
         for machine_plan in dead or (waiting if waited_s > READY_WITHIN_S else []):
             address = machine_plan.external_address
@@ -246,7 +256,7 @@ class Lab:
         planned = {machine_plan.name: machine_plan for machine_plan in self.plan.machines}
         if name not in planned:
             raise LabError(f"no machine {name} in this cluster; there are: {', '.join(planned)}")
-        if name not in machine.names(self.plan.name):
+        if name not in machine.machine_names(self.plan.name):
             raise LabError(f"machine {name} is not made yet: holdfast lab up")
         return planned[name]
 

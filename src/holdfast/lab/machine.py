@@ -10,32 +10,32 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from holdfast.lab import disk, guest, image, memory, namespaces, network, topology
-from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, run, systemd_host
+from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, is_systemd_host, run
 from holdfast.lab.plan import (
     LabError,
     LabPlan,
     MachinePlan,
     bridge_name,
+    find_network,
     gateway,
     machine_id,
-    network_of,
     prefix_length,
 )
-from holdfast.lab.processes import directory
+from holdfast.lab.processes import machine_directory
 from holdfast.model.memory_budget import LIMIT_FILE
 
 HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
 
 # The directories below a machine's /var/lib that are outside the overlay.
-PLAIN = ("containers", "files")
+PLAIN_DIRS = ("containers", "files")
 
 # Machines share this computer's memory and see all of it, so their engines are sized for this amount instead.
 SIZED_AS_MB = 1024
 
 # Runs in a private mount namespace, so the machine's mounts end with the machine.
-# Arguments: console log, overlay options, mount point, parent of the `PLAIN` folders, cgroup or "", then the
+# Arguments: console log, overlay options, mount point, parent of the `PLAIN_DIRS` folders, cgroup or "", then the
 # command to exec.
-LAUNCH = f"""
+LAUNCH_SCRIPT = f"""
 set -eu
 exec >"$1" 2>&1 </dev/null
 mount -t overlay overlay -o "$2" "$3"
@@ -52,7 +52,7 @@ exec "$@"
 
 # Runs in a private network namespace, so the machine's links end with the machine.
 # Arguments: the provider's namespace, `ip` commands for this namespace and for that one, then the command to exec.
-PLUG_IN = """
+CONNECT_SCRIPT = """
 set -eu
 echo "$2" | ip -batch -
 echo "$3" | ip -netns "$1" -batch -
@@ -97,7 +97,7 @@ default_ulimits = ["nofile={0}:{0}", "nproc={1}:{1}"]
 """
 
 
-def names(lab: str) -> list[str]:
+def machine_names(lab: str) -> list[str]:
     """Return the names of the machines of `lab` that have a disk."""
     return sorted(path.name for path in (LABS / lab / "machines").glob("*") if not path.name.startswith("."))
 
@@ -105,7 +105,7 @@ def names(lab: str) -> list[str]:
 def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -> None:
     """Atomically create a machine's disk, with its identity."""
     host = machine.name
-    machine_dir = directory(plan.name, host)
+    machine_dir = machine_directory(plan.name, host)
     draft = machine_dir.with_name(f".{host}.tmp")
     shutil.rmtree(draft, ignore_errors=True)
     upper = draft / "upper"
@@ -117,8 +117,8 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
     _write(upper / "etc/machine-id", secrets.token_hex(16) + "\n")
     _write(upper / "etc/hostname", host + "\n")
     _write(upper / "root/.ssh/authorized_keys", plan.authorized_key.strip() + "\n", 0o600)
-    _write(upper / "etc/containers/containers.conf.d/lab.conf", CONTAINERS_FILE.format(*_most()))
-    private, public = _host_key()
+    _write(upper / "etc/containers/containers.conf.d/lab.conf", CONTAINERS_FILE.format(*_hard_limits()))
+    private, public = _generate_host_key()
     _write(upper / f"{HOST_KEY}.pub", f"{public} root@{host}\n")
     _write(upper / HOST_KEY, private, 0o600)
     if plan.plays_provider:
@@ -128,14 +128,14 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -
 
 
 def _provision(upper: Path, plan: LabPlan, machine: MachinePlan) -> None:
-    for path, text in guest.files(plan, machine).items():
+    for path, text in guest.guest_files(plan, machine).items():
         _write(upper / path, text, 0o600)
-    for path, target in guest.links(plan).items():
+    for path, target in guest.guest_symlinks(plan).items():
         _make_directory((upper / path).parent)
         (upper / path).symlink_to(target)
 
 
-def _most() -> list[int]:
+def _hard_limits() -> list[int]:
     return [resource.getrlimit(limit)[1] for limit in (resource.RLIMIT_NOFILE, resource.RLIMIT_NPROC)]
 
 
@@ -154,7 +154,7 @@ def _write(path: Path, text: str, mode: int = 0o644) -> None:
     path.chmod(mode)
 
 
-def _host_key() -> tuple[str, str]:
+def _generate_host_key() -> tuple[str, str]:
     key = Ed25519PrivateKey.generate()
     private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
     public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
@@ -163,28 +163,28 @@ def _host_key() -> tuple[str, str]:
 
 def start(plan: LabPlan, machine: MachinePlan) -> None:
     """Power a machine on, without waiting for it to boot. Raises LabError."""
-    machine_dir = directory(plan.name, machine.name)
+    machine_dir = machine_directory(plan.name, machine.name)
     image_name = (machine_dir / "image").read_text()
     if not image.is_built(image_name):
         raise LabError(f"machine {machine.name}: its image {image_name} was removed; lab down, then up")
-    network.remove_cables(plan.name, [machine.name])
+    network.remove_machine_links(plan.name, [machine.name])
     if plan.plays_provider:
-        nspawn = [*_cabled(plan, machine), *nspawn_argv(plan.name, machine.name, cabled=True)]
+        nspawn = [*_network_prefix(plan, machine), *nspawn_argv(plan.name, machine.name, cabled=True)]
     else:
-        _write(machine_dir / "upper/etc/systemd/network/10-host0.network", _network_file(plan, machine))
+        _write(machine_dir / "upper/etc/systemd/network/10-host0.network", _render_network_file(plan, machine))
         nspawn = nspawn_argv(plan.name, machine.name)
     _write(machine_dir / "upper/etc/resolv.conf", network.resolv_conf())
     _write(machine_dir / f"upper{LIMIT_FILE}", f"{SIZED_AS_MB}\n")
-    command = [*_launcher(plan.name, machine.name, image_name), *nspawn]
-    if systemd_host():
+    command = [*_launch_prefix(plan.name, machine.name, image_name), *nspawn]
+    if is_systemd_host():
         run([*_unit_argv(plan.name, machine.name), *command])
     else:
         detach(command)
 
 
-def _cabled(plan: LabPlan, machine: MachinePlan) -> list[str]:
+def _network_prefix(plan: LabPlan, machine: MachinePlan) -> list[str]:
     """Return the argv prefix that runs a command in a new network namespace with the machine's interfaces."""
-    namespace, interfaces = namespaces.provider(plan.name), topology.cards(plan, machine)
+    namespace, interfaces = namespaces.provider_namespace(plan.name), topology.machine_interfaces(plan, machine)
     create_lines = (
         f"link add {interface.name} address {interface.mac} type veth peer name {interface.link} netns {namespace}"
         for interface in interfaces
@@ -198,7 +198,7 @@ def _cabled(plan: LabPlan, machine: MachinePlan) -> list[str]:
         "--",
         "sh",
         "-c",
-        PLUG_IN,
+        CONNECT_SCRIPT,
         "holdfast-lab",
         namespace,
         "\n".join(create_lines),
@@ -206,33 +206,33 @@ def _cabled(plan: LabPlan, machine: MachinePlan) -> list[str]:
     ]
 
 
-def _network_file(plan: LabPlan, machine: MachinePlan) -> str:
-    subnet = network_of(plan, machine)
+def _render_network_file(plan: LabPlan, machine: MachinePlan) -> str:
+    subnet = find_network(plan, machine)
     return NETWORK_FILE.format(
         mtu=network.uplink_mtu(), address=machine.address, prefix=prefix_length(subnet), gateway=gateway(plan, subnet)
     )
 
 
-def _launcher(lab: str, host: str, image_name: str) -> list[str]:
-    machine_dir = directory(lab, host)
-    upper, work = disk.layers(machine_dir)
+def _launch_prefix(lab: str, host: str, image_name: str) -> list[str]:
+    machine_dir = machine_directory(lab, host)
+    upper, work = disk.overlay_dirs(machine_dir)
     overlay = f"{image.lowerdir(image_name)},upperdir={upper},workdir={work}"
-    group = "" if systemd_host() else f"holdfast/{lab}/{host}"
+    group = "" if is_systemd_host() else f"holdfast/{lab}/{host}"
     arguments = [
         str(machine_dir / "console.log"),
         overlay,
         str(machine_dir / "root"),
-        str(disk.plain(machine_dir)),
+        str(disk.plain_dir(machine_dir)),
         group,
     ]
-    cgroup_argv = () if systemd_host() else memory.launcher(lab, host)
+    cgroup_argv = () if is_systemd_host() else memory.cgroup_prefix(lab, host)
     return [
         *cgroup_argv,
         *PRIVATE_MOUNTS,
-        *disk.launcher(machine_dir),
+        *disk.mount_prefix(machine_dir),
         "sh",
         "-c",
-        LAUNCH,
+        LAUNCH_SCRIPT,
         "holdfast-lab",
         *arguments,
     ]
@@ -242,7 +242,7 @@ def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
     """Return the command that runs a machine. ``cabled``: its network namespace already has its interfaces."""
     return [
         "systemd-nspawn",
-        f"--directory={directory(lab, host) / 'root'}",
+        f"--directory={machine_directory(lab, host) / 'root'}",
         "--boot",
         "--quiet",
         f"--machine={machine_id(lab, host)}",
@@ -254,7 +254,7 @@ def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
         "--capability=CAP_IPC_LOCK",
         # Containers use overlays, which the kernel cannot stack on another overlay. Shared files have attributes
         # that an overlay reserves for itself.
-        *(f"--bind={disk.plain(directory(lab, host))}/{name}:/var/lib/{name}" for name in PLAIN),
+        *(f"--bind={disk.plain_dir(machine_directory(lab, host))}/{name}:/var/lib/{name}" for name in PLAIN_DIRS),
         *(("--bind=/dev/fuse",) if Path("/dev/fuse").exists() else ()),
         # Containers need a keyring and device rules.
         "--system-call-filter=add_key keyctl bpf",
@@ -278,9 +278,9 @@ def _unit_argv(lab: str, host: str) -> list[str]:
 
 def remove_cgroups(lab: str) -> None:
     """Remove the control groups of a lab whose machines are all off."""
-    if not systemd_host():
+    if not is_systemd_host():
         run([*PRIVATE_MOUNTS, "sh", "-c", REMOVE_CGROUPS, "holdfast-lab", f"holdfast/{lab}"])
-    for host in names(lab):
+    for host in machine_names(lab):
         memory.remove_group(lab, host)
 
 
@@ -296,5 +296,5 @@ def answers_ssh(address: str, timeout_s: float = 0.5) -> bool:
 
 def console_tail(lab: str, host: str, lines: int = 10) -> str:
     """Return the last lines of a machine's console output."""
-    log = directory(lab, host) / "console.log"
+    log = machine_directory(lab, host) / "console.log"
     return "\n".join(log.read_text(errors="replace").splitlines()[-lines:]) if log.exists() else ""

@@ -11,21 +11,21 @@ from pathlib import Path
 
 from holdfast.host.waiting import retried
 from holdfast.lab.computer import run_main
-from holdfast.lab.freezer import group_of_machine
+from holdfast.lab.freezer import machine_cgroup
 from holdfast.lab.plan import LabError, machine_id
-from holdfast.lab.processes import directory
+from holdfast.lab.processes import machine_directory
 
 CGROUPS = Path("/sys/fs/cgroup")
 # Files in a machine's directory. The first names its memory cgroup, if this computer uses cgroup v1 for memory.
 # The second exists while a limit is set, and holds the counters from before the limit.
-GROUP, BEFORE = "memory-cgroup", "memory-limited"
+CGROUP_FILE, BASELINE_FILE = "memory-cgroup", "memory-limited"
 # The headroom under the limit: less than a new Python process needs.
 SPARE_BYTES = 4 * 2**20
 EMPTY_WITHIN_S = 10.0
 JOIN = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
 
 
-def launcher(lab: str, host: str) -> tuple[str, ...]:
+def cgroup_prefix(lab: str, host: str) -> tuple[str, ...]:
     """Create a machine's v1 memory cgroup, and return the argv prefix that joins it. cgroup v2 needs neither.
 
     The cgroup is nested in the caller's, whose limits still apply.
@@ -37,7 +37,7 @@ def launcher(lab: str, host: str) -> tuple[str, ...]:
             group = CGROUPS / "memory" / caller_group.lstrip("/") / f"holdfast-{machine_id(lab, host)}"
             with suppress(OSError):
                 group.mkdir(exist_ok=True)
-                (directory(lab, host) / GROUP).write_text(str(group))
+                (machine_directory(lab, host) / CGROUP_FILE).write_text(str(group))
                 return ("sh", "-c", JOIN, "holdfast-lab", str(group))
     return ()
 
@@ -45,7 +45,7 @@ def launcher(lab: str, host: str) -> tuple[str, ...]:
 def remove_group(lab: str, host: str) -> None:
     """Remove the v1 cgroup of a machine that is off."""
     free(lab, host)
-    if (group_file := directory(lab, host) / GROUP).exists():
+    if (group_file := machine_directory(lab, host) / CGROUP_FILE).exists():
         # Its last process may still be exiting. If that takes too long, the next start reuses the cgroup.
         with suppress(OSError):
             if (group := Path(group_file.read_text())).exists():
@@ -53,22 +53,24 @@ def remove_group(lab: str, host: str) -> None:
         group_file.unlink()
 
 
-def obstacle(lab: str, host: str) -> str:
+def unsupported_reason(lab: str, host: str) -> str:
     """Return the reason why the memory of a running machine cannot be limited, or "" if it can."""
-    return "" if _limit_file(lab, host) else f"{host} has no memory cgroup of its own: holdfast lab down, then up"
+    return (
+        "" if _find_limit_file(lab, host) else f"{host} has no memory cgroup of its own: holdfast lab down, then up"
+    )
 
 
-def _limit_file(lab: str, host: str) -> Path | None:
-    if (group_file := directory(lab, host) / GROUP).exists():
+def _find_limit_file(lab: str, host: str) -> Path | None:
+    if (group_file := machine_directory(lab, host) / CGROUP_FILE).exists():
         limit_file = Path(group_file.read_text(), "memory.limit_in_bytes")
-    elif group := group_of_machine(lab, host):
+    elif group := machine_cgroup(lab, host):
         limit_file = CGROUPS / group / "memory.max"
     else:
         return None
     return limit_file if limit_file.exists() else None
 
 
-def _numbers(path: Path) -> dict[str, int]:
+def _read_numbers(path: Path) -> dict[str, int]:
     return {name: int(number) for name, number in map(str.split, path.read_text().splitlines())}
 
 
@@ -76,20 +78,20 @@ def _is_version_2(limit_file: Path) -> bool:
     return limit_file.name == "memory.max"
 
 
-def _held_bytes(limit_file: Path) -> int:
+def _unreclaimable_bytes(limit_file: Path) -> int:
     """Return the memory that the kernel cannot reclaim without swap: everything but the page cache."""
-    stat = _numbers(limit_file.with_name("memory.stat"))
+    stat = _read_numbers(limit_file.with_name("memory.stat"))
     usage_file = limit_file.with_name("memory.current" if _is_version_2(limit_file) else "memory.usage_in_bytes")
     return int(usage_file.read_text()) - stat["active_file"] - stat["inactive_file"]
 
 
-def _counters(limit_file: Path) -> tuple[int, int]:
+def _read_counters(limit_file: Path) -> tuple[int, int]:
     """Return how often the limit was hit, and how many processes the OOM killer has killed."""
     if _is_version_2(limit_file):
-        events = _numbers(limit_file.with_name("memory.events"))
+        events = _read_numbers(limit_file.with_name("memory.events"))
         return events["max"], events["oom_kill"]
     hits = sum(int(counter_file.read_text()) for counter_file in limit_file.parent.glob("memory.*failcnt"))
-    return hits, _numbers(limit_file.with_name("memory.oom_control"))["oom_kill"]
+    return hits, _read_numbers(limit_file.with_name("memory.oom_control"))["oom_kill"]
 
 
 def _allow_swap(limit_file: Path, *, allowed: bool) -> None:
@@ -101,24 +103,24 @@ def _allow_swap(limit_file: Path, *, allowed: bool) -> None:
 
 def limit(lab: str, host: str) -> None:
     """Limit a machine to its current memory use. Raises LabError."""
-    if not (limit_file := _limit_file(lab, host)):
-        raise LabError(obstacle(lab, host))
+    if not (limit_file := _find_limit_file(lab, host)):
+        raise LabError(unsupported_reason(lab, host))
     # Write the baseline first: `free` only lifts a limit if this file exists.
-    (directory(lab, host) / BEFORE).write_text("{} {}".format(*_counters(limit_file)))
+    (machine_directory(lab, host) / BASELINE_FILE).write_text("{} {}".format(*_read_counters(limit_file)))
     _allow_swap(limit_file, allowed=False)
     # cgroup v1 rejects a limit that it cannot meet by reclaiming immediately.
     for steps in range(1, 64):
         with suppress(OSError):
-            limit_file.write_text(str(_held_bytes(limit_file) + steps * SPARE_BYTES))
+            limit_file.write_text(str(_unreclaimable_bytes(limit_file) + steps * SPARE_BYTES))
             return
     raise LabError(f"the kernel refuses a limit for the memory of {host}")
 
 
 def free(lab: str, host: str) -> bool:
     """Lift the limit of a machine; return whether it had one."""
-    if not (baseline_file := directory(lab, host) / BEFORE).exists():
+    if not (baseline_file := machine_directory(lab, host) / BASELINE_FILE).exists():
         return False
-    if limit_file := _limit_file(lab, host):
+    if limit_file := _find_limit_file(lab, host):
         limit_file.write_text("max" if _is_version_2(limit_file) else "-1")
         _allow_swap(limit_file, allowed=True)
     baseline_file.unlink()
@@ -132,12 +134,12 @@ def free_all(lab: str, hosts: Sequence[str]) -> list[str]:
 
 def show(lab: str, host: str) -> str:
     """Return the increase of both counters since the limit was set, or "" if there is no limit."""
-    baseline_file, limit_file = directory(lab, host) / BEFORE, _limit_file(lab, host)
+    baseline_file, limit_file = machine_directory(lab, host) / BASELINE_FILE, _find_limit_file(lab, host)
     if not (limit_file and baseline_file.exists()):
         return ""
     return " ".join(
         str(current - int(baseline))
-        for current, baseline in zip(_counters(limit_file), baseline_file.read_text().split(), strict=True)
+        for current, baseline in zip(_read_counters(limit_file), baseline_file.read_text().split(), strict=True)
     )
 
 

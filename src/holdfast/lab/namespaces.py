@@ -9,63 +9,63 @@ from pathlib import Path
 from holdfast.lab.plan import LabError, short_hash
 
 # The directory in which `ip netns` keeps named namespaces.
-NAMED = Path("/run/netns")
-OWN = Path("/proc/thread-self/ns/net")
+NETNS_DIR = Path("/run/netns")
+CURRENT_NETNS = Path("/proc/thread-self/ns/net")
 # From linux/sched.h; Python 3.11 has no setns.
 CLONE_NEWNET = 0x40000000
 
 
-def provider(lab: str) -> str:
+def provider_namespace(lab: str) -> str:
     """Return the name of the namespace with the provider's bridges, routes and API. All machines link to it."""
     return f"holdfast-provider-{short_hash(lab)}"
 
 
-def outside(lab: str) -> str:
+def outside_namespace(lab: str) -> str:
     """Return the name of the namespace of the operator and the customers."""
     return f"holdfast-outside-{short_hash(lab)}"
 
 
 def exists(name: str) -> bool:
     """Return whether a namespace exists."""
-    return (NAMED / name).exists()
+    return (NETNS_DIR / name).exists()
 
 
 def is_current(name: str) -> bool:
     """Return whether this thread is in the namespace."""
-    return exists(name) and OWN.samefile(NAMED / name)
+    return exists(name) and CURRENT_NETNS.samefile(NETNS_DIR / name)
 
 
-def on_network(name: str) -> tuple[str, ...]:
+def network_prefix(name: str) -> tuple[str, ...]:
     """Return the argv prefix that runs a command in a network namespace, and changes nothing else."""
-    return ("nsenter", f"--net={NAMED / name}", "--")
+    return ("nsenter", f"--net={NETNS_DIR / name}", "--")
 
 
-def at_provider(lab: str) -> tuple[str, ...]:
+def provider_prefix(lab: str) -> tuple[str, ...]:
     """Return the argv prefix that runs a command in the provider's namespace, with its devices visible in /sys."""
-    return ("ip", "netns", "exec", provider(lab))
+    return ("ip", "netns", "exec", provider_namespace(lab))
 
 
-def at_cables(lab: str) -> tuple[str, ...]:
+def links_prefix(lab: str) -> tuple[str, ...]:
     """Return the argv prefix for commands on the links of an existing lab. It is empty for a plain lab."""
-    return at_provider(lab) if exists(provider(lab)) else ()
+    return provider_prefix(lab) if exists(provider_namespace(lab)) else ()
 
 
 @contextmanager
-def entered(name: str) -> Iterator[None]:
+def enter_namespace(name: str) -> Iterator[None]:
     """Move this thread into a namespace for the block. Raises LabError.
 
     Sockets, threads and processes created in the block stay in the namespace.
     """
     if not exists(name):
         raise LabError("the lab's network is not there: holdfast lab up")
-    with OWN.open() as original, (NAMED / name).open() as target:
-        _enter(target.fileno())
+    with CURRENT_NETNS.open() as original, (NETNS_DIR / name).open() as target:
+        _setns(target.fileno())
         try:
             yield
         finally:
-            _enter(original.fileno())
+            _setns(original.fileno())
 
 
-def _enter(descriptor: int) -> None:
+def _setns(descriptor: int) -> None:
     if ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):
         raise LabError(f"cannot enter the lab's network: {os.strerror(ctypes.get_errno())}")

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.lab import namespaces, router
-from holdfast.lab.computer import LABS, LINKS, STATE, Say, attempt, locked, program, run
-from holdfast.lab.owner import folder_of
+from holdfast.lab.computer import LABS, LINKS, STATE, Say, find_program, locked, run, run_unchecked
+from holdfast.lab.owner import read_owner_folder
 from holdfast.lab.plan import (
     LabError,
     LabPlan,
@@ -35,62 +35,62 @@ def ensure(plan: LabPlan, say: Say) -> None:
     with locked("network", say):
         refuse_overlap(plan)
         _ensure_bridge(plan)
-        _ensure_way_out(plan)
+        _ensure_outbound_nat(plan)
         if plan.other_networks:
-            router.ensure(plan)
+            router.ensure_router(plan)
 
 
 def remove(lab: str, say: Say) -> None:
     """Remove the bridge and the outbound NAT of `lab`, where they exist."""
     with locked("network", say):
-        router.remove(lab)
+        router.remove_router(lab)
         remove_link(bridge_name(lab))
-        attempt(["nft", "delete", "table", "ip", table_name(lab)])
+        run_unchecked(["nft", "delete", "table", "ip", table_name(lab)])
         _close_forwarding(bridge_name(lab))
         if not any(path.name != lab for path in LABS.glob("*")):
             _restore_forwarding()
 
 
-def unplug(lab: str, hosts: Sequence[str]) -> None:
+def set_links_down(lab: str, hosts: Sequence[str]) -> None:
     """Set the links of machines down, all within about a millisecond. Deleting a link takes far longer."""
-    _with_cables(lab, hosts, "link set {} down\n")
+    _run_on_links(lab, hosts, "link set {} down\n")
 
 
-def remove_cables(lab: str, hosts: Sequence[str]) -> None:
+def remove_machine_links(lab: str, hosts: Sequence[str]) -> None:
     """Delete the links of machines, where they exist."""
-    if namespaces.at_cables(lab):
-        _with_cables(lab, hosts, "link delete {}\n")
+    if namespaces.links_prefix(lab):
+        _run_on_links(lab, hosts, "link delete {}\n")
     for host in hosts:
         remove_link(link_name(lab, host))
 
 
-def _with_cables(lab: str, hosts: Sequence[str], command_template: str) -> None:
-    namespace_prefix = namespaces.at_cables(lab)
+def _run_on_links(lab: str, hosts: Sequence[str], command_template: str) -> None:
+    namespace_prefix = namespaces.links_prefix(lab)
     links = [
         make_name(lab, host)
         for host in hosts
         for make_name in ((link_name, public_link_name) if namespace_prefix else (link_name,))
     ]
-    attempt([*namespace_prefix, "ip", "-force", "-batch", "-"], "".join(map(command_template.format, links)))
+    run_unchecked([*namespace_prefix, "ip", "-force", "-batch", "-"], "".join(map(command_template.format, links)))
 
 
 def remove_link(name: str) -> None:
     """Delete a network interface if it exists."""
     if LINKS.joinpath(name).exists():
-        attempt(["ip", "link", "delete", name])
+        run_unchecked(["ip", "link", "delete", name])
 
 
 def refuse_overlap(plan: LabPlan) -> None:
     """Raise LabError if an interface of this computer already has an address in the lab's network."""
-    for name, address in overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
+    for name, address in find_overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
         raise LabError(
-            f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {address} on {_owner(name)}: "
-            "give this cluster's hosts other addresses, or take that one down (there: holdfast lab down; "
-            "make clean removes all labs)"
+            f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {address} "
+            f"on {_describe_interface(name)}: give this cluster's hosts other addresses, or take that one down "
+            "(there: holdfast lab down; make clean removes all labs)"
         )
 
 
-def overlaps(plan: LabPlan, interfaces: list[dict[str, Any]]) -> list[tuple[str, str]]:
+def find_overlaps(plan: LabPlan, interfaces: list[dict[str, Any]]) -> list[tuple[str, str]]:
     """Return each interface and address in the output of `ip -json address` that overlaps the lab's networks."""
     lab_networks = [ipaddress.IPv4Network(network) for network in networks(plan)]
     conflicts = []
@@ -104,10 +104,10 @@ def overlaps(plan: LabPlan, interfaces: list[dict[str, Any]]) -> list[tuple[str,
     return conflicts
 
 
-def _owner(interface: str) -> str:
+def _describe_interface(interface: str) -> str:
     for lab_dir in LABS.glob("*"):
         if bridge_name(lab_dir.name) == interface:
-            folder = folder_of(lab_dir)
+            folder = read_owner_folder(lab_dir)
             owner_suffix = f", which belongs to {folder}" if folder else ""
             return f"the network of lab {lab_dir.name} (interface {interface}){owner_suffix}"
     return f"interface {interface}"
@@ -129,7 +129,7 @@ def uplink_mtu() -> int:
     return min([DEFAULT_MTU, *mtus])
 
 
-def _ensure_way_out(plan: LabPlan) -> None:
+def _ensure_outbound_nat(plan: LabPlan) -> None:
     if not IP_FORWARD_BEFORE.exists():
         IP_FORWARD_BEFORE.write_text(IP_FORWARD.read_text())
     IP_FORWARD.write_text("1\n")
@@ -171,7 +171,7 @@ table ip {table} {{
 
 def _open_forwarding(bridge: str) -> None:
     """Accept traffic on the lab's bridge. Docker and ufw drop forwarded packets by default, even between machines."""
-    if not program("iptables") or "-P FORWARD DROP" not in attempt(["iptables", "-S", "FORWARD"]).stdout:
+    if not find_program("iptables") or "-P FORWARD DROP" not in run_unchecked(["iptables", "-S", "FORWARD"]).stdout:
         return
     _close_forwarding(bridge)
     for rule in _forward_rules(bridge):
@@ -179,9 +179,9 @@ def _open_forwarding(bridge: str) -> None:
 
 
 def _close_forwarding(bridge: str) -> None:
-    if program("iptables"):
+    if find_program("iptables"):
         for rule in _forward_rules(bridge):
-            while attempt(["iptables", "--wait", "-D", "FORWARD", *rule]).returncode == 0:
+            while run_unchecked(["iptables", "--wait", "-D", "FORWARD", *rule]).returncode == 0:
                 pass
 
 
@@ -197,11 +197,11 @@ def _restore_forwarding() -> None:
 
 def resolv_conf() -> str:
     """Return a resolv.conf for machines: this computer's, without the resolvers that they cannot reach."""
-    candidates = [reachable(path.read_text()) for path in RESOLVERS if path.exists()]
+    candidates = [without_loopback_resolvers(path.read_text()) for path in RESOLVERS if path.exists()]
     usable = [lines for lines in candidates if any(line.startswith("nameserver") for line in lines)]
     return "\n".join(usable[0] if usable else []) + "\n"
 
 
-def reachable(text: str) -> list[str]:
+def without_loopback_resolvers(text: str) -> list[str]:
     """Return the lines of a resolv.conf, omitting loopback resolvers."""
     return [line for line in text.splitlines() if not line.startswith(("nameserver 127.", "nameserver ::1"))]

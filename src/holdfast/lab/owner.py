@@ -17,22 +17,22 @@ def lab_name(cluster: str, folder: Path, authorized_key: str) -> str:
     If a lab's folder was moved, the lab belongs to the folder whose SSH key is authorized on its machines.
     """
     try:
-        names = [lab_dir.name for lab_dir in sorted(LABS.glob("*")) if _belongs(lab_dir, folder, authorized_key)]
+        names = [lab_dir.name for lab_dir in sorted(LABS.glob("*")) if _belongs_to(lab_dir, folder, authorized_key)]
     except PermissionError:
         # Only root can list labs, and only root can own any.
         names = []
     return names[0] if names else f"{cluster}-{short_hash(str(folder))}"
 
 
-def reached_from_outside(folder: Path) -> bool:
+def uses_public_addresses(folder: Path) -> bool:
     """Return whether a folder's lab simulates a provider, so that its machines are reached at public addresses.
 
     For such a lab, raises LabError unless this thread is in its outside: elsewhere the addresses reach real hosts.
     """
     lab = lab_name("", folder, "")
-    if topology_of(lab) is Topology.PLAIN:
+    if read_topology(lab) is Topology.PLAIN:
         return False
-    if not namespaces.is_current(namespaces.outside(lab)):
+    if not namespaces.is_current(namespaces.outside_namespace(lab)):
         raise LabError(
             "the lab of this folder plays a provider, and only its outside reaches it: "
             "run this command in the shell that `holdfast lab outside` opens"
@@ -40,25 +40,25 @@ def reached_from_outside(folder: Path) -> bool:
     return True
 
 
-def folder_of(lab_dir: Path) -> str:
+def read_owner_folder(lab_dir: Path) -> str:
     """Return the folder that owns a lab, or "" if unknown."""
-    return _noted(lab_dir, FOLDER)
+    return _read_state_value(lab_dir, FOLDER)
 
 
-def topology_of(lab: str) -> Topology:
+def read_topology(lab: str) -> Topology:
     """Return the topology that a lab was created with, or the plain topology if the lab does not exist."""
-    return Topology(_noted(LABS / lab, TOPOLOGY) or Topology.PLAIN)
+    return Topology(_read_state_value(LABS / lab, TOPOLOGY) or Topology.PLAIN)
 
 
-def _noted(lab_dir: Path, key: str) -> str:
+def _read_state_value(lab_dir: Path, key: str) -> str:
     try:
         return str(json.loads((lab_dir / "lab.json").read_text()).get(key, ""))
     except (FileNotFoundError, PermissionError, ValueError):
         return ""
 
 
-def _belongs(lab_dir: Path, folder: Path, authorized_key: str) -> bool:
-    owner = folder_of(lab_dir)
+def _belongs_to(lab_dir: Path, folder: Path, authorized_key: str) -> bool:
+    owner = read_owner_folder(lab_dir)
     if owner and Path(owner).is_dir():
         return owner == str(folder)
     key_lists = (path.read_text() for path in lab_dir.glob("machines/*/upper/root/.ssh/authorized_keys"))

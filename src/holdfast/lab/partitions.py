@@ -6,16 +6,16 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.lab import namespaces, topology
-from holdfast.lab.computer import attempt, run
+from holdfast.lab.computer import run, run_unchecked
 from holdfast.lab.plan import (
     LabError,
     LabPlan,
     MachinePlan,
     delayed_link_name,
+    find_machine,
+    find_network,
     gateway,
     link_name,
-    machine_of,
-    network_of,
     public_link_name,
     short_hash,
 )
@@ -42,7 +42,7 @@ class Rules:
 class Cut:
     """An nft table that drops frames. Its name is derived from ``lab`` and the description ``what``.
 
-    ``place``: the argv prefix of its commands; see `place_of`.
+    ``place``: the argv prefix of its commands; see `bridge_prefix`.
     """
 
     lab: str
@@ -74,16 +74,17 @@ class Cut:
     @property
     def evidence(self) -> Evidence:
         """The check that frames were actually dropped."""
-        return Evidence((*self.place, "nft", "-j", "list", "table", "bridge", self.table), frames_dropped)
+        return Evidence((*self.place, "nft", "-j", "list", "table", "bridge", self.table), describe_dropped_frames)
 
     def _text(self) -> str:
         chains = ((FORWARD, self.rules.forward), (INPUT, self.rules.input), (OUTPUT, self.rules.output))
-        return f"table bridge {self.table} {{\n{''.join(_chain(name, rules) for name, rules in chains if rules)}}}\n"
+        rendered_chains = "".join(_render_chain(name, rules) for name, rules in chains if rules)
+        return f"table bridge {self.table} {{\n{rendered_chains}}}\n"
 
 
-def place_of(plan: LabPlan) -> tuple[str, ...]:
+def bridge_prefix(plan: LabPlan) -> tuple[str, ...]:
     """Return the argv prefix for commands on a lab's bridges."""
-    return namespaces.at_provider(plan.name) if plan.plays_provider else ()
+    return namespaces.provider_prefix(plan.name) if plan.plays_provider else ()
 
 
 def fault_prefix(lab: str) -> str:
@@ -93,26 +94,26 @@ def fault_prefix(lab: str) -> str:
 
 def remove_all(lab: str) -> list[str]:
     """Remove all fault tables of a lab, and return a label for each. Raises LabError."""
-    namespace_prefix = namespaces.at_cables(lab)
+    namespace_prefix = namespaces.links_prefix(lab)
     # This fails on a kernel without bridge tables, which then has no fault tables either.
-    tables = fault_tables(lab, attempt([*namespace_prefix, "nft", "list", "tables", "bridge"]).stdout)
+    tables = parse_fault_tables(lab, run_unchecked([*namespace_prefix, "nft", "list", "tables", "bridge"]).stdout)
     for name in tables:
         run([*namespace_prefix, "nft", "delete", "table", "bridge", name])
     return [f"dropped frames ({name})" for name in tables]
 
 
-def fault_tables(lab: str, listing: str) -> list[str]:
+def parse_fault_tables(lab: str, listing: str) -> list[str]:
     """Return the names of a lab's fault tables in the output of `nft list tables bridge`."""
     rows = [line.split() for line in listing.splitlines()]
     return [fields[2] for fields in rows if len(fields) == 3 and fields[2].startswith(fault_prefix(lab))]
 
 
-def _chain(hook: str, rules: Iterable[str]) -> str:
+def _render_chain(hook: str, rules: Iterable[str]) -> str:
     lines = "".join(f"    {rule}\n" for rule in rules)
     return f"  chain {hook} {{\n    type filter hook {hook} priority -200;\n{lines}  }}\n"
 
 
-def frames_dropped(output: Output) -> str:
+def describe_dropped_frames(output: Output) -> str:
     """Return a sentence with the number of frames that a table has dropped, or "" if there were none."""
     if output.exit_code:
         return ""
@@ -125,53 +126,63 @@ def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
     """Drop frames from the first host of each pair to the second. Raises LabError for an unknown machine."""
     rules = Rules()
     for source, target in sorted(set(directions)):
-        rules += _dropped(plan, source, target)
-    return Cut(plan.name, f"cut {sorted(set(directions))}", rules, place_of(plan))
+        rules += _drop_rules(plan, source, target)
+    return Cut(plan.name, f"cut {sorted(set(directions))}", rules, bridge_prefix(plan))
 
 
-def _dropped(plan: LabPlan, source: str, target: str) -> Rules:
+def _drop_rules(plan: LabPlan, source: str, target: str) -> Rules:
     if source and target:
-        sender, receiver = machine_of(plan, source), machine_of(plan, target)
-        bridged = Rules(forward=(f"{_from(plan, sender)} {_to(plan, receiver)} counter drop",))
+        sender, receiver = find_machine(plan, source), find_machine(plan, target)
+        bridged = Rules(forward=(f"{_match_from(plan, sender)} {_match_to(plan, receiver)} counter drop",))
         if plan.plays_provider:
-            return bridged + _dropped_by_provider(plan, sender, receiver)
-        if network_of(plan, sender) != network_of(plan, receiver):
-            return _dropped_behind_router(plan, sender, receiver)
+            return bridged + _provider_drop_rules(plan, sender, receiver)
+        if find_network(plan, sender) != find_network(plan, receiver):
+            return _router_drop_rules(plan, sender, receiver)
         return bridged
-    return _outward(plan, machine_of(plan, source)) if source else _inward(plan, machine_of(plan, target))
-
-
-def _dropped_behind_router(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """Match by source address, which may be floating: nothing else identifies the sender of a routed frame."""
-    floating = [address for address in plan.reserved if IPv4Address(address) in IPv4Network(network_of(plan, source))]
-    senders = ", ".join((source.address, *floating))
-    return Rules(output=(f"{_to(plan, target)} ip saddr {{ {senders} }} counter drop",))
-
-
-def _dropped_by_provider(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
-    """Drop frames both to and from the provider's router, because either end may use a floating address."""
-    return Rules(
-        input=(f"{_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
-        output=(f"{_to(plan, target)} ip saddr {_addresses(plan, source)} counter drop",),
+    return (
+        _outbound_drop_rules(plan, find_machine(plan, source))
+        if source
+        else _inbound_drop_rules(plan, find_machine(plan, target))
     )
 
 
-def _outward(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
+def _router_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
+    """Match by source address, which may be floating: nothing else identifies the sender of a routed frame."""
+    floating = [
+        address for address in plan.reserved if IPv4Address(address) in IPv4Network(find_network(plan, source))
+    ]
+    senders = ", ".join((source.address, *floating))
+    return Rules(output=(f"{_match_to(plan, target)} ip saddr {{ {senders} }} counter drop",))
+
+
+def _provider_drop_rules(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
+    """Drop frames both to and from the provider's router, because either end may use a floating address."""
+    return Rules(
+        input=(f"{_match_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
+        output=(f"{_match_to(plan, target)} ip saddr {_addresses(plan, source)} counter drop",),
+    )
+
+
+def _outbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
     """Drop the frames that machines send to each other and to this computer, except for the operator's SSH."""
-    drop = f"{_from(plan, *machines)} {match}counter drop"
-    return Rules(forward=(drop,), input=(*(rule for machine in machines for rule in _ssh_in(plan, machine)), drop))
+    drop = f"{_match_from(plan, *machines)} {match}counter drop"
+    return Rules(
+        forward=(drop,), input=(*(rule for machine in machines for rule in _ssh_input_rules(plan, machine)), drop)
+    )
 
 
-def _inward(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
-    drop = f"{_to(plan, *machines)} {match}counter drop"
-    return Rules(forward=(drop,), output=(*(rule for machine in machines for rule in _ssh_out(plan, machine)), drop))
+def _inbound_drop_rules(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
+    drop = f"{_match_to(plan, *machines)} {match}counter drop"
+    return Rules(
+        forward=(drop,), output=(*(rule for machine in machines for rule in _ssh_output_rules(plan, machine)), drop)
+    )
 
 
 def silence(plan: LabPlan, host: str) -> Cut:
     """Drop all frames to and from a machine, including the operator's SSH."""
-    machine = machine_of(plan, host)
-    outward, inward = f"{_from(plan, machine)} counter drop", f"{_to(plan, machine)} counter drop"
-    return Cut(plan.name, f"silence {host}", Rules((outward, inward), (outward,), (inward,)), place_of(plan))
+    machine = find_machine(plan, host)
+    outward, inward = f"{_match_from(plan, machine)} counter drop", f"{_match_to(plan, machine)} counter drop"
+    return Cut(plan.name, f"silence {host}", Rules((outward, inward), (outward,), (inward,)), bridge_prefix(plan))
 
 
 def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
@@ -181,27 +192,30 @@ def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
     """
     if not 0 < percent <= 100:
         raise LabError(f"cannot lose {percent} % of all frames: from 1 to 100")
-    machines = [machine_of(plan, host) for host in hosts]
+    machines = [find_machine(plan, host) for host in hosts]
     random_match = f"numgen random mod 100 < {percent} "
-    sent, received = _outward(plan, *machines, match=random_match), _inward(plan, *machines, match=random_match)
-    from_others = tuple(f"iifname != {_links(plan, *machines)} {rule}" for rule in received.forward)
+    sent, received = (
+        _outbound_drop_rules(plan, *machines, match=random_match),
+        _inbound_drop_rules(plan, *machines, match=random_match),
+    )
+    from_others = tuple(f"iifname != {_link_set(plan, *machines)} {rule}" for rule in received.forward)
     rules = Rules(sent.forward + from_others, sent.input, received.output)
-    return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules, place_of(plan))
+    return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules, bridge_prefix(plan))
 
 
-def _ssh_in(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
+def _ssh_input_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
     """Accept replies to the operator's SSH, and the ARP that they need, for the machine's own addresses only."""
     origin, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
-    link = _from(plan, machine)
+    link = _match_from(plan, machine)
     return (
         f"{link} ip saddr {origin} ip daddr {operator} tcp sport 22 accept",
         f"{link} arp saddr ip {origin} arp daddr ip {router} accept",
     )
 
 
-def _ssh_out(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
+def _ssh_output_rules(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
     target, (operator, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
-    link = _to(plan, machine)
+    link = _match_to(plan, machine)
     return (
         f"{link} ip saddr {operator} ip daddr {target} tcp dport 22 accept",
         f"{link} arp saddr ip {router} arp daddr ip {target} accept",
@@ -215,20 +229,20 @@ def _addresses(plan: LabPlan, machine: MachinePlan) -> str:
 def _operator_and_router(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
     """Return the source address of the operator's SSH, and the machine's next hop towards it."""
     if plan.plays_provider:
-        return topology.OUTSIDE, topology.cards(plan, machine)[0].gateway
-    operator = gateway(plan, network_of(plan, machine))
+        return topology.OUTSIDE_ADDRESS, topology.machine_interfaces(plan, machine)[0].gateway
+    operator = gateway(plan, find_network(plan, machine))
     return operator, operator
 
 
-def _from(plan: LabPlan, *machines: MachinePlan) -> str:
-    return f"iifname {_links(plan, *machines)}"
+def _match_from(plan: LabPlan, *machines: MachinePlan) -> str:
+    return f"iifname {_link_set(plan, *machines)}"
 
 
-def _to(plan: LabPlan, *machines: MachinePlan) -> str:
-    return f"oifname {_links(plan, *machines)}"
+def _match_to(plan: LabPlan, *machines: MachinePlan) -> str:
+    return f"oifname {_link_set(plan, *machines)}"
 
 
-def _links(plan: LabPlan, *machines: MachinePlan) -> str:
+def _link_set(plan: LabPlan, *machines: MachinePlan) -> str:
     """Return the nft set of all bridge ports that the machines may use, including those of `slow_link`."""
     names = (link_name, delayed_link_name, *((public_link_name,) if plan.plays_provider else ()))
     links = (make_name(plan.name, machine.name) for machine in machines for make_name in names)

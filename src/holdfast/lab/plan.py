@@ -85,13 +85,13 @@ class MachineState:
     pid: int | None
 
 
-def plan_text(plan: LabPlan) -> str:
+def serialize_plan(plan: LabPlan) -> str:
     """Serialize a plan as JSON, omitting the packages, which existing machines do not need."""
     return json.dumps(asdict(replace(plan, packages=())), separators=(",", ":"))
 
 
 def plan_of(text: str) -> LabPlan:
-    """Parse the output of `plan_text`."""
+    """Parse the output of `serialize_plan`."""
     fields = json.loads(text)
     fields |= {name: tuple(fields[name]) for name in ("packages", "reserved", "other_networks")}
     machines = tuple(MachinePlan(**machine) for machine in fields["machines"])
@@ -153,7 +153,7 @@ def mac_address(prefix: str, name: str) -> str:
     return f"{prefix}:{bytes.fromhex(short_hash(name)).hex(':')}"
 
 
-def machine_of(plan: LabPlan, host: str) -> MachinePlan:
+def find_machine(plan: LabPlan, host: str) -> MachinePlan:
     """Return the machine of a host. Raises LabError if there is none."""
     matches = [machine for machine in plan.machines if machine.name == host]
     if not matches:
@@ -168,7 +168,7 @@ def networks(plan: LabPlan) -> tuple[str, ...]:
     return (plan.network, *plan.other_networks)
 
 
-def network_of(plan: LabPlan, machine: MachinePlan) -> str:
+def find_network(plan: LabPlan, machine: MachinePlan) -> str:
     """Return the network that contains a machine's address. Raises LabError if there is none."""
     address = ipaddress.IPv4Address(machine.address)
     for network in networks(plan):
@@ -257,4 +257,4 @@ def check_unique(values: list[str], label: str) -> None:
 def _check_machine(plan: LabPlan, machine: MachinePlan) -> None:
     if not HOST_NAME.fullmatch(machine.name):
         raise LabError(f"machine name {machine.name!r}: use a-z, 0-9 and '-', at most 63")
-    network_of(plan, machine)
+    find_network(plan, machine)

@@ -13,52 +13,52 @@ from contextlib import ExitStack, suppress
 from holdfast.lab import disk, network
 from holdfast.lab.computer import run_main
 from holdfast.lab.plan import LabError
-from holdfast.lab.processes import directory, running
+from holdfast.lab.processes import find_running_machines, machine_directory
 
-GONE_WITHIN_S = 20.0
+KILL_TIMEOUT_S = 20.0
 # How long nspawn may take to clean up after its PID 1 has died.
-TIDY_WITHIN_S = 3.0
+CLEANUP_TIMEOUT_S = 3.0
 POLL_S = 0.02
 
 
-def cut(lab: str, hosts: Sequence[str]) -> None:
+def cut_power(lab: str, hosts: Sequence[str]) -> None:
     """Cut the power of machines simultaneously: disconnect them, discard their unflushed data, and kill them.
 
     Raises LabError.
     """
     booted = {
-        directory(lab, host): processes
-        for host, processes in running(lab).items()
+        machine_directory(lab, host): processes
+        for host, processes in find_running_machines(lab).items()
         if host in hosts and processes.init
     }
     try:
         with ExitStack() as stack:
             disks = {
-                machine_dir: stack.enter_context(disk.opened(machine_dir, processes.supervisor))
+                machine_dir: stack.enter_context(disk.open_mount(machine_dir, processes.supervisor))
                 for machine_dir, processes in booted.items()
-                if disk.is_own(machine_dir)
+                if disk.has_image(machine_dir)
             }
             # Links first: a server without power neither reports disk errors nor closes its connections.
-            network.unplug(lab, hosts)
+            network.set_links_down(lab, hosts)
             for machine_dir, descriptor in disks.items():
                 if descriptor is not None:
                     disk.shut_down(descriptor, machine_dir)
     finally:
         _kill_all(lab, hosts)
-        network.remove_cables(lab, hosts)
+        network.remove_machine_links(lab, hosts)
 
 
 def _kill_all(lab: str, hosts: Sequence[str]) -> None:
     """Send SIGKILL to each machine's PID 1, which also kills all its other processes, and wait for the exit."""
     started_s = time.monotonic()
-    while remaining := {host: processes for host, processes in running(lab).items() if host in hosts}:
+    while remaining := {host: processes for host, processes in find_running_machines(lab).items() if host in hosts}:
         waited_s = time.monotonic() - started_s
         for host, processes in remaining.items():
-            if waited_s > GONE_WITHIN_S:
+            if waited_s > KILL_TIMEOUT_S:
                 raise LabError(f"machine {host} does not die: process {processes.supervisor} outlived SIGKILL")
             if processes.init is not None:
                 _kill(processes.init)
-            elif waited_s > TIDY_WITHIN_S:
+            elif waited_s > CLEANUP_TIMEOUT_S:
                 _kill(processes.supervisor)
         time.sleep(POLL_S)
 
@@ -72,13 +72,13 @@ def main(arguments: Sequence[str]) -> str:
     """Run the command VERB LAB HOST..., and return the resulting power state. Raises LabError."""
     verb, lab, *hosts = arguments
     if verb in ("off", "snapshot", "revert"):
-        cut(lab, hosts)
+        cut_power(lab, hosts)
     for host in hosts:
         if verb == "snapshot":
-            disk.snapshot(directory(lab, host))
+            disk.snapshot(machine_directory(lab, host))
         elif verb == "revert":
-            disk.revert(directory(lab, host))
-    return "on" if running(lab).keys() & hosts else "off"
+            disk.revert(machine_directory(lab, host))
+    return "on" if find_running_machines(lab).keys() & hosts else "off"
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """A standalone command with which faults restore the power: `python -m holdfast.lab.power_on PLAN HOST...`.
 
-PLAN is the output of `plan_text`, so a dead man's switch needs no cluster file. Machines that have since been removed
-are skipped.
+PLAN is the output of `serialize_plan`, so a dead man's switch needs no cluster file. Machines that have since been
+removed are skipped.
 """
 
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ def main(arguments: Sequence[str]) -> None:
     """Power the machines on and wait until they answer SSH. Raises LabError."""
     plan_json, *hosts = arguments
     plan = plan_of(plan_json)
-    if existing := [host for host in hosts if host in machine.names(plan.name)]:
+    if existing := [host for host in hosts if host in machine.machine_names(plan.name)]:
         Lab(plan, lambda message: None).power_on(*existing)
 
 

@@ -10,7 +10,7 @@ from holdfast.lab.computer import LABS
 # The nspawn option that identifies a machine.
 ROOT_OPTION = b"--directory="
 # The polling interval and the timeout for a process whose command line is empty.
-AGAIN_S, TIMEOUT_S = 0.005, 1.0
+POLL_S, TIMEOUT_S = 0.005, 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,22 +34,22 @@ class ProcessStatus:
     program: bool
 
 
-def directory(lab: str, host: str) -> Path:
+def machine_directory(lab: str, host: str) -> Path:
     """Return the directory that holds all files of a machine."""
     return LABS / lab / "machines" / host
 
 
-def running(lab: str) -> dict[str, Processes]:
+def find_running_machines(lab: str) -> dict[str, Processes]:
     """Return the processes of each running machine of `lab`, identified by their `ROOT_OPTION` argument."""
-    table = process_table()
+    table = read_process_table()
     pids_by_host: dict[str, list[int]] = {}
     for pid in table:
-        if (host := host_of(arguments(pid), lab)) is not None:
+        if (host := host_from_argv(read_cmdline(pid), lab)) is not None:
             pids_by_host.setdefault(host, []).append(pid)
-    return {host: _sort_out(pids, table) for host, pids in pids_by_host.items()}
+    return {host: _identify_processes(pids, table) for host, pids in pids_by_host.items()}
 
 
-def arguments(pid: int) -> list[bytes]:
+def read_cmdline(pid: int) -> list[bytes]:
     """Return the command line of a process. It is empty if the process has exited.
 
     It is also empty during an exec, for longer on a slow disk, which would make a starting machine look dead. So
@@ -60,27 +60,27 @@ def arguments(pid: int) -> list[bytes]:
         status = parse_status(_read(f"/proc/{pid}/status").decode(errors="replace"))
         if status is None or not status.program:
             break
-        time.sleep(AGAIN_S)
+        time.sleep(POLL_S)
     return cmdline.split(b"\0")
 
 
-def host_of(argv: Sequence[bytes], lab: str) -> str | None:
+def host_from_argv(argv: Sequence[bytes], lab: str) -> str | None:
     """Return the machine of `lab` whose nspawn or launcher has this command line, or None."""
     for argument in argv:
         root = Path(argument.removeprefix(ROOT_OPTION).decode(errors="replace"))
-        if argument.startswith(ROOT_OPTION) and root == directory(lab, root.parent.name) / "root":
+        if argument.startswith(ROOT_OPTION) and root == machine_directory(lab, root.parent.name) / "root":
             return root.parent.name
     return None
 
 
-def _sort_out(pids: Sequence[int], table: dict[int, ProcessStatus]) -> Processes:
+def _identify_processes(pids: Sequence[int], table: dict[int, ProcessStatus]) -> Processes:
     # nspawn's child looks like nspawn until it becomes PID 1.
     supervisor = next(pid for pid in pids if table[pid].parent not in pids)
     inits = [pid for pid, status in table.items() if status.parent == supervisor and status.inner_pid == 1]
     return Processes(supervisor, inits[0] if inits else None)
 
 
-def process_table() -> dict[int, ProcessStatus]:
+def read_process_table() -> dict[int, ProcessStatus]:
     """Return the status of every process on this computer by PID, except zombies."""
     pids = [int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit()]
     statuses = {pid: parse_status(_read(f"/proc/{pid}/status").decode(errors="replace")) for pid in pids}

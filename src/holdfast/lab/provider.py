@@ -17,15 +17,15 @@ from holdfast.host import files
 from holdfast.host.waiting import holds_within
 from holdfast.lab import namespaces, network, provider_rules, topology
 from holdfast.lab.api import server
-from holdfast.lab.computer import LABS, Say, attempt, detach, module_argv, run
-from holdfast.lab.plan import LabError, LabPlan, bridge_mac, bridge_name, link_name, plan_text, router_name
-from holdfast.lab.provider_rules import TO_OUTSIDE, UPLINK
+from holdfast.lab.computer import LABS, Say, detach, module_argv, run, run_unchecked
+from holdfast.lab.plan import LabError, LabPlan, bridge_mac, bridge_name, link_name, router_name, serialize_plan
+from holdfast.lab.provider_rules import OUTSIDE_LINK, UPLINK
 
-WITHIN_S = 20.0
+START_TIMEOUT_S = 20.0
 POLL_S = 0.05
 # New namespaces inherit some settings from this computer. proxy_arp keeps the addresses of a public block that are
 # not in the lab reachable: a package mirror may use one.
-SETTINGS = """
+SYSCTL_SCRIPT = """
 set -eu
 cd /proc/sys/net
 echo 1 >ipv4/ip_forward
@@ -37,7 +37,7 @@ echo 0 | tee ipv4/conf/*/rp_filter ipv4/conf/*/send_redirects
 
 def ensure(plan: LabPlan, say: Say) -> None:
     """Set up the provider, the outside and the uplink, where missing. Raises LabError."""
-    provider_netns, outside = namespaces.provider(plan.name), namespaces.outside(plan.name)
+    provider_netns, outside = namespaces.provider_namespace(plan.name), namespaces.outside_namespace(plan.name)
     for name in (provider_netns, outside):
         if not namespaces.exists(name):
             run(["ip", "netns", "add", name])
@@ -45,14 +45,16 @@ def ensure(plan: LabPlan, say: Say) -> None:
     if not namespaces.is_current(outside):
         _ensure_uplink(plan, say)
     mac = bridge_mac(plan.name)
-    bridges = [f"link add {name} address {mac} type bridge" for name in provider_rules.bridges(plan)]
-    _add(provider_netns, [*bridges, f"link add {TO_OUTSIDE} type veth peer name eth0 netns {outside}"])
-    namespace_prefix = namespaces.at_provider(plan.name)
+    bridges = [f"link add {name} address {mac} type bridge" for name in provider_rules.bridge_mtus(plan)]
+    _add_ignoring_errors(
+        provider_netns, [*bridges, f"link add {OUTSIDE_LINK} type veth peer name eth0 netns {outside}"]
+    )
+    namespace_prefix = namespaces.provider_prefix(plan.name)
     # Load the firewall before the routes, so no forbidden packet can leave.
-    run([*namespace_prefix, "nft", "-f", "-"], provider_rules.firewall(plan))
-    _set(provider_netns, provider_rules.routes(plan))
-    _set(outside, provider_rules.outside_routes())
-    run([*namespace_prefix, "sh", "-c", SETTINGS])
+    run([*namespace_prefix, "nft", "-f", "-"], provider_rules.render_firewall(plan))
+    _run_ip_batch(provider_netns, provider_rules.route_commands(plan))
+    _run_ip_batch(outside, provider_rules.outside_route_commands())
+    run([*namespace_prefix, "sh", "-c", SYSCTL_SCRIPT])
     if plan.other_networks:
         _ensure_site_router(plan)
     _ensure_api(plan)
@@ -60,12 +62,12 @@ def ensure(plan: LabPlan, say: Say) -> None:
 
 def remove(lab: str) -> None:
     """Remove both namespaces, if they exist. Kills the provider's processes, but not those in the outside."""
-    if namespaces.exists(namespaces.provider(lab)):
-        for pid in run(["ip", "netns", "pids", namespaces.provider(lab)]).split():
+    if namespaces.exists(namespaces.provider_namespace(lab)):
+        for pid in run(["ip", "netns", "pids", namespaces.provider_namespace(lab)]).split():
             with suppress(ProcessLookupError):
                 os.kill(int(pid), signal.SIGKILL)
         network.remove_link(_uplink_name(lab))
-    for name in filter(namespaces.exists, (namespaces.provider(lab), namespaces.outside(lab))):
+    for name in filter(namespaces.exists, (namespaces.provider_namespace(lab), namespaces.outside_namespace(lab))):
         run(["ip", "netns", "delete", name])
 
 
@@ -74,22 +76,22 @@ def _uplink_name(lab: str) -> str:
 
 
 def _ensure_uplink(plan: LabPlan, say: Say) -> None:
-    network.ensure(topology.uplink(plan), say)
+    network.ensure(topology.plan_uplink(plan), say)
     link, mtu = _uplink_name(plan.name), str(network.uplink_mtu())
-    peer = ("peer", "name", UPLINK, "mtu", mtu, "netns", namespaces.provider(plan.name))
-    attempt(["ip", "link", "add", link, "mtu", mtu, "type", "veth", *peer])
+    peer = ("peer", "name", UPLINK, "mtu", mtu, "netns", namespaces.provider_namespace(plan.name))
+    run_unchecked(["ip", "link", "add", link, "mtu", mtu, "type", "veth", *peer])
     run(["ip", "link", "set", link, "master", bridge_name(plan.name), "up"])
 
 
 def _ensure_site_router(plan: LabPlan) -> None:
     provider_netns, device, namespace_prefix = (
-        namespaces.provider(plan.name),
+        namespaces.provider_namespace(plan.name),
         router_name(plan.name),
-        namespaces.at_provider(plan.name),
+        namespaces.provider_prefix(plan.name),
     )
-    _add(
+    _add_ignoring_errors(
         provider_netns,
-        [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.site_routes(plan)],
+        [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.site_route_commands(plan)],
     )
 
     def is_served() -> bool:
@@ -97,23 +99,25 @@ def _ensure_site_router(plan: LabPlan) -> None:
 
     if not is_served():
         detach([*namespace_prefix, *module_argv("router", plan.name)])
-        if not holds_within(is_served, WITHIN_S, POLL_S):
-            raise LabError(f"the router between the sites of lab {plan.name} did not start within {WITHIN_S:g} s")
+        if not holds_within(is_served, START_TIMEOUT_S, POLL_S):
+            raise LabError(
+                f"the router between the sites of lab {plan.name} did not start within {START_TIMEOUT_S:g} s"
+            )
 
 
 def _ensure_api(plan: LabPlan) -> None:
-    files.replace(LABS / plan.name / server.PLAN, plan_text(plan))
-    with namespaces.entered(namespaces.provider(plan.name)):
-        if not server.listens():
+    files.replace(LABS / plan.name / server.PLAN, serialize_plan(plan))
+    with namespaces.enter_namespace(namespaces.provider_namespace(plan.name)):
+        if not server.is_listening():
             detach(module_argv("api.server", plan.name))
-            if not holds_within(server.listens, WITHIN_S, POLL_S):
-                raise LabError(f"the provider's API of lab {plan.name} did not start within {WITHIN_S:g} s")
+            if not holds_within(server.is_listening, START_TIMEOUT_S, POLL_S):
+                raise LabError(f"the provider's API of lab {plan.name} did not start within {START_TIMEOUT_S:g} s")
 
 
-def _add(namespace: str, lines: Iterable[str]) -> None:
+def _add_ignoring_errors(namespace: str, lines: Iterable[str]) -> None:
     """Run `ip` commands, ignoring errors, since the objects may exist. A real failure shows in the next step."""
-    attempt(["ip", "-netns", namespace, "-force", "-batch", "-"], "\n".join([*lines, ""]))
+    run_unchecked(["ip", "-netns", namespace, "-force", "-batch", "-"], "\n".join([*lines, ""]))
 
 
-def _set(namespace: str, lines: Iterable[str]) -> None:
+def _run_ip_batch(namespace: str, lines: Iterable[str]) -> None:
     run(["ip", "-netns", namespace, "-batch", "-"], "\n".join([*lines, ""]))

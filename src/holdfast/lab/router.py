@@ -15,14 +15,14 @@ import time
 from collections import deque
 
 from holdfast.host.waiting import holds_within
-from holdfast.lab.computer import LINKS, attempt, detach, run
-from holdfast.lab.frames import FRAME_BYTES, HELD_FRAMES
+from holdfast.lab.computer import LINKS, detach, run, run_unchecked
+from holdfast.lab.frames import FRAME_BYTES, MAX_QUEUED_FRAMES
 from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
 
 ROUND_TRIP_S = 0.020
 # Lets a test override the round-trip time. It is read when the lab is created.
 ROUND_TRIP_VARIABLE = "HOLDFAST_LAB_ROUND_TRIP_S"
-WITHIN_S = 10.0
+START_TIMEOUT_S = 10.0
 POLL_S = 0.01
 # From linux/if_tun.h; Python has no names for them.
 TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
@@ -30,14 +30,14 @@ IFF_TUN, IFF_NO_PI, IFF_VNET_HDR = 0x0001, 0x1000, 0x4000
 TUN_F_CSUM, TUN_F_TSO4 = 0x01, 0x02
 
 
-def ensure(plan: LabPlan) -> None:
+def ensure_router(plan: LabPlan) -> None:
     """Create the TUN device, its process and its routes, unless they exist. Raises LabError."""
     device, table = router_name(plan.name), _routing_table(plan.name)
     if not (LINKS / device).exists():
         run(["ip", "tuntap", "add", "dev", device, "mode", "tun"])
     run(["ip", "link", "set", device, "up"])
-    if not _is_served(device):
-        _start(plan.name)
+    if not _has_carrier(device):
+        _start_router(plan.name)
     run(["ip", "route", "replace", "default", "dev", device, "table", table])
     for source, target in itertools.permutations(networks(plan), 2):
         rule = ["from", source, "to", target, "iif", bridge_name(plan.name), "table", table]
@@ -45,10 +45,10 @@ def ensure(plan: LabPlan) -> None:
             run(["ip", "rule", "add", *rule])
 
 
-def remove(lab: str) -> None:
+def remove_router(lab: str) -> None:
     """Remove the router of a lab, if it has one."""
     if (LINKS / router_name(lab)).exists():
-        while attempt(["ip", "rule", "delete", "table", _routing_table(lab)]).returncode == 0:
+        while run_unchecked(["ip", "rule", "delete", "table", _routing_table(lab)]).returncode == 0:
             pass
         run(["ip", "link", "delete", router_name(lab)])
 
@@ -58,18 +58,18 @@ def _routing_table(lab: str) -> str:
     return str(2**30 + int(short_hash(lab), 16) % 2**30)
 
 
-def _is_served(device: str) -> bool:
+def _has_carrier(device: str) -> bool:
     """Return whether a TUN device has a carrier, which means that a process holds it open."""
     return (LINKS / device / "carrier").read_text().strip() == "1"
 
 
-def _start(lab: str) -> None:
+def _start_router(lab: str) -> None:
     detach((sys.executable, "-I", "-m", __name__, lab))
-    if not holds_within(lambda: _is_served(router_name(lab)), WITHIN_S, POLL_S):
-        raise LabError(f"the router between the sites of lab {lab} did not start within {WITHIN_S:g} s")
+    if not holds_within(lambda: _has_carrier(router_name(lab)), START_TIMEOUT_S, POLL_S):
+        raise LabError(f"the router between the sites of lab {lab} did not start within {START_TIMEOUT_S:g} s")
 
 
-def _attach(device: str) -> int:
+def _open_tun(device: str) -> int:
     descriptor = os.open("/dev/net/tun", os.O_RDWR)
     fcntl.ioctl(descriptor, TUNSETIFF, struct.pack("16sH22x", device.encode(), IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
     # With offloading the kernel passes TCP segments in large batches, which makes copying a database cheap.
@@ -77,9 +77,9 @@ def _attach(device: str) -> int:
     return descriptor
 
 
-def echo(descriptor: int, delay_s: float) -> None:
+def delay_packets(descriptor: int, delay_s: float) -> None:
     """Write every packet back ``delay_s`` after it was read. Raises OSError when the device is gone."""
-    queue: deque[tuple[float, bytes]] = deque(maxlen=HELD_FRAMES)
+    queue: deque[tuple[float, bytes]] = deque(maxlen=MAX_QUEUED_FRAMES)
     while True:
         wait_s = max(0.0, queue[0][0] - time.monotonic()) if queue else None
         if select.select([descriptor], [], [], wait_s)[0]:
@@ -89,4 +89,4 @@ def echo(descriptor: int, delay_s: float) -> None:
 
 
 if __name__ == "__main__":
-    echo(_attach(router_name(sys.argv[1])), float(os.environ.get(ROUND_TRIP_VARIABLE, ROUND_TRIP_S)) / 2)
+    delay_packets(_open_tun(router_name(sys.argv[1])), float(os.environ.get(ROUND_TRIP_VARIABLE, ROUND_TRIP_S)) / 2)

@@ -11,12 +11,12 @@ import time
 from collections.abc import Sequence
 
 from holdfast.lab import disk
-from holdfast.lab.computer import PRIVATE_MOUNTS, attempt, run, run_main
+from holdfast.lab.computer import PRIVATE_MOUNTS, run, run_main, run_unchecked
 from holdfast.lab.plan import LabError
-from holdfast.lab.processes import directory, running
+from holdfast.lab.processes import find_running_machines, machine_directory
 
 # Runs in a private mount namespace: on some computers the hierarchy is mounted elsewhere, or not at all.
-MOUNT = """
+MOUNT_SCRIPT = """
 set -eu
 while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
 mount -t cgroup -o blkio blkio /sys/fs/cgroup
@@ -24,7 +24,7 @@ cd /sys/fs/cgroup
 test -f blkio.throttle.write_iops_device
 """
 # Arguments: writes per second, bytes per second (0: no limit), then device numbers such as "7:1".
-LIMIT = f"""{MOUNT}
+LIMIT_SCRIPT = f"""{MOUNT_SCRIPT}
 writes=$1 bytes=$2
 shift 2
 for number; do
@@ -32,79 +32,83 @@ for number; do
   echo "$number $bytes" >blkio.throttle.write_bps_device
 done
 """
-LIST, LIST_HANGING = (f"{MOUNT}cat blkio.throttle.write_{unit}_device" for unit in ("iops", "bps"))
+LIST_IOPS_SCRIPT, LIST_BPS_SCRIPT = (
+    f"{MOUNT_SCRIPT}cat blkio.throttle.write_{unit}_device" for unit in ("iops", "bps")
+)
 # Runs in the machine.
-WRITE = """
+WRITE_SCRIPT = """
 dd if=/dev/zero of=/var/lib/holdfast-drill.slow bs=4096 count=1 oflag=dsync status=none
 rm --force /var/lib/holdfast-drill.slow
 """
 # Lists the throttled device numbers, in the machine's directory. A restart may give the machine another device.
-NOTE = "slow"
+STATE_FILE = "slow"
 
 
-def obstacle() -> str:
+def unsupported_reason() -> str:
     """Return the reason why this computer cannot throttle disks, or "" if it can."""
-    result = attempt([*PRIVATE_MOUNTS, "sh", "-c", MOUNT])
+    result = run_unchecked([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_SCRIPT])
     return "" if result.returncode == 0 else "this computer has no blkio control groups of version 1 to limit a disk"
 
 
 def slow(lab: str, host: str, writes_per_s: int) -> None:
     """Throttle the disk of a running machine; 0 writes per second makes it hang. Raises LabError."""
-    device = disk.device(directory(lab, host))
+    device = disk.loop_device_number(machine_directory(lab, host))
     if not device:
         raise LabError(f"the disk of {host} is not in use")
     # Record the device first: an unrecorded limit would never be removed.
-    (directory(lab, host) / NOTE).write_text("\n".join(sorted({*_noted(lab, host), device})))
+    (machine_directory(lab, host) / STATE_FILE).write_text(
+        "\n".join(sorted({*_throttled_devices(lab, host), device}))
+    )
     # At one byte per second, a block takes over an hour.
-    _limit([device], writes_per_s, 0 if writes_per_s else 1)
+    _set_limits([device], writes_per_s, 0 if writes_per_s else 1)
 
 
-def free(lab: str, host: str) -> bool:
+def unthrottle_disk(lab: str, host: str) -> bool:
     """Remove all disk limits of a machine and return whether it had any. Raises LabError."""
-    devices = _noted(lab, host)
+    devices = _throttled_devices(lab, host)
     if devices:
-        _limit(devices, 0, 0)
-        (directory(lab, host) / NOTE).unlink(missing_ok=True)
+        _set_limits(devices, 0, 0)
+        (machine_directory(lab, host) / STATE_FILE).unlink(missing_ok=True)
     return bool(devices)
 
 
-def free_all(lab: str, hosts: Sequence[str]) -> list[str]:
+def unthrottle_all(lab: str, hosts: Sequence[str]) -> list[str]:
     """Remove the disk limits of all ``hosts`` and return a description of each fault undone. Raises LabError."""
-    return [f"slow disk of {host}" for host in hosts if free(lab, host)]
+    return [f"slow disk of {host}" for host in hosts if unthrottle_disk(lab, host)]
 
 
-def show(lab: str, host: str) -> str:
+def measure_disk(lab: str, host: str) -> str:
     """Return the disk's limit and the seconds that a small write takes; "" if the machine is off. Raises LabError."""
-    device, process = disk.device(directory(lab, host)), running(lab).get(host)
+    device, process = disk.loop_device_number(machine_directory(lab, host)), find_running_machines(lab).get(host)
     if not device or process is None or process.init is None:
         return ""
-    limits = dict(line.split() for line in run([*PRIVATE_MOUNTS, "sh", "-c", LIST]).splitlines())
+    limits = dict(line.split() for line in run([*PRIVATE_MOUNTS, "sh", "-c", LIST_IOPS_SCRIPT]).splitlines())
     started_s = time.monotonic()
-    run(["nsenter", f"--target={process.init}", "--mount", "--root", "--", "sh", "-c", WRITE])
+    run(["nsenter", f"--target={process.init}", "--mount", "--root", "--", "sh", "-c", WRITE_SCRIPT])
     return f"{limits.get(device, '0')} {time.monotonic() - started_s:.3f}"
 
 
-def _noted(lab: str, host: str) -> list[str]:
-    state_file = directory(lab, host) / NOTE
+def _throttled_devices(lab: str, host: str) -> list[str]:
+    state_file = machine_directory(lab, host) / STATE_FILE
     return state_file.read_text().split() if state_file.exists() else []
 
 
-def _limit(devices: Sequence[str], writes_per_s: int, bytes_per_s: int) -> None:
-    run([*PRIVATE_MOUNTS, "sh", "-c", LIMIT, "holdfast-lab", str(writes_per_s), str(bytes_per_s), *devices])
+def _set_limits(devices: Sequence[str], writes_per_s: int, bytes_per_s: int) -> None:
+    run([*PRIVATE_MOUNTS, "sh", "-c", LIMIT_SCRIPT, "holdfast-lab", str(writes_per_s), str(bytes_per_s), *devices])
 
 
 def main(arguments: Sequence[str]) -> str:
     """Run the verb given on the command line and return its output. Raises LabError."""
     verb, lab, host, *writes_per_s = arguments
-    if not directory(lab, host).is_dir():
+    if not machine_directory(lab, host).is_dir():
         return ""
     if verb == "show":
-        return show(lab, host)
+        return measure_disk(lab, host)
     if verb == "hangs":
-        hanging_limits = run([*PRIVATE_MOUNTS, "sh", "-c", LIST_HANGING]).split()
-        return "yes" if disk.device(directory(lab, host)) in hanging_limits else "no"
+        hanging_limits = run([*PRIVATE_MOUNTS, "sh", "-c", LIST_BPS_SCRIPT]).split()
+        return "yes" if disk.loop_device_number(machine_directory(lab, host)) in hanging_limits else "no"
     if verb == "free":
-        free(lab, host)
+        unthrottle_disk(lab, host)
     else:
         slow(lab, host, 0 if verb == "hang" else int(*writes_per_s))
     return ""

@@ -14,72 +14,72 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from holdfast.lab import frames, namespaces
-from holdfast.lab.computer import LINKS, attempt, detach, run, run_main
+from holdfast.lab.computer import LINKS, detach, run, run_main, run_unchecked
 from holdfast.lab.network import remove_link
 from holdfast.lab.plan import LabError, bridge_name, delayed_link_name, link_name, relay_link_name
-from holdfast.lab.processes import arguments, process_table
+from holdfast.lab.processes import read_cmdline, read_process_table
 
 MODULE = "holdfast.lab.slow_link"
-CARRY = "carry"
-WITHIN_S = 10.0
+RELAY_VERB = "carry"
+TIMEOUT_S = 10.0
 POLL_S = 0.01
 
 
-def argv(verb: str, lab: str, host: str, *numbers: int) -> tuple[str, ...]:
+def slow_link_argv(verb: str, lab: str, host: str, *numbers: int) -> tuple[str, ...]:
     """Return the command line that runs this module with ``verb``."""
     return (sys.executable, "-I", "-m", MODULE, verb, lab, host, *map(str, numbers))
 
 
-def obstacle() -> str:
+def unsupported_reason() -> str:
     """Return the reason why this computer cannot delay frames, or "" if it can."""
     try:
-        frames.tap("lo").close()
+        frames.open_tap("lo").close()
     except OSError as error:
         return f"the kernel of this computer lets nobody take frames from a cable ({error.strerror})"
     return ""
 
 
-def start(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
+def start_delay(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
     """Start delaying a machine's frames. Raises LabError if the machine is off or the relay does not start."""
-    stop(lab, host)
-    if not is_link(link_name(lab, host)):
+    stop_delay(lab, host)
+    if not link_exists(link_name(lab, host)):
         raise LabError(f"machine {host} is off: it has no cable that could be slow")
     if not 0 <= jitter_ms <= delay_ms:
         raise LabError(f"cannot delay by {delay_ms} ms, more or less {jitter_ms} ms: the jitter is the larger one")
-    detach(argv(CARRY, lab, host, delay_ms, jitter_ms))
+    detach(slow_link_argv(RELAY_VERB, lab, host, delay_ms, jitter_ms))
     started_s = time.monotonic()
     while master_of(link_name(lab, host)) or not master_of(delayed_link_name(lab, host)):
-        if time.monotonic() - started_s > WITHIN_S:
-            stop(lab, host)
-            raise LabError(f"the slow cable of {host} did not come about within {WITHIN_S:g} s")
+        if time.monotonic() - started_s > TIMEOUT_S:
+            stop_delay(lab, host)
+            raise LabError(f"the slow cable of {host} did not come about within {TIMEOUT_S:g} s")
         time.sleep(POLL_S)
 
 
-def stop(lab: str, host: str) -> None:
+def stop_delay(lab: str, host: str) -> None:
     """Kill any relay processes and reconnect the machine to the bridge. Raises LabError."""
     started_s = time.monotonic()
-    while pids := carriers(lab, host):
-        if time.monotonic() - started_s > WITHIN_S:
+    while pids := relay_pids(lab, host):
+        if time.monotonic() - started_s > TIMEOUT_S:
             raise LabError(f"the slow cable of {host} does not end: process {pids[0]} outlived SIGKILL")
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         time.sleep(POLL_S)
-    plug_in(lab, host)
+    restore_link(lab, host)
 
 
-def stop_all(lab: str, hosts: Sequence[str]) -> list[str]:
+def stop_all_delays(lab: str, hosts: Sequence[str]) -> list[str]:
     """Remove the delays of all ``hosts`` and return a description of each fault undone. Raises LabError."""
-    slow_hosts = [host for host in hosts if is_link(delayed_link_name(lab, host)) or carriers(lab, host)]
+    slow_hosts = [host for host in hosts if link_exists(delayed_link_name(lab, host)) or relay_pids(lab, host)]
     for host in slow_hosts:
-        if namespace_prefix := namespaces.at_cables(lab):
-            run([*namespace_prefix, *argv("stop", lab, host)])
+        if namespace_prefix := namespaces.links_prefix(lab):
+            run([*namespace_prefix, *slow_link_argv("stop", lab, host)])
         else:
-            stop(lab, host)
+            stop_delay(lab, host)
     return [f"slow cable of {host}" for host in slow_hosts]
 
 
-def show(lab: str, host: str) -> int:
+def count_frames(lab: str, host: str) -> int:
     """Return the number of frames that went through the slow link."""
     counters = LINKS / relay_link_name(lab, host) / "statistics"
     with suppress(FileNotFoundError):
@@ -87,7 +87,7 @@ def show(lab: str, host: str) -> int:
     return 0
 
 
-def carry(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
+def run_relay(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
     """Fork, relay frames until either process exits, and then reconnect the machine to the bridge."""
     machine_link, relay_link = link_name(lab, host), relay_link_name(lab, host)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
@@ -99,15 +99,17 @@ def carry(lab: str, host: str, delay_ms: int, jitter_ms: int) -> None:
             os.waitpid(child_pid, 0)
         else:
             os.close(pipe_write)
-            insert(lab, host)
-            taps = (frames.tap(machine_link), frames.tap(relay_link))
+            create_veth_pair(lab, host)
+            taps = (frames.open_tap(machine_link), frames.open_tap(relay_link))
             run(["ip", "link", "set", machine_link, "nomaster", "arp", "off"])
-            frames.carry(taps, pipe_read, frames.DelayQueue(delay_ms / 1000, jitter_ms / 1000, seed=f"{lab}/{host}"))
+            frames.forward_frames(
+                taps, pipe_read, frames.DelayQueue(delay_ms / 1000, jitter_ms / 1000, seed=f"{lab}/{host}")
+            )
     finally:
-        plug_in(lab, host)
+        restore_link(lab, host)
 
 
-def insert(lab: str, host: str) -> None:
+def create_veth_pair(lab: str, host: str) -> None:
     """Create the veth pair and add one end to the bridge. ARP is off, so that this computer does not reply on it."""
     machine_link, delayed_link, relay_link = (
         link_name(lab, host),
@@ -122,14 +124,14 @@ def insert(lab: str, host: str) -> None:
     run(["ip", "link", "set", delayed_link, "master", bridge_name(lab), "up"])
 
 
-def plug_in(lab: str, host: str) -> None:
+def restore_link(lab: str, host: str) -> None:
     """Reconnect the machine's link to the bridge and remove the veth pair. Safe to call at any time."""
     remove_link(delayed_link_name(lab, host))
-    if is_link(link_name(lab, host)) and not master_of(link_name(lab, host)):
-        attempt(["ip", "link", "set", link_name(lab, host), "master", bridge_name(lab), "arp", "on"])
+    if link_exists(link_name(lab, host)) and not master_of(link_name(lab, host)):
+        run_unchecked(["ip", "link", "set", link_name(lab, host), "master", bridge_name(lab), "arp", "on"])
 
 
-def is_link(name: str) -> bool:
+def link_exists(name: str) -> bool:
     """Return whether this computer has a network interface of this name."""
     return (LINKS / name).exists()
 
@@ -141,21 +143,21 @@ def master_of(name: str) -> str:
     return ""
 
 
-def carriers(lab: str, host: str) -> list[int]:
+def relay_pids(lab: str, host: str) -> list[int]:
     """Return the PIDs of the processes that relay a machine's frames."""
-    expected_argv = [argument.encode() for argument in (MODULE, CARRY, lab, host)]
-    return [pid for pid in process_table() if pid != os.getpid() and arguments(pid)[3:7] == expected_argv]
+    expected_argv = [argument.encode() for argument in (MODULE, RELAY_VERB, lab, host)]
+    return [pid for pid in read_process_table() if pid != os.getpid() and read_cmdline(pid)[3:7] == expected_argv]
 
 
 def main(arguments: Sequence[str]) -> None:
     """Run the verb given on the command line. Raises LabError."""
     verb, lab, host, *numbers = arguments
     if verb == "show":
-        print(show(lab, host))
+        print(count_frames(lab, host))
     elif verb == "stop":
-        stop(lab, host)
+        stop_delay(lab, host)
     else:
-        {"start": start, CARRY: carry}[verb](lab, host, *map(int, numbers))
+        {"start": start_delay, RELAY_VERB: run_relay}[verb](lab, host, *map(int, numbers))
 
 
 if __name__ == "__main__":

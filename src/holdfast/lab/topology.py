@@ -10,10 +10,10 @@ from holdfast.lab.plan import (
     Topology,
     bridge_name,
     check_unique,
+    find_network,
     gateway,
     link_name,
     mac_address,
-    network_of,
     networks,
     prefix_length,
     public_link_name,
@@ -21,17 +21,17 @@ from holdfast.lab.plan import (
 )
 
 # The metadata service of nearly all clouds. In a lab the API has this address too.
-METADATA = "169.254.169.254"
-ENDPOINT = f"http://{METADATA}"
+METADATA_ADDRESS = "169.254.169.254"
+ENDPOINT = f"http://{METADATA_ADDRESS}"
 # The address of the operator and the customers, and their gateway; from the benchmarking range (RFC 2544).
-OUTSIDE, OUTSIDE_GATEWAY = "198.18.0.2", "198.18.0.1"
+OUTSIDE_ADDRESS, OUTSIDE_GATEWAY = "198.18.0.2", "198.18.0.1"
 ROUTED_GATEWAY = "172.31.1.1"
-ANCHORS = IPv4Network("10.19.0.0/16")
+ANCHOR_NETWORK = IPv4Network("10.19.0.0/16")
 PUBLIC_BRIDGE = "public"
 
 
 @dataclass(frozen=True, slots=True)
-class Card:
+class NetworkInterface:
     """A network interface of a machine; ``link`` and ``bridge`` are the provider's end of it.
 
     ``addresses`` have prefix lengths, and the primary one is first. ``leads_to`` is the network behind ``gateway``.
@@ -58,17 +58,19 @@ class Card:
         return mac_address("02:6d", self.link)
 
 
-def cards(plan: LabPlan, machine: MachinePlan) -> tuple[Card, ...]:
+def machine_interfaces(plan: LabPlan, machine: MachinePlan) -> tuple[NetworkInterface, ...]:
     """Return a machine's interfaces. The first has the default route; the last carries the traffic between hosts."""
-    main_link, network = (link_name(plan.name, machine.name), bridge_name(plan.name)), network_of(plan, machine)
+    main_link, network = (link_name(plan.name, machine.name), bridge_name(plan.name)), find_network(plan, machine)
     public_link = (public_link_name(plan.name, machine.name), PUBLIC_BRIDGE)
     private, public = f"{machine.address}/{prefix_length(network)}", machine.public
     match plan.topology:
         case Topology.ROUTED:
             private_gateway = gateway(plan, network)
             return (
-                Card("eth0", *public_link, 1500, (f"{public}/32",), ROUTED_GATEWAY, routers=(ROUTED_GATEWAY,)),
-                Card(
+                NetworkInterface(
+                    "eth0", *public_link, 1500, (f"{public}/32",), ROUTED_GATEWAY, routers=(ROUTED_GATEWAY,)
+                ),
+                NetworkInterface(
                     "enp7s0",
                     *main_link,
                     1450,
@@ -80,33 +82,33 @@ def cards(plan: LabPlan, machine: MachinePlan) -> tuple[Card, ...]:
             )
         case Topology.ANCHOR:
             # With a /32, traffic to neighbours passes through the router, which translates anchor addresses.
-            addresses = (f"{public}/32", f"{anchor(plan, machine)}/{ANCHORS.prefixlen}")
-            routers = (_router(plan, public), _among_anchors(gateway(plan, network)))
+            addresses = (f"{public}/32", f"{anchor_address(plan, machine)}/{ANCHOR_NETWORK.prefixlen}")
+            routers = (_router_address(plan, public), _to_anchor_network(gateway(plan, network)))
             return (
-                Card("eth0", *public_link, 1500, addresses, routers[0], routers=routers),
-                Card("eth1", *main_link, 1500, (private,)),
+                NetworkInterface("eth0", *public_link, 1500, addresses, routers[0], routers=routers),
+                NetworkInterface("eth1", *main_link, 1500, (private,)),
             )
         case Topology.NAT:
             addresses, router = (
-                (f"{machine.address}/24", f"{anchor(plan, machine)}/24"),
-                _router(plan, machine.address),
+                (f"{machine.address}/24", f"{anchor_address(plan, machine)}/24"),
+                _router_address(plan, machine.address),
             )
-            return (Card("ens5", *main_link, 1500, addresses, router, routers=(router,)),)
+            return (NetworkInterface("ens5", *main_link, 1500, addresses, router, routers=(router,)),)
         case Topology.LAYER2:
-            router = _router(plan, public)
+            router = _router_address(plan, public)
             return (
-                Card("eth0", *public_link, 1400, (f"{public}/24",), router, routers=(router,)),
-                Card("eth1", *main_link, 1400, (private,)),
+                NetworkInterface("eth0", *public_link, 1400, (f"{public}/24",), router, routers=(router,)),
+                NetworkInterface("eth1", *main_link, 1400, (private,)),
             )
         case _:
-            router = _router(plan, public)
-            return (Card("eth0", *main_link, 1500, (f"{public}/32",), router, routers=(router,)),)
+            router = _router_address(plan, public)
+            return (NetworkInterface("eth0", *main_link, 1500, (f"{public}/32",), router, routers=(router,)),)
 
 
-def anchor(plan: LabPlan, machine: MachinePlan) -> str:
+def anchor_address(plan: LabPlan, machine: MachinePlan) -> str:
     """Return the machine's address to which a floating address is translated, or "" if it is not translated."""
     if plan.topology is Topology.ANCHOR:
-        return _among_anchors(machine.address)
+        return _to_anchor_network(machine.address)
     if plan.topology is Topology.NAT:
         # A secondary address at the other end of the subnet. The primary one keeps the machine's public address.
         return str(IPv4Address(int(IPv4Address(machine.address)) ^ 0x80))
@@ -116,24 +118,32 @@ def anchor(plan: LabPlan, machine: MachinePlan) -> str:
 def addresses_of(plan: LabPlan, machine: MachinePlan) -> tuple[str, ...]:
     """Return all addresses that the provider has assigned exclusively to this machine."""
     return tuple(
-        dict.fromkeys((*(address for interface in cards(plan, machine) for address in interface.own), machine.public))
+        dict.fromkeys(
+            (
+                *(address for interface in machine_interfaces(plan, machine) for address in interface.own),
+                machine.public,
+            )
+        )
     )
 
 
 def private_networks(plan: LabPlan) -> tuple[str, ...]:
     """Return the networks that are unreachable from the outside."""
-    return (*networks(plan), *((str(ANCHORS),) if plan.topology is Topology.ANCHOR else ()))
+    return (*networks(plan), *((str(ANCHOR_NETWORK),) if plan.topology is Topology.ANCHOR else ()))
 
 
-def imitated(plan: LabPlan) -> tuple[str, ...]:
+def simulated_addresses(plan: LabPlan) -> tuple[str, ...]:
     """Return the lab's public addresses. They may have real owners, so packets for them must never leave the lab."""
     routers = (
-        router for machine in plan.machines for interface in cards(plan, machine) for router in interface.routers
+        router
+        for machine in plan.machines
+        for interface in machine_interfaces(plan, machine)
+        for router in interface.routers
     )
     return tuple(dict.fromkeys((*(machine.public for machine in plan.machines), *plan.reserved, *routers)))
 
 
-def uplink(plan: LabPlan) -> LabPlan:
+def plan_uplink(plan: LabPlan) -> LabPlan:
     """Return the provider's uplink as a plain lab. It is link-local, so it shadows no network of this computer."""
     network_address = IPv4Address("169.254.1.0") + 4 * (int(short_hash(plan.name), 16) % 8192)
     return LabPlan(
@@ -152,21 +162,23 @@ def check(plan: LabPlan) -> None:
     if plan.other_networks and plan.topology is not Topology.PUBLIC:
         raise LabError(f"the network {plan.topology} has one site: play two with --network public")
     check_unique([address for machine in plan.machines for address in addresses_of(plan, machine)], "address")
-    blocks = {_block(machine.public) for machine in plan.machines}
+    blocks = {_address_block(machine.public) for machine in plan.machines}
     for floating in plan.reserved:
         if any(IPv4Address(floating) in IPv4Network(network) for network in private_networks(plan)):
             raise LabError(f"the floating address {floating} is out of reach from the outside: give it a public one")
-        if plan.topology is Topology.LAYER2 and blocks != {_block(floating)}:
-            raise LabError(f"on layer 2 all public addresses are in one block: move them into {_block(floating)}")
+        if plan.topology is Topology.LAYER2 and blocks != {_address_block(floating)}:
+            raise LabError(
+                f"on layer 2 all public addresses are in one block: move them into {_address_block(floating)}"
+            )
 
 
-def _among_anchors(address: str) -> str:
-    return str(ANCHORS[int(IPv4Address(address)) % ANCHORS.num_addresses])
+def _to_anchor_network(address: str) -> str:
+    return str(ANCHOR_NETWORK[int(IPv4Address(address)) % ANCHOR_NETWORK.num_addresses])
 
 
-def _block(address: str) -> IPv4Network:
+def _address_block(address: str) -> IPv4Network:
     return IPv4Network(f"{address}/24", strict=False)
 
 
-def _router(plan: LabPlan, address: str) -> str:
-    return gateway(plan, str(_block(address)))
+def _router_address(plan: LabPlan, address: str) -> str:
+    return gateway(plan, str(_address_block(address)))

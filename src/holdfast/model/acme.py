@@ -4,7 +4,7 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
-from holdfast.model.fields import Address, PackageName, Section, ShellCommand, WordError
+from holdfast.model.fields import Address, FieldError, PackageName, Section, ShellCommand
 
 
 class AcmeDns(Section):
@@ -20,7 +20,7 @@ class AcmeDns(Section):
     @model_validator(mode="after")
     def _is_complete(self) -> Self:
         if bool(self.command) == bool(self.server):
-            raise WordError("must have either server or command")
+            raise FieldError("must have either server or command")
         if self.server and not self.key:
-            raise WordError("must have a key for server", "tsig-keygen writes such a file")
+            raise FieldError("must have a key for server", "tsig-keygen writes such a file")
         return self

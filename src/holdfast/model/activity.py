@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from holdfast.model.probes import Output
 
-_LONGEST = 120
+_MAX_STATEMENT_LENGTH = 120
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +29,7 @@ class ActivityProbe:
     read: Callable[[Output], tuple[Activity, ...]]
 
 
-def plain(statement: str, value_pattern: re.Pattern[str]) -> str:
+def redact_statement(statement: str, value_pattern: re.Pattern[str]) -> str:
     """Return the statement on one line, truncated, and with ? in place of its values, which may be secrets."""
     redacted = " ".join(value_pattern.sub("?", statement).split())
-    return redacted if len(redacted) <= _LONGEST else f"{redacted[:_LONGEST]}…"
+    return redacted if len(redacted) <= _MAX_STATEMENT_LENGTH else f"{redacted[:_MAX_STATEMENT_LENGTH]}…"

@@ -52,7 +52,7 @@ STANDBY_NOT_READY = Alert(
 )
 
 
-def at_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
+def alerts_for_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
     """Return a database's alerts so that only the site in charge raises them, and the alert about the standby."""
     standby = 'holdfast_member_role{role="standby host"}'
     return (*(replace(alert, when=f"{alert.when} unless on () {standby}") for alert in alerts), STANDBY_NOT_READY)

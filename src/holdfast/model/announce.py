@@ -4,7 +4,16 @@ from typing import Annotated, Literal, Self
 
 from pydantic import Field, model_validator
 
-from holdfast.model.fields import Address, Duration, PackageName, Section, ShellCommand, WordError, matching, seconds
+from holdfast.model.fields import (
+    Address,
+    Duration,
+    FieldError,
+    PackageName,
+    Section,
+    ShellCommand,
+    duration_seconds,
+    matching,
+)
 
 # On an edge host, this file is written whenever the floating address comes or goes.
 HOLDER_FILE = "/run/holdfast-vip/holder"
@@ -41,22 +50,22 @@ class Announce(Section):
     @property
     def takes_s(self) -> int:
         """How long the provider needs to move the address, at most."""
-        return seconds(self.takes)
+        return duration_seconds(self.takes)
 
     @model_validator(mode="after")
     def _is_complete(self) -> Self:
         if sum(map(bool, (self.provider, self.command, self.dns))) != 1:
-            raise WordError("must have one of provider, command and dns")
+            raise FieldError("must have one of provider, command and dns")
         if self.provider and not self.key:
-            raise WordError("must have a key for the provider", "name a file with an API token that may write")
+            raise FieldError("must have a key for the provider", "name a file with an API token that may write")
         if self.endpoint and not self.provider:
-            raise WordError("must have a provider for its endpoint")
+            raise FieldError("must have a provider for its endpoint")
         if self.endpoint and self.endpoint.startswith("http:") and self.endpoint != LAB_ENDPOINT:
-            raise WordError("must have an endpoint with https://", "the token would travel unencrypted")
+            raise FieldError("must have an endpoint with https://", "the token would travel unencrypted")
         if bool(self.command) != bool(self.dry_run):
-            raise WordError("must have command and dry_run together", "the dry run finds a key that has expired")
+            raise FieldError("must have command and dry_run together", "the dry run finds a key that has expired")
         if self.is_here and not self.command:
-            raise WordError("must have a command for is_here")
+            raise FieldError("must have a command for is_here")
         if self.dns and not self.key:
-            raise WordError("must have a key for dns", "tsig-keygen writes such a file")
+            raise FieldError("must have a key for dns", "tsig-keygen writes such a file")
         return self

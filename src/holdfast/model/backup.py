@@ -29,14 +29,14 @@ class Backup:
     stored_bytes: int
 
 
-def time_of(seconds: float) -> datetime:
+def from_unix_time(seconds: float) -> datetime:
     """Convert a Unix time reported by a server to a datetime in UTC."""
     return datetime.fromtimestamp(seconds, UTC)
 
 
-def full_backup(record: Mapping[str, Any]) -> Backup:
+def parse_full_backup(record: Mapping[str, Any]) -> Backup:
     """Build a full Backup from a record listed by one of Holdfast's own programs."""
-    begun, ended = time_of(record["begun"]), time_of(record["ended"])
+    begun, ended = from_unix_time(record["begun"]), from_unix_time(record["ended"])
     return Backup(record["id"], "full", begun, ended, record["data_bytes"], record["stored_bytes"])
 
 
@@ -77,19 +77,19 @@ class Backups:
         return {
             "database": self.database,
             "place": self.place,
-            "restorable_from": _moment(self.oldest),
-            "restorable_to": _moment(self.newest),
-            "gaps": [{"from": _moment(begin), "to": _moment(end)} for begin, end in self.gaps],
-            "proven": _moment(self.proven),
+            "restorable_from": _format_time(self.oldest),
+            "restorable_to": _format_time(self.newest),
+            "gaps": [{"from": _format_time(begin), "to": _format_time(end)} for begin, end in self.gaps],
+            "proven": _format_time(self.proven),
             "problem": self.shortfall or self.fault,
             "backups": [
-                asdict(backup) | {"begun": _moment(backup.begun), "ended": _moment(backup.ended)}
+                asdict(backup) | {"begun": _format_time(backup.begun), "ended": _format_time(backup.ended)}
                 for backup in self.backups
             ],
         }
 
 
-def _moment(moment: datetime | None) -> str | None:
+def _format_time(moment: datetime | None) -> str | None:
     return moment.isoformat() if moment else None
 
 
@@ -139,7 +139,7 @@ class StateCopy:
     target: str
 
 
-def merged(inventories: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
+def merge_inventories(inventories: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
     """Merge the listings of several members into one for each database and repository.
 
     A listing with backups wins, because the other member may not have reached the repository. Next, a listing that
@@ -152,10 +152,10 @@ def merged(inventories: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
         # Each host records only its own restore tests.
         proven = max((candidate.proven for candidate in (previous, listing) if candidate.proven), default=None)
         by_repository[key] = replace(
-            min(previous, listing, key=_certainty), proven=proven, fault=previous.fault or listing.fault
+            min(previous, listing, key=_merge_rank), proven=proven, fault=previous.fault or listing.fault
         )
     return tuple(by_repository[key] for key in sorted(by_repository))
 
 
-def _certainty(listing: Backups) -> tuple[bool, bool, float]:
+def _merge_rank(listing: Backups) -> tuple[bool, bool, float]:
     return not listing.backups, not listing.problem, listing.newest.timestamp() if listing.newest else float("inf")

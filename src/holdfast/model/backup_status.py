@@ -22,44 +22,46 @@ STATE_LAG_S = 600.0
 RestoreTests = Iterable[tuple[str, Mapping[str, Any]]]
 
 
-def minute(seconds: float) -> str:
+def format_utc_minute(seconds: float) -> str:
     """Format a Unix time to the minute, as `status` shows it."""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
-def stalled(last_run: float, now: float, after_s: float = STALLED_AFTER_S) -> Iterator[Warned]:
+def stalled_timer_warnings(last_run: float, now: float, after_s: float = STALLED_AFTER_S) -> Iterator[Warned]:
     """Warn of a timer that no longer runs."""
     if last_run and now - last_run > after_s:
-        yield Code.BACKUP_TIMER_STALLED, f"the backup timer has not run since {minute(last_run)}"
+        yield Code.BACKUP_TIMER_STALLED, f"the backup timer has not run since {format_utc_minute(last_run)}"
 
 
-def failed(subject: str, reason: str, newest: float = 0) -> Iterator[Warned]:
+def failed_backup_warnings(subject: str, reason: str, newest: float = 0) -> Iterator[Warned]:
     """Warn of a failed backup, unless ``reason`` is empty. ``newest`` is the time of the last good backup."""
     if reason:
-        last = f" (the last good one is from {minute(newest)})" if newest else ""
+        last = f" (the last good one is from {format_utc_minute(newest)})" if newest else ""
         yield Code.BACKUP_FAILED, f"the backup {subject} failed{last}: {reason}"
 
 
-def overdue(subject: str, newest: float, now: float) -> Iterator[Warned]:
+def overdue_backup_warnings(subject: str, newest: float, now: float) -> Iterator[Warned]:
     """Warn of a daily backup that was missed."""
     if newest and now - newest > OVERDUE_AFTER_S:
-        yield Code.BACKUP_OVERDUE, f"the newest backup {subject} is from {minute(newest)}"
+        yield Code.BACKUP_OVERDUE, f"the newest backup {subject} is from {format_utc_minute(newest)}"
 
 
-def not_archived(log_name: str, repository: str, since: float, now: float, reason: str = "") -> Iterator[Warned]:
+def archiving_warnings(
+    log_name: str, repository: str, since: float, now: float, reason: str = ""
+) -> Iterator[Warned]:
     """Warn of WAL or binlog that has not reached a repository for too long."""
     if since and now - since > ARCHIVE_LAG_S:
         yield (
             Code.ARCHIVING_FAILING,
-            f"{log_name} has not reached {repository} since {minute(since)}" + (reason and f": {reason}"),
+            f"{log_name} has not reached {repository} since {format_utc_minute(since)}" + (reason and f": {reason}"),
         )
 
 
-def failed_restore_tests(tests: RestoreTests) -> Iterator[Warned]:
+def restore_test_warnings(tests: RestoreTests) -> Iterator[Warned]:
     """Warn of every repository whose last restore test has failed."""
     for subject, record in tests:
         if record["why"]:
-            tested_at = minute(record["at"])
+            tested_at = format_utc_minute(record["at"])
             yield (
                 Code.RESTORE_TEST_FAILED,
                 f"the backup {subject} failed its restore test at {tested_at}: {record['why']}",

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Generic, Literal, TypeGuard, TypeVar
 
-from holdfast.model.egress import Outgoing, UntrustedUser
+from holdfast.model.egress import EgressRules, UntrustedUser
 from holdfast.model.member import Member
 from holdfast.model.probes import Probe
 from holdfast.model.spec import Host, Layer, Options, Spec
@@ -135,7 +135,7 @@ class Binding(Generic[T_co]):
     need: Need
 
 
-def bound(bindings: Iterable[Binding[Terms]], terms: type[T]) -> tuple[Binding[T], ...]:
+def bindings_of_kind(bindings: Iterable[Binding[Terms]], terms: type[T]) -> tuple[Binding[T], ...]:
     """Return the bindings whose offer has terms of the class ``terms``."""
 
     def is_of_kind(binding: Binding[Terms]) -> TypeGuard[Binding[T]]:
@@ -181,7 +181,7 @@ class Context:
     bindings: tuple[Binding[Terms], ...]
     accounts: tuple[str, ...]
     flows: tuple[Flow, ...]
-    outgoing: Outgoing
+    outgoing: EgressRules
     identities: tuple[str, ...]
 
     @property
@@ -191,7 +191,7 @@ class Context:
 
     def bound(self, terms: type[T]) -> tuple[Binding[T], ...]:
         """Return the services of a kind that this member uses, sorted by host."""
-        return bound(self.bindings, terms)
+        return bindings_of_kind(self.bindings, terms)
 
     def endpoints(self, terms: type[T]) -> tuple[list[str], list[str]]:
         """Return ADDRESS:PORT of a service's local servers, and of its remote ones, rotated to spread the load."""

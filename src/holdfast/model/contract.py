@@ -16,11 +16,11 @@ from holdfast.model.logs import LogSearch
 from holdfast.model.member import Member
 from holdfast.model.monitoring import WebConsole
 from holdfast.model.note import Note
-from holdfast.model.outage import Loss, Outage, while_one_is_left
+from holdfast.model.outage import Loss, Outage, outage_if_all_fail
 from holdfast.model.parts import Part
 from holdfast.model.probes import Probe, Reading, Watch
 from holdfast.model.recipe import Recipe
-from holdfast.model.restore import Prepared, RecoveryTarget, Search
+from holdfast.model.restore import PreparedReleasesQuery, RecoveryTarget, TargetSearch
 from holdfast.model.site_state import Term
 from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
 from holdfast.model.survivor import Survival
@@ -28,7 +28,7 @@ from holdfast.model.task import Task
 from holdfast.model.tree import Tree
 
 HostCommand = Callable[[Context, Host], tuple[str, ...]]
-_AWAY = while_one_is_left("it is away")
+_DEFAULT_OUTAGE_RULE = outage_if_all_fail("it is away")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Rules:
 
     check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
     weaknesses: Callable[[Spec, Layer], Iterable[Finding]] = lambda _spec, _layer: ()
-    outage: Callable[[Context, Loss], Outage] = _AWAY
+    outage: Callable[[Context, Loss], Outage] = _DEFAULT_OUTAGE_RULE
     files: Callable[[Layer], Mapping[str, str]] = lambda _layer: {}
     examine: Callable[[Spec, Layer, Mapping[str, str], datetime], tuple[Problem | Finding, ...]] = (
         lambda _spec, _layer, _texts, _now: ()
@@ -132,7 +132,7 @@ class Releases:
 
     source: Callable[[Layer], str] = lambda _layer: ""
     recipe: Callable[[Layer, Callable[[str], str]], Recipe | None] = lambda _layer, _read: None
-    prepared: Callable[[Context], Prepared | None] | None = None
+    prepared: Callable[[Context], PreparedReleasesQuery | None] | None = None
     command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     host_command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     weaknesses: Callable[[Spec, Layer, Tree], Iterable[Finding]] = lambda _spec, _layer, _tree: ()
@@ -178,7 +178,7 @@ class Recovery:
     ``search(context, wanted)`` finds the recovery target. ``restore(contexts, readings, target)`` returns the tasks.
     """
 
-    search: Callable[[Context, str], Search]
+    search: Callable[[Context, str], TargetSearch]
     restore: Callable[[tuple[Context, ...], Mapping[Member, Reading], RecoveryTarget], tuple[Task, ...]]
 
 

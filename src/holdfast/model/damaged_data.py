@@ -11,7 +11,7 @@ from holdfast.model.quoting import AS_ROOT, systemd_word
 PROGRAM = "/usr/local/lib/holdfast/put-aside"
 
 
-def put_aside(unit: str, user: str, folder: str, error_pattern: str, *names: str, test: str = "") -> str:
+def quarantine_setting(unit: str, user: str, folder: str, error_pattern: str, *names: str, test: str = "") -> str:
     """Return the unit setting that quarantines damaged entries of ``folder`` before each start.
 
     ``error_pattern`` matches the engine's last output if the data is damaged. The entries that this output names are
@@ -21,7 +21,7 @@ def put_aside(unit: str, user: str, folder: str, error_pattern: str, *names: str
     return f"ExecStartPre=-{AS_ROOT} INVOCATION_ID=${{INVOCATION_ID}} {PROGRAM} {arguments}"
 
 
-def aside(folder: str, unit: str) -> Probe:
+def quarantine_probe(folder: str, unit: str) -> Probe:
     """Return the probe that reports the quarantined entries of ``folder``."""
     script = f'ls -A "{folder}.damaged" 2>/dev/null || true'
     return Probe("damaged", ("sh", "-c", script), partial(read_aside, folder=f"{folder}.damaged"), units=(unit,))

@@ -17,7 +17,7 @@ BATCH_BYTES = 2**20
 # Neither engine accepts a longer statement or row. Without a limit, a small compressed file could fill all memory.
 STATEMENT_BYTES_MAX = 2**30
 # Appended to an application's account name, for the account and database of a trial import.
-TRIAL = "-trial"
+TRIAL_SUFFIX = "-trial"
 TRUNCATED = "the dump has no end: its last lines are missing. Make it again, or copy it again"
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
@@ -39,7 +39,7 @@ class Refusal:
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
+class Query:
     """Statements to send to the database.
 
     - ``line``: their first line in the dump; 0 for Holdfast's own statements.
@@ -63,12 +63,12 @@ class Statement:
 
 
 Answer: TypeAlias = Rows | Refusal
-Talk: TypeAlias = Generator[Ask, Answer, T]
-Load: TypeAlias = Callable[[Iterable[bytes], str, bool], Talk[Talk[tuple[str, ...]]]]
+SqlScript: TypeAlias = Generator[Query, Answer, T]
+Load: TypeAlias = Callable[[Iterable[bytes], str, bool], SqlScript[SqlScript[tuple[str, ...]]]]
 
 
 @dataclass(slots=True)
-class Contents:
+class DumpContents:
     """A summary of a dump, filled in while it is read. ``rows``: the row count of each table.
 
     ``changed``: the objects that are not loaded verbatim, by change: ``{"became InnoDB tables": {"orders": None}}``.
@@ -116,19 +116,19 @@ class Dumps:
     known: Callable[[bytes], bool]
     takes: str
     export: str
-    read: Callable[[Iterable[bytes]], Contents]
+    read: Callable[[Iterable[bytes]], DumpContents]
     portable: Callable[[Iterable[bytes]], Iterator[bytes] | None]
     server_address: bytes
-    present: Callable[[str], Talk[tuple[str, ...]]]
+    present: Callable[[str], SqlScript[tuple[str, ...]]]
     load: Load
-    count: Callable[[str, Iterable[str]], Talk[Mapping[str, int | None]]]
-    clean: Callable[[str], Talk[None]] | None = None
+    count: Callable[[str, Iterable[str]], SqlScript[Mapping[str, int | None]]]
+    clean: Callable[[str], SqlScript[None]] | None = None
     beside: Callable[[str], str] | None = None
     texts: Callable[[Iterable[bytes], str], Iterator[bytes]] | None = None
     editing: Callable[[Edit], Load] | None = None
 
 
-def batched(statements: Iterable[Statement], prefix: bytes = b"", suffix: bytes = b"") -> Iterator[Statement]:
+def batch_inserts(statements: Iterable[Statement], prefix: bytes = b"", suffix: bytes = b"") -> Iterator[Statement]:
     """Yield the statements, with consecutive INSERTs joined into one to save round trips.
 
     The statements ``prefix`` and ``suffix`` enclose each batch of more than one INSERT.
@@ -137,7 +137,7 @@ def batched(statements: Iterable[Statement], prefix: bytes = b"", suffix: bytes 
     for statement in statements:
         is_insert = statement.text[:7].upper().startswith((b"INSERT", b"REPLACE"))
         if inserts and (not is_insert or batch_bytes + len(statement.text) > BATCH_BYTES):
-            yield _together(inserts, prefix, suffix)
+            yield _join_inserts(inserts, prefix, suffix)
             inserts, batch_bytes = [], 0
         if is_insert:
             inserts.append(statement)
@@ -145,17 +145,17 @@ def batched(statements: Iterable[Statement], prefix: bytes = b"", suffix: bytes 
         else:
             yield statement
     if inserts:
-        yield _together(inserts, prefix, suffix)
+        yield _join_inserts(inserts, prefix, suffix)
 
 
-def _together(inserts: list[Statement], prefix: bytes, suffix: bytes) -> Statement:
+def _join_inserts(inserts: list[Statement], prefix: bytes, suffix: bytes) -> Statement:
     if len(inserts) == 1:
         return inserts[0]
     texts = (prefix, *(insert.text for insert in inserts), suffix)
     return Statement(b";\n".join(filter(None, texts)), inserts[0].line)
 
 
-class Text:
+class DumpBuffer:
     """A buffer over a text that arrives in pieces and is consumed from the front.
 
     The unconsumed text starts at index ``at`` of ``buffer``, on line ``line``. Methods count offsets from there.

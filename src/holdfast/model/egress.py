@@ -22,7 +22,7 @@ class UntrustedUser:
 
 
 @dataclass(frozen=True, slots=True)
-class Reach:
+class AllowedPorts:
     """The ports open to an untrusted user. ``uses``: address and port pairs. ``own``: ports it may also listen on."""
 
     untrusted: UntrustedUser
@@ -31,7 +31,7 @@ class Reach:
 
 
 @dataclass(frozen=True, slots=True)
-class Trusting:
+class UnauthenticatedPort:
     """A port without authentication, and the system users of this host that may connect to it, besides root."""
 
     address: str
@@ -40,10 +40,10 @@ class Trusting:
 
 
 @dataclass(frozen=True, slots=True)
-class Outgoing:
+class EgressRules:
     """The egress rules of one host. ``ports``: all ports of the cluster. ``closed``: the non-public ones."""
 
-    reaches: tuple[Reach, ...]
-    trusting: tuple[Trusting, ...]
+    reaches: tuple[AllowedPorts, ...]
+    trusting: tuple[UnauthenticatedPort, ...]
     ports: tuple[int, ...]
     closed: tuple[int, ...]

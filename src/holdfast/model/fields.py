@@ -1,6 +1,6 @@
 """The types of values in a cluster file, with validators that all engines share.
 
-A validator returns the normalised value, or raises `WordError` with the requirement and a hint. Only values that are
+A validator returns the normalised value, or raises `FieldError` with the requirement and a hint. Only values that are
 valid nowhere are rejected here; everything else is quoted where it is used (`model/quoting.py`).
 """
 
@@ -21,10 +21,10 @@ VARIABLE = "[A-Za-z_][A-Za-z0-9_]*"
 URL_PATH = '/[!"$-~]{0,2000}'
 TEXT_MAX_BYTES = 100_000
 # Command prefixes that systemd interprets, for example as "run with more privileges" or "ignore failure".
-_PREFIXES = "+!@:-|"
+_SYSTEMD_PREFIXES = "+!@:-|"
 _BUILTINS = {".", "alias", "cd", "eval", "exec", "export", "set", "source", "ulimit", "umask", "unset"}
 # The interpreter for a script of the application, by file extension. Other files are started with `env`.
-_RUNNERS = {"sh": "sh", "py": "python3", "js": "node", "rb": "ruby", "php": "php", "pl": "perl"}
+_INTERPRETERS = {"sh": "sh", "py": "python3", "js": "node", "rb": "ruby", "php": "php", "pl": "perl"}
 _SIZE_PREFIXES = "kmgt"
 
 
@@ -34,7 +34,7 @@ class Section(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
-class WordError(ValueError):
+class FieldError(ValueError):
     """An invalid value in the cluster file. ``hint`` says what to write instead."""
 
     def __init__(self, message: str, hint: str = "") -> None:
@@ -42,13 +42,13 @@ class WordError(ValueError):
         super().__init__(message)
 
 
-def shown(text: str) -> str:
+def quote_input(text: str) -> str:
     """Return user input for a message: quoted, on one line, cut to 60 characters, without a URL's password."""
     text = re.sub(r"(^|//)([^\s/:@]+):(?!//)\S+@", r"\1\2:…@", text)
     return repr(text if len(text) <= 60 else text[:57] + "...")
 
 
-def seconds(duration: str) -> int:
+def duration_seconds(duration: str) -> int:
     """Convert a duration such as ``5min`` to seconds."""
     unit = duration.lstrip("0123456789")
     return int(duration.removesuffix(unit)) * {"s": 1, "min": 60, "h": 3600}[unit]
@@ -59,26 +59,26 @@ def matching(pattern: str, description: str, hint: str = "") -> AfterValidator:
 
     def check(value: str) -> str:
         if not re.fullmatch(pattern, value):
-            raise WordError(f"must be {description}, not {shown(value)}", hint)
+            raise FieldError(f"must be {description}, not {quote_input(value)}", hint)
         return value
 
     return AfterValidator(check)
 
 
-def address(value: Any) -> str:
+def check_address(value: Any) -> str:
     """Validate an IPv4 address that a server can have."""
     text = value if isinstance(value, str) else ""
     try:
         parsed = IPv4Address(text)
     except AddressValueError:
-        suffix = f", not {shown(text)}" if text else ""
-        raise WordError(f"must be an IPv4 address such as 10.0.0.11{suffix}", _address(value)) from None
+        suffix = f", not {quote_input(text)}" if text else ""
+        raise FieldError(f"must be an IPv4 address such as 10.0.0.11{suffix}", _address_hint(value)) from None
     if parsed.is_loopback or parsed.is_multicast or parsed.is_unspecified or parsed.is_reserved:
-        raise WordError(f"must be the address of a server; {parsed} is reserved")
+        raise FieldError(f"must be the address of a server; {parsed} is reserved")
     return text
 
 
-def _address(value: Any) -> str:
+def _address_hint(value: Any) -> str:
     """Return the address that was probably meant, as a hint."""
     if not isinstance(value, str):
         return "leave it out" if value is False else ""
@@ -90,33 +90,33 @@ def _address(value: Any) -> str:
     return ""
 
 
-def network(value: str) -> str:
+def check_network(value: str) -> str:
     """Validate an address or network, and return it in CIDR form: ``10.0.0.5/32``. A /0 is rejected."""
     try:
         # A zone ID (%eth0) names an interface of one host only.
         parsed = ip_network("" if "%" in value else value, strict=False)
     except ValueError:
-        message = f"must be an address or a network such as 10.0.0.5 or 10.0.0.0/24, not {shown(value)}"
-        raise WordError(message) from None
+        message = f"must be an address or a network such as 10.0.0.5 or 10.0.0.0/24, not {quote_input(value)}"
+        raise FieldError(message) from None
     if not parsed.prefixlen:
-        raise WordError(f"must be narrower; {parsed} matches every address")
+        raise FieldError(f"must be narrower; {parsed} matches every address")
     if "/" in value and ip_address(value.partition("/")[0]) != parsed.network_address:
-        raise WordError(f"must be a network, and {shown(value)} is an address in one", f"write {parsed}")
+        raise FieldError(f"must be a network, and {quote_input(value)} is an address in one", f"write {parsed}")
     return str(parsed)
 
 
-def interface(value: str) -> str:
+def check_interface(value: str) -> str:
     """Validate the name of a network interface: one that Linux allows and that is in common use."""
     if re.fullmatch(INTERFACE, value):
         return value
     name = re.split("[:@]", value)[0]
     hint = f"write {name}" if re.fullmatch(INTERFACE, name) and name != value else "ip link shows their names"
-    raise WordError(
-        f"must be the name of an interface such as eth0 (at most 15 characters), not {shown(value)}", hint
+    raise FieldError(
+        f"must be the name of an interface such as eth0 (at most 15 characters), not {quote_input(value)}", hint
     )
 
 
-def package(value: str) -> str:
+def check_package(value: str) -> str:
     """Validate the name of a Debian package. A trailing minus sign would make apt remove it."""
     if re.fullmatch(PACKAGE, value):
         return value
@@ -127,30 +127,32 @@ def package(value: str) -> str:
         hint = "lower-case letters, digits, + - and . only"
     else:
         hint = "Python's packages go into requirements.txt" if "==" in value else f"write {name}"
-    raise WordError(f"must be the name of a Debian package, not {shown(value)}", hint)
+    raise FieldError(f"must be the name of a Debian package, not {quote_input(value)}", hint)
 
 
-def domain(value: str) -> str:
+def check_domain(value: str) -> str:
     """Validate a DNS name that clients use, or ``_`` for any name."""
     if value == "_" or re.fullmatch(DOMAIN, value):
         return value
-    raise WordError(f"must be a DNS name such as shop.example.org, or _ for any, not {shown(value)}", _domain(value))
+    raise FieldError(
+        f"must be a DNS name such as shop.example.org, or _ for any, not {quote_input(value)}", _domain_hint(value)
+    )
 
 
-def site(value: str) -> str:
+def check_site_name(value: str) -> str:
     """Validate an application's DNS name or wildcard, and return it in lower case."""
     if re.fullmatch(rf"(?=.{{1,253}}$)(\*\.(?=.*\.))?{DOMAIN}", value):
         return value.lower()
     if value == "_":
-        raise WordError("must be a DNS name that visitors use, not '_'", "leave domains out to answer to any name")
+        raise FieldError("must be a DNS name that visitors use, not '_'", "leave domains out to answer to any name")
     if "*" in value:
         hint = "a wildcard looks like *.example.org"
     else:
-        hint = "write each name as an item of its own" if re.search("[ ,]", value.strip()) else _domain(value)
-    raise WordError(f"must be a DNS name such as shop.example.org, not {shown(value)}", hint)
+        hint = "write each name as an item of its own" if re.search("[ ,]", value.strip()) else _domain_hint(value)
+    raise FieldError(f"must be a DNS name such as shop.example.org, not {quote_input(value)}", hint)
 
 
-def _domain(value: str) -> str:
+def _domain_hint(value: str) -> str:
     """Return the name that was probably meant, as a hint."""
     bare = re.sub("^[a-z]+://", "", value.strip()).split("/")[0].split(":")[0].rstrip(".")
     if bare.startswith("*."):
@@ -164,16 +166,16 @@ def _domain(value: str) -> str:
     return f"write {bare}" if bare != value and re.fullmatch(DOMAIN, bare) else ""
 
 
-def url_path(value: str) -> str:
+def check_url_path(value: str) -> str:
     """Validate the path of a URL."""
     if re.fullmatch(URL_PATH, value):
         return value
     path = "/" + re.sub("^([a-z]+://[^/]*|[^/]*:[0-9]+)", "", value).lstrip("/")
     hint = f"write {path}" if re.fullmatch(URL_PATH, path) else "write other characters as %XX"
-    raise WordError(f"must be a path such as /healthz, not {shown(value)}", hint)
+    raise FieldError(f"must be a path such as /healthz, not {quote_input(value)}", hint)
 
 
-def command(value: str) -> str:
+def check_command(value: str) -> str:
     """Validate a one-line command: a program and its arguments, run without a shell; "" for none."""
     line = value.strip()
     if not line:
@@ -181,48 +183,49 @@ def command(value: str) -> str:
     try:
         argv = shlex.split(line)
     except ValueError as error:
-        raise WordError(f"cannot be split into words: {str(error).lower()}", "quotes come in pairs") from None
+        raise FieldError(f"cannot be split into words: {str(error).lower()}", "quotes come in pairs") from None
     if "\n" in line:
-        raise WordError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
-    _program(argv[0] if argv else "", " …" if argv[1:] else "")
+        raise FieldError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
+    _check_program(argv[0] if argv else "", " …" if argv[1:] else "")
     return line
 
 
-def _program(program: str, rest: str) -> None:
+def _check_program(program: str, rest: str) -> None:
     """Reject a program that systemd would not start, or would not start as the application's user.
 
     ``rest`` is a placeholder for the arguments in hints, because they may contain a password.
     """
     example = "for example: command: python3 -m shop"
     if not re.search("[A-Za-z]", program) or program[0] == "#" or not (program.isascii() or program[0] == "/"):
-        raise WordError("must begin with a program", example)
-    if program[0] in _PREFIXES:
-        hint = example if program.startswith("--") else f"write {program.lstrip(_PREFIXES)}{rest}"
-        raise WordError(f"must begin with a program, not with {program[0]!r}", hint)
+        raise FieldError("must begin with a program", example)
+    if program[0] in _SYSTEMD_PREFIXES:
+        hint = example if program.startswith("--") else f"write {program.lstrip(_SYSTEMD_PREFIXES)}{rest}"
+        raise FieldError(f"must begin with a program, not with {program[0]!r}", hint)
     if program.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", program):
-        raise WordError(f"must begin with a program; {shown(program)} is a directory", example)
+        raise FieldError(f"must begin with a program; {quote_input(program)} is a directory", example)
     if "=" in program:
-        raise WordError("must begin with a program, not with an assignment", "variables belong in environment")
+        raise FieldError("must begin with a program, not with an assignment", "variables belong in environment")
     if program in _BUILTINS:
-        raise WordError(
+        raise FieldError(
             f"must begin with a program; {program!r} is a word of the shell", "write a script: sh start.sh"
         )
     if "/" in program and not program.startswith("/"):
-        raise WordError(
-            f"must begin with a program's name or its whole path, not {shown(program)}", _runner(program, rest)
+        raise FieldError(
+            f"must begin with a program's name or its whole path, not {quote_input(program)}",
+            _interpreter_hint(program, rest),
         )
 
 
-def _runner(program: str, rest: str) -> str:
+def _interpreter_hint(program: str, rest: str) -> str:
     """Return a hint on how to start a program that was given by a relative path."""
     if program.startswith("~"):
         return "the application has no home directory: write the whole path"
     bare = program.removeprefix("./")
-    runner = _RUNNERS.get(bare.rpartition(".")[2], "env")
+    runner = _INTERPRETERS.get(bare.rpartition(".")[2], "env")
     return f"write {runner} {program if runner == 'env' else bare}{rest}"
 
 
-def size(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any], str]:
+def size_validator(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any], str]:
     """Return a validator of sizes: a positive integer with one of ``units``, or the special value ``none``."""
 
     def check(value: Any) -> str:
@@ -231,21 +234,21 @@ def size(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any]
             return text
         match = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
         # Echo the value only if it looks like a size.
-        suffix = f", not {shown(text)}" if match else ""
+        suffix = f", not {quote_input(text)}" if match else ""
         # A long number without a unit probably counts bytes.
         unit = match and (match[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
-        equivalent = _same_size(float(match[1]), unit, units) if match and unit else ""
+        equivalent = _convert_size(float(match[1]), unit, units) if match and unit else ""
         hint = (
             f"write {equivalent}"
             if equivalent
             else f"give a whole number above 0 and one of the units {', '.join(units)}"
         )
-        raise WordError(f"must be a size such as {example}{suffix}", hint)
+        raise FieldError(f"must be a size such as {example}{suffix}", hint)
 
     return check
 
 
-def _same_size(number: float, unit: str, units: tuple[str, ...]) -> str:
+def _convert_size(number: float, unit: str, units: tuple[str, ...]) -> str:
     """Return a size in the largest of the units that makes it a whole number; "" if none does."""
     for candidate in reversed(units):
         scaled = number * 1024.0 ** (_SIZE_PREFIXES.index(unit[0]) - _SIZE_PREFIXES.index(candidate[0]))
@@ -254,41 +257,43 @@ def _same_size(number: float, unit: str, units: tuple[str, ...]) -> str:
     return ""
 
 
-def short(value: str) -> str:
+def check_length(value: str) -> str:
     """Reject a text that is too long to pass to a program: Linux would refuse to start it."""
     if len(value.encode(errors="replace")) > TEXT_MAX_BYTES:
-        raise WordError(f"must have at most {TEXT_MAX_BYTES} bytes", "put it into a file beside the application")
+        raise FieldError(f"must have at most {TEXT_MAX_BYTES} bytes", "put it into a file beside the application")
     return value
 
 
-def _below(value: str) -> str:
+def _normalize_relative_path(value: str) -> str:
     """Normalise a relative path that stays inside its base directory; return "." for the base, "" if invalid."""
     parts = [segment for segment in value.split("/") if segment not in ("", ".")]
     is_below = ".." not in parts and re.fullmatch("[A-Za-z0-9._-][A-Za-z0-9._/-]*", value)
     return ("/".join(parts) or ".") if is_below else ""
 
 
-def sub_folder(value: str) -> str:
+def check_sub_folder(value: str) -> str:
     """Validate and normalise a subdirectory of an application's directory."""
-    if folder := _below(value):
+    if folder := _normalize_relative_path(value):
         return folder
-    relative = _below(re.sub("^/var/lib/app(-[^/]+)?/", "", value))
+    relative = _normalize_relative_path(re.sub("^/var/lib/app(-[^/]+)?/", "", value))
     hint = f"write {relative}" if relative else "give a relative path of letters, digits and . _ -, without .."
-    raise WordError(f"must be a directory below that of the application, such as uploads, not {shown(value)}", hint)
+    raise FieldError(
+        f"must be a directory below that of the application, such as uploads, not {quote_input(value)}", hint
+    )
 
 
-def site_folder(value: str) -> str:
+def check_site_folder(value: str) -> str:
     """Validate a document root: a path inside the application's directory, or where a package installs it."""
     root = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
-    if folder := _below(value.removeprefix(root)):
+    if folder := _normalize_relative_path(value.removeprefix(root)):
         return root + folder
     hint = "name the folder with index.php: public or . in a source, /usr/share/NAME for a package"
-    raise WordError(f"must be the site's document root, not {shown(value)}", hint)
+    raise FieldError(f"must be the site's document root, not {quote_input(value)}", hint)
 
 
-def _port_exists(server: str) -> str:
+def _check_port(server: str) -> str:
     if not 1 <= int(server.partition(":")[2] or 1) <= 65535:
-        raise WordError(f"must have a port from 1 to 65535, not {shown(server)}")
+        raise FieldError(f"must have a port from 1 to 65535, not {quote_input(server)}")
     return server
 
 
@@ -297,25 +302,27 @@ def as_text(value: Any) -> Any:
     return str(value).lower() if isinstance(value, bool) else value
 
 
-def size_form(*units: str) -> WithJsonSchema:
+def size_schema(*units: str) -> WithJsonSchema:
     """Return the JSON Schema of a size, for editors."""
     return WithJsonSchema({"type": "string", "pattern": f"^(0|[1-9][0-9]{{0,5}}({'|'.join(units)}))$"})
 
 
-def _form(pattern: str) -> Any:
+def _pattern_schema(pattern: str) -> Any:
     return Field(json_schema_extra={"pattern": f"^({pattern})?$"})
 
 
-Address = Annotated[str, PlainValidator(address), WithJsonSchema({"type": "string", "format": "ipv4"})]
-Network = Annotated[str, AfterValidator(network)]
+Address = Annotated[str, PlainValidator(check_address), WithJsonSchema({"type": "string", "format": "ipv4"})]
+Network = Annotated[str, AfterValidator(check_network)]
 Duration = Annotated[str, matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 30s, 5min or 2h")]
-Interface = Annotated[str, AfterValidator(interface), _form(INTERFACE)]
-PackageName = Annotated[str, AfterValidator(package), _form(PACKAGE)]
-Domain = Annotated[str, AfterValidator(domain), Field(json_schema_extra={"format": "hostname"})]
-SiteName = Annotated[str, AfterValidator(site)]
-UrlPath = Annotated[str, AfterValidator(url_path), _form(URL_PATH)]
-BodySize = Annotated[str, PlainValidator(size("16m", ("k", "m", "g"), none="0")), size_form("k", "m", "g")]
-SubFolder = Annotated[str, AfterValidator(sub_folder)]
+Interface = Annotated[str, AfterValidator(check_interface), _pattern_schema(INTERFACE)]
+PackageName = Annotated[str, AfterValidator(check_package), _pattern_schema(PACKAGE)]
+Domain = Annotated[str, AfterValidator(check_domain), Field(json_schema_extra={"format": "hostname"})]
+SiteName = Annotated[str, AfterValidator(check_site_name)]
+UrlPath = Annotated[str, AfterValidator(check_url_path), _pattern_schema(URL_PATH)]
+BodySize = Annotated[
+    str, PlainValidator(size_validator("16m", ("k", "m", "g"), none="0")), size_schema("k", "m", "g")
+]
+SubFolder = Annotated[str, AfterValidator(check_sub_folder)]
 KeptFolders = Annotated[
     tuple[SubFolder, ...],
     Field(
@@ -329,13 +336,16 @@ LocalFolders = Annotated[
 Server = Annotated[
     str,
     matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT, without https://"),
-    AfterValidator(_port_exists),
+    AfterValidator(_check_port),
 ]
-SiteFolder = Annotated[str, AfterValidator(site_folder)]
-Command = Annotated[str, AfterValidator(short), AfterValidator(command)]
+SiteFolder = Annotated[str, AfterValidator(check_site_folder)]
+Command = Annotated[str, AfterValidator(check_length), AfterValidator(check_command)]
 # A complete shell command line.
-ShellCommand = Annotated[str, AfterValidator(short), Field(min_length=1)]
+ShellCommand = Annotated[str, AfterValidator(check_length), Field(min_length=1)]
 Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', and begin with no digit")]
 Text = Annotated[
-    str, BeforeValidator(as_text), AfterValidator(short), WithJsonSchema({"type": ["string", "number", "boolean"]})
+    str,
+    BeforeValidator(as_text),
+    AfterValidator(check_length),
+    WithJsonSchema({"type": ["string", "number", "boolean"]}),
 ]

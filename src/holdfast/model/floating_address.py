@@ -10,7 +10,7 @@ _UNREACHABLE_HINT = (
 )
 
 
-def vip_fault(site: Spec) -> tuple[str, str] | None:
+def find_vip_error(site: Spec) -> tuple[str, str] | None:
     """Return an error message and a hint if the site's floating address is invalid; otherwise None."""
     vip = site.entry.vip
     if not _is_reachable(site):

@@ -14,7 +14,7 @@ from holdfast.model.spec import Layer, Options, SiteOptions, Spec
 ROOT = "/srv/files"
 # An application's user has the same UID on every host, because a shared folder stores numeric owners only.
 # Debian's tools allocate system UIDs from both ends of 100 to 999.
-FIRST_NUMBER, NUMBERS = 400, 400
+FIRST_UID, UID_COUNT = 400, 400
 _SYSTEM_PATH = re.compile(
     r"/(boot|dev|etc|proc|sys|(usr/)?s?bin|var/(backups|log|spool))(/.*)?"
     r"|/(home(/[^/]+)?|opt|root|srv|tmp|usr(/[^/]+)?|var(/lib)?)?|.*/\.(aws|gnupg|kube|ssh)(/.*)?"
@@ -31,7 +31,7 @@ class SharedFolderOptions(Options):
     )
 
 
-def mounted(layer_name: str) -> str:
+def mount_point(layer_name: str) -> str:
     """Return the mount point of a layer of kind files."""
     return f"{ROOT}/{layer_name}"
 
@@ -44,13 +44,13 @@ def shared(spec: Spec, application: Layer) -> dict[str, str]:
         (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer), ""
     )
     return {
-        folder: f"{mounted(layer)}/{application.name}"
+        folder: f"{mount_point(layer)}/{application.name}"
         + ("" if folder == unsuffixed else f"+{folder.replace('/', '+')}")
         for folder, layer in layers_by_folder.items()
     }
 
 
-def users(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
+def applications_using(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
     """Return the applications that have folders in a layer of kind files, sorted by name."""
     applications = (
         application for application in spec.layers.values() if isinstance(application.options, SiteOptions)
@@ -62,9 +62,9 @@ def users(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
     )
 
 
-def owner(application: Layer) -> int:
+def application_uid(application: Layer) -> int:
     """Return the UID of an application's system user. Adding or removing other layers does not change it."""
-    return FIRST_NUMBER + application.number_below(NUMBERS)
+    return FIRST_UID + application.number_below(UID_COUNT)
 
 
 def is_system_path(path: str) -> bool:

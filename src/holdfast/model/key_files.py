@@ -11,7 +11,7 @@ from holdfast.model.spec import Finding, Layer
 
 
 @dataclass(frozen=True, slots=True)
-class Form:
+class KeyFormat:
     """A required file format: its description (``what``), a test of the text (``fits``), and a remedy."""
 
     what: str
@@ -19,7 +19,7 @@ class Form:
     remedy: str
 
 
-def _is_open_private_key(text: str) -> bool:
+def _is_unencrypted_private_key(text: str) -> bool:
     load = load_ssh_private_key if "OPENSSH" in text else load_pem_private_key
     try:
         load(text.encode(), None)
@@ -28,22 +28,26 @@ def _is_open_private_key(text: str) -> bool:
     return True
 
 
-ANY = Form("a key", bool, "put the key into it")
-PASSWORD = Form("just a password", re.compile(".+").fullmatch, "write it on one line, and nothing else")
-TOKEN = Form(
+ANY = KeyFormat("a key", bool, "put the key into it")
+PASSWORD = KeyFormat("just a password", re.compile(".+").fullmatch, "write it on one line, and nothing else")
+TOKEN = KeyFormat(
     "just the secret",
     re.compile(r"(?![A-Za-z_]+=[^=])[^\s\"']+").fullmatch,
     "write it without a name, quotes or spaces",
 )
-TSIG = Form(
+TSIG = KeyFormat(
     "a TSIG key", re.compile(r"(?s)\bkey\s.*\{(?=.*algorithm\s).*secret\s").search, "tsig-keygen writes such a file"
 )
-CERTIFICATE = Form("a certificate", re.compile("BEGIN CERTIFICATE").search, "it must be in the PEM format")
-SSH_KEY = Form("a private key without a passphrase", _is_open_private_key, "make one: ssh-keygen -t ed25519 -N ''")
-KNOWN_HOSTS = Form("host keys", re.compile(r"\S +(ssh|ecdsa)-\S+ AAAA").search, "ssh-keyscan SERVER prints them")
+CERTIFICATE = KeyFormat("a certificate", re.compile("BEGIN CERTIFICATE").search, "it must be in the PEM format")
+SSH_KEY = KeyFormat(
+    "a private key without a passphrase", _is_unencrypted_private_key, "make one: ssh-keygen -t ed25519 -N ''"
+)
+KNOWN_HOSTS = KeyFormat("host keys", re.compile(r"\S +(ssh|ecdsa)-\S+ AAAA").search, "ssh-keyscan SERVER prints them")
 
 
-def malformed(layer: Layer, texts: Mapping[str, str], forms: Mapping[str, Form]) -> tuple[Finding, ...]:
+def find_malformed_files(
+    layer: Layer, texts: Mapping[str, str], forms: Mapping[str, KeyFormat]
+) -> tuple[Finding, ...]:
     """Return a finding for each malformed file, without quoting it. Both mappings are keyed by option."""
     key_files = ((option, form, texts[option].strip()) for option, form in forms.items() if option in texts)
     return tuple(

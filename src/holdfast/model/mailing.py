@@ -7,10 +7,10 @@ from holdfast.model.spec import Layer, SiteOptions, Spec
 # Controls the relay of a host; `MailTerms` lists its commands.
 PROGRAM = f"{LIBRARY}/mail"
 # Ports that mail services offer to customers whose provider blocks the usual ones.
-_OTHER_PORTS = (2465, 2525, 2587)
+_ALTERNATIVE_PORTS = (2465, 2525, 2587)
 
 
-def mail_of(spec: Spec, layer: Layer) -> str:
+def mail_mode_of(spec: Spec, layer: Layer) -> str:
     """Return how the relay handles a layer's mail: "send" or "catch"; "" if it accepts no mail from the layer."""
     if not isinstance(layer.options, SiteOptions):
         return ""
@@ -25,7 +25,9 @@ def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
     options = SiteOptions.of(layer)
     if options.mail_domains or not spec.mail:
         return options.mail_domains
-    is_only_sender = all(mail_of(spec, other) != "send" for other in spec.layers.values() if other.name != layer.name)
+    is_only_sender = all(
+        mail_mode_of(spec, other) != "send" for other in spec.layers.values() if other.name != layer.name
+    )
     return tuple(
         domain for domain in spec.mail.domains if is_only_sender or {domain, f"www.{domain}"} & {*options.domains}
     )
@@ -36,5 +38,5 @@ def barred_ports(spec: Spec, layer: Layer) -> tuple[int, ...]:
 
     Otherwise spam could go straight to its victims' servers, and a site's copy could use its SMTP plugin's account.
     """
-    smtp_ports = (SMTP_PORT, IMPLICIT_TLS_PORT, SUBMISSION_PORT, *_OTHER_PORTS)
-    return {"send": (SMTP_PORT,), "catch": smtp_ports}.get(mail_of(spec, layer), ())
+    smtp_ports = (SMTP_PORT, IMPLICIT_TLS_PORT, SUBMISSION_PORT, *_ALTERNATIVE_PORTS)
+    return {"send": (SMTP_PORT,), "catch": smtp_ports}.get(mail_mode_of(spec, layer), ())

@@ -33,7 +33,7 @@ class Loss:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """An outage. ``seconds``: its maximum duration, or `LASTING` if it lasts until something that failed is back.
+    """An outage. ``seconds``: its maximum duration, or `UNTIL_REPAIRED` if it lasts until a failed part is back.
 
     ``what``: describes what is unavailable meanwhile. ``lost``: describes the data that may be lost, "" for none.
     """
@@ -49,10 +49,10 @@ class Outage:
         return isinf(self.seconds)
 
 
-LASTING = inf
-NONE = Outage(impact=Impact.NOBODY)
+UNTIL_REPAIRED = inf
+NO_OUTAGE = Outage(impact=Impact.NOBODY)
 
 
-def while_one_is_left(what: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
+def outage_if_all_fail(what: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
     """Return the outage rule of an engine that works while any member is left. ``what`` describes the outage."""
-    return lambda _context, loss: NONE if loss.left else Outage(LASTING, what, impact=impact)
+    return lambda _context, loss: NO_OUTAGE if loss.left else Outage(UNTIL_REPAIRED, what, impact=impact)

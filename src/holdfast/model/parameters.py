@@ -11,7 +11,7 @@ Scalar = bool | int | float | str
 
 
 @dataclass(frozen=True, slots=True)
-class Wrong:
+class ParameterProblem:
     """An error in a parameter, and what to write instead. ``on_key``: the name is wrong, not the value."""
 
     message: str
@@ -19,7 +19,7 @@ class Wrong:
     on_key: bool = False
 
 
-def meant(text: str, candidates: Iterable[str]) -> str:
+def suggest_spelling(text: str, candidates: Iterable[str]) -> str:
     """Return a "did you mean" hint with the closest candidate, or "" if none is close."""
     by_lower_case = {word.lower(): word for word in candidates}
     matches = get_close_matches(text.lower(), by_lower_case, n=1, cutoff=0.6)
@@ -61,7 +61,7 @@ def outside(minimum: float, maximum: float) -> Callable[[str], bool]:
     return lambda value: not minimum <= float(value) <= maximum
 
 
-def risky(layer: Layer, values: Mapping[str, str], risks: tuple[Risk, ...]) -> Iterator[Finding]:
+def find_risky_parameters(layer: Layer, values: Mapping[str, str], risks: tuple[Risk, ...]) -> Iterator[Finding]:
     """Yield a finding for each harmful parameter. ``values``: valid, in lower case, in the parameter's own unit."""
     for name, value in values.items():
         for risk in risks:

@@ -21,8 +21,8 @@ LAB_KEY = "ssh/lab"
 # Changes when a server is replaced or secrets are rotated; empty before. Servers then distrust keys that they shared.
 GENERATION = "vault/generation"
 # The name of the mark for a literal @.
-_SIGN = "="
-_REFERENCE = re.compile(rf"@@({_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")
+_AT_SIGN = "="
+_REFERENCE = re.compile(rf"@@({_AT_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")
 
 
 class Effect(IntEnum):
@@ -283,17 +283,17 @@ def value(name: str) -> str:
 
 def literal(text: str) -> str:
     """Escape user text for a `File`, so that no part of it is taken for a mark."""
-    return text.replace("@", value(_SIGN))
+    return text.replace("@", value(_AT_SIGN))
 
 
 def values_in(text: str) -> frozenset[str]:
     """Return the names of all values that a text refers to."""
-    return frozenset(_REFERENCE.findall(text)) - {_SIGN}
+    return frozenset(_REFERENCE.findall(text)) - {_AT_SIGN}
 
 
 def put_values(text: str, values: dict[str, str]) -> str:
     """Replace every mark by its value. Raises KeyError naming a value that is not known."""
-    replacements = {**values, _SIGN: "@"}
+    replacements = {**values, _AT_SIGN: "@"}
     return _REFERENCE.sub(lambda match: replacements[match.group(1)], text)
 
 
@@ -309,7 +309,7 @@ def put_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
 
 def readable(text: str) -> str:
     """Return the content of a `File` for display: user text is unescaped, and values stay marks."""
-    return text.replace(value(_SIGN), "@")
+    return text.replace(value(_AT_SIGN), "@")
 
 
 def key_of(part: Part) -> str:

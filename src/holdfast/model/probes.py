@@ -136,36 +136,36 @@ class Watch:
 
 
 # The probe programs on the servers are those of the Holdfast version that applied last.
-_OLD_PROBE = "after an update of Holdfast, holdfast apply brings the servers up to date"
+_OUTDATED_PROBE_REMEDY = "after an update of Holdfast, holdfast apply brings the servers up to date"
 
 
 def reading_of(probe: Probe, output: Output) -> Reading:
     """Parse a probe's output into a reading with a remedy. A timeout or unparsable output gives UNKNOWN."""
     if output.timed_out:
-        return _timed_out(probe)
+        return _timeout_reading(probe)
     try:
         reading = probe.read(output)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
         reason = f"{probe.name}: unreadable answer ({type(error).__name__}: {error})"
-        return Reading(State.UNKNOWN, reason=reason, remedy=_OLD_PROBE)
-    return _advised(reading, probe.units)
+        return Reading(State.UNKNOWN, reason=reason, remedy=_OUTDATED_PROBE_REMEDY)
+    return _with_default_remedy(reading, probe.units)
 
 
-def _timed_out(probe: Probe) -> Reading:
+def _timeout_reading(probe: Probe) -> Reading:
     """Return an UNKNOWN reading: a busy host times out too, so missing or partial output proves nothing."""
     reason = f"the probe '{probe.name}' timed out: the service hangs, or the host is too busy"
-    return Reading(State.UNKNOWN, reason=reason, remedy=_journal(probe.units), timed_out=True)
+    return Reading(State.UNKNOWN, reason=reason, remedy=_journal_hint(probe.units), timed_out=True)
 
 
-def _journal(units: tuple[str, ...]) -> str:
+def _journal_hint(units: tuple[str, ...]) -> str:
     return f"journalctl {' '.join(f'-u {unit}' for unit in units)} on that host tells more" if units else ""
 
 
-def _advised(reading: Reading, units: tuple[str, ...]) -> Reading:
+def _with_default_remedy(reading: Reading, units: tuple[str, ...]) -> Reading:
     """Add the default remedy to a degraded or down reading that has none: check the plan, then the journal."""
     if reading.remedy or reading.state not in (State.DEGRADED, State.DOWN):
         return reading
-    journal_hint = f"; if that shows nothing, {_journal(units)}" if units else ""
+    journal_hint = f"; if that shows nothing, {_journal_hint(units)}" if units else ""
     return replace(reading, remedy=f"holdfast plan shows whether an apply would fix it{journal_hint}")
 
 

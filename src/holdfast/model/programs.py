@@ -14,7 +14,7 @@ from typing import Any
 from holdfast.model.component import Neighbour
 from holdfast.model.parts import Directory, Effect, File, Part, literal
 from holdfast.model.probes import Probe
-from holdfast.model.templates import module, program, submodules
+from holdfast.model.templates import module_source, program_source, submodules
 
 LIBRARY = "/usr/local/lib/holdfast"
 PROBES = "/etc/holdfast/probes.json"
@@ -39,7 +39,9 @@ def package(
         "__init__",
         *(submodule.rpartition(".")[2] for submodule in submodules(f"{component}.service")),
     )
-    files = (File(f"{folder}/{stem}.py", program(component, stem), unit=unit, effect=effect) for stem in modules)
+    files = (
+        File(f"{folder}/{stem}.py", program_source(component, stem), unit=unit, effect=effect) for stem in modules
+    )
     return (Directory(folder), *files)
 
 
@@ -57,50 +59,50 @@ def host_library() -> tuple[Part, ...]:
     The files are early, and each module follows its imports, because a timer may start a program at any moment.
     """
     folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host", f"{LIBRARY}/holdfast/model")
-    return (*map(Directory, folders), *(replace(_shipped(name), early=True) for name in _library()))
+    return (*map(Directory, folders), *(replace(_module_file(name), early=True) for name in _library_modules()))
 
 
-def _library() -> tuple[str, ...]:
-    return _in_order(submodules("holdfast.host"))
+def _library_modules() -> tuple[str, ...]:
+    return _in_dependency_order(submodules("holdfast.host"))
 
 
-def shared(*names: str) -> tuple[File, ...]:
+def shared_modules(*names: str) -> tuple[File, ...]:
     """Return the files of the named modules and of their imports, except those in `host_library`."""
-    return tuple(map(_shipped, sorted({*_in_order(names)} - {*_library()})))
+    return tuple(map(_module_file, sorted({*_in_dependency_order(names)} - {*_library_modules()})))
 
 
-def _shipped(name: str) -> File:
-    return File(f"{LIBRARY}/{name.replace('.', '/')}.py", module(name))
+def _module_file(name: str) -> File:
+    return File(f"{LIBRARY}/{name.replace('.', '/')}.py", module_source(name))
 
 
 @cache
 def with_imports(name: str) -> tuple[str, ...]:
     """Return the names of a module and of all Holdfast modules that it imports, in dependency order."""
-    return (*_imported(module(name)), name)
+    return (*_imported_modules(module_source(name)), name)
 
 
 @cache
-def _imported(text: str) -> tuple[str, ...]:
+def _imported_modules(text: str) -> tuple[str, ...]:
     needed: list[str] = []
     for source, names in _IMPORT.findall(text):
         is_package = bool(submodules(source))
         needed += [f"{source}.{name}" for name in re.findall(r"(\w+)(?: as \w+)?", names)] if is_package else [source]
-    return _in_order(needed)
+    return _in_dependency_order(needed)
 
 
-def _in_order(names: Iterable[str]) -> tuple[str, ...]:
+def _in_dependency_order(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(dependency for name in names for dependency in with_imports(name)))
 
 
-def probing(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
+def probing_parts(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
     """Return the file `PROBES` for `host/probing.py`, and the modules that parse the probes' output."""
-    probes = [_as_data(neighbour, probe) for neighbour in neighbours for probe in neighbour.probes]
-    readers = shared(*(probe["module"] for probe in probes))
+    probes = [_serialize_probe(neighbour, probe) for neighbour in neighbours for probe in neighbour.probes]
+    readers = shared_modules(*(probe["module"] for probe in probes))
     lines = ",\n".join(json.dumps(probe, ensure_ascii=False) for probe in probes)
     return (*readers, File(PROBES, literal(f"[\n{lines}\n]\n"), mode=0o600))
 
 
-def _as_data(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
+def _serialize_probe(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
     """Return a probe as JSON data. Its parser is stored as a module name, a function name and keyword options."""
     read, options = (probe.read.func, probe.read.keywords) if isinstance(probe.read, partial) else (probe.read, {})
     return {
@@ -122,5 +124,5 @@ def digest(parts: Iterable[Part]) -> str:
     A file can restart only one unit, so a service that shares its program includes this digest in its settings.
     """
     texts = [part.content for part in parts if isinstance(part, File)]
-    texts += map(module, sorted({name for text in texts for name in _imported(text)}))
+    texts += map(module_source, sorted({name for text in texts for name in _imported_modules(text)}))
     return sha256("".join(texts).encode()).hexdigest()[:12]

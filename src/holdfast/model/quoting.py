@@ -10,7 +10,7 @@ import shlex
 AS_ROOT = "+/usr/bin/env -i PATH=/usr/sbin:/usr/bin"
 
 
-def sh(text: str) -> str:
+def quote_shell(text: str) -> str:
     """Quote a text as one word of a shell script."""
     return shlex.quote(text)
 
@@ -27,11 +27,11 @@ def systemd_word(text: str) -> str:
     return '"' + escaped.replace("%", "%%").replace("$", "$$") + '"'
 
 
-def shell(script: str, *arguments: str) -> tuple[str, ...]:
+def shell_argv(script: str, *arguments: str) -> tuple[str, ...]:
     """Return the argv of a constant shell script. ``arguments`` become ``$1`` …, never part of the script."""
     return ("sh", "-c", script, "drill", *arguments)
 
 
-def python(script: str, *arguments: str) -> tuple[str, ...]:
+def python_argv(script: str, *arguments: str) -> tuple[str, ...]:
     """Return the argv of a constant Python script, with ``arguments`` as ``sys.argv[1:]``."""
     return ("python3", "-I", "-c", script, *arguments)

@@ -6,9 +6,9 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 
 # Separates the digest of a release's own files from the digest of its dependencies.
-_AND = "+"
+_DIGEST_SEPARATOR = "+"
 # Scratch space for commands on a server, removed when the build ends or fails. Only root can read it.
-MEANWHILE = "/run/holdfast-build"
+BUILD_RUNTIME_DIR = "/run/holdfast-build"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Recipe:
 
     def made(self, release: str) -> tuple[str, ...]:
         """Return the digests of those parts of a release that are built, not just copied from the directory."""
-        files_digest, dependencies_digest = contents(release)
+        files_digest, dependencies_digest = split_release_name(release)
         return (*((files_digest,) if self.finish else ()), *((dependencies_digest,) if dependencies_digest else ()))
 
     def release(self, source: str) -> str:
@@ -53,18 +53,18 @@ class Recipe:
 
 def release_name(files_digest: str, dependencies: str) -> str:
     """Return the name of a release from the digests of its own files and of its dependencies."""
-    return _AND.join(filter(None, (files_digest, dependencies)))
+    return _DIGEST_SEPARATOR.join(filter(None, (files_digest, dependencies)))
 
 
-def contents(release: str) -> tuple[str, str]:
+def split_release_name(release: str) -> tuple[str, str]:
     """Return the digests of a release's own files and of its dependencies ("" for none)."""
-    files_digest, _, dependencies = release.partition(_AND)
+    files_digest, _, dependencies = release.partition(_DIGEST_SEPARATOR)
     return files_digest, dependencies
 
 
-def places(home: str, release: str) -> tuple[str, str]:
+def release_directories(home: str, release: str) -> tuple[str, str]:
     """Return the directories of a release and of its dependencies ("" for none) on a server."""
-    files_digest, dependencies_digest = contents(release)
+    files_digest, dependencies_digest = split_release_name(release)
     # The same files with other dependencies are a different release.
     name = "-".join(digest[:12] for digest in (files_digest, dependencies_digest) if digest)
     return f"{home}/releases/{name}", f"{home}/dependencies/{dependencies_digest[:12]}" if dependencies_digest else ""

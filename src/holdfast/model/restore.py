@@ -34,7 +34,7 @@ class RecoveryTarget:
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedReleasesQuery:
     """A command, run as root on an application's host, that lists the releases which its data was prepared for.
 
     ``data``: the component that stores the data; the application's own if the data is its files. ``read`` returns
@@ -47,7 +47,7 @@ class Prepared:
 
 
 @dataclass(frozen=True, slots=True)
-class Search:
+class TargetSearch:
     """A command, run as root on a member's host, that finds the requested recovery target.
 
     ``read`` returns the target of an unfinished restore, if any, and the requested target, if it can be determined.

@@ -21,7 +21,10 @@ class Phase(StrEnum):
 
     @property
     def overlaps(self) -> bool:
-        """Whether old and new values are both valid. Only then may a design refer to `old` and `new`."""
+        """Whether old and new values are both valid.
+
+        Only then may a design refer to `old_value_name` and `new_value_name`.
+        """
         return self in (Phase.ACCEPT, Phase.SWITCH)
 
     @property
@@ -32,7 +35,7 @@ class Phase(StrEnum):
 
     def accepted(self, secret: str) -> tuple[str, ...]:
         """Return the marks of all passwords that a server must accept for a secret."""
-        return (value(old(secret)), value(new(secret))) if self.overlaps else (value(secret),)
+        return (value(old_value_name(secret)), value(new_value_name(secret))) if self.overlaps else (value(secret),)
 
     @property
     def comment(self) -> str:
@@ -40,11 +43,11 @@ class Phase(StrEnum):
         return "# A rotation is under way: two CAs are trusted.\n" if self.overlaps else ""
 
 
-def old(name: str) -> str:
+def old_value_name(name: str) -> str:
     """Return the name that refers to a value as it was before the rotation."""
     return f"rotation/old/{name}"
 
 
-def new(name: str) -> str:
+def new_value_name(name: str) -> str:
     """Return the name that refers to a value as it will be after the rotation."""
     return f"rotation/new/{name}"

@@ -12,7 +12,7 @@ from pydantic import Field
 from holdfast.model.acme import AcmeDns
 from holdfast.model.announce import Announce
 from holdfast.model.fields import Address, BodySize, Interface, KeptFolders, LocalFolders, Section, SiteName
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.mail import MailDomains, MailMode, MailService
 from holdfast.model.memory_budget import MemoryOptions
 from holdfast.model.rotation import Phase
@@ -356,7 +356,7 @@ class Spec:
 
     def majority_zone(self, hosts: tuple[str, ...]) -> tuple[str, list[str]] | None:
         """Return the zone with a majority of ``hosts``, and its hosts; None without one, or for a single host."""
-        zones = grouped((self.host(name).zone, name) for name in hosts)
+        zones = group_by_key((self.host(name).zone, name) for name in hosts)
         return next(((zone, names) for zone, names in zones.items() if 2 * len(names) > len(hosts) > 1), None)
 
     @property

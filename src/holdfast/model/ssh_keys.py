@@ -8,30 +8,32 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
-from holdfast.model.fields import WordError
+from holdfast.model.fields import FieldError
 
-NEW_KEY = "make a new one: ssh-keygen -t ed25519"
+NEW_KEY_REMEDY = "make a new one: ssh-keygen -t ed25519"
 RSA_BITS_MIN = 2048
 # Recognised by pattern, because cryptography has deprecated loading DSA keys.
 _DSA = re.compile(r"ssh-dss ([A-Za-z0-9+/]{4})+([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 
 
-def public_key(line: str) -> str:
+def parse_public_key(line: str) -> str:
     """Return a key's type and data, without its comment. Raises WordError, which never quotes the input."""
     key = " ".join(line.split()[:2])
     if re.search(r"\S\s+(ssh|ecdsa|sk)-\S+ AAAA", line.strip().partition("\n")[0]):
-        raise WordError("must be a key without options such as from=", "remove all that stands before the key's type")
+        raise FieldError(
+            "must be a key without options such as from=", "remove all that stands before the key's type"
+        )
     try:
         if not _DSA.fullmatch(key):
             load_ssh_public_key(key.encode())
     except (ValueError, UnsupportedAlgorithm):
-        raise WordError("must be a public SSH key", "paste the whole line of ~/.ssh/id_ed25519.pub") from None
+        raise FieldError("must be a public SSH key", "paste the whole line of ~/.ssh/id_ed25519.pub") from None
     if "\n" in line.strip():
-        raise WordError("must be one key", "give each key a name of its own, such as ann-laptop")
+        raise FieldError("must be one key", "give each key a name of its own, such as ann-laptop")
     return key
 
 
-def weakness(key: str) -> str:
+def find_key_weakness(key: str) -> str:
     """Return the reason why a public key should be replaced, or "" if it is sound."""
     if _DSA.fullmatch(key):
         return "sshd no longer accepts DSA keys: this operator cannot log in"

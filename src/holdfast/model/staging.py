@@ -7,9 +7,9 @@ from typing import ClassVar
 from holdfast.model.terms import Terms
 
 # The vault key prefix; the name of an application's layer follows.
-STAGED = "vault/staging/"
+STAGING_PREFIX = "vault/staging/"
 # The user name with which visitors log in.
-VISITOR = "staging"
+VISITOR_USER = "staging"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,11 @@ class Staging:
 
 def stagings_in(vault: Mapping[str, str], layers: Iterable[str]) -> dict[str, Staging]:
     """Return the staging copies recorded in a vault's values, by layer."""
-    return {name: Staging(*vault[STAGED + name].partition(" on ")[::2]) for name in layers if STAGED + name in vault}
+    return {
+        name: Staging(*vault[STAGING_PREFIX + name].partition(" on ")[::2])
+        for name in layers
+        if STAGING_PREFIX + name in vault
+    }
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ TimeOfDay = Annotated[str, matching("([01][0-9]|2[0-3]):[0-5][0-9]", "a time of 
 Folder = Annotated[str, matching("/[A-Za-z0-9._/-]+", "the whole path of a directory")]
 
 
-class Elsewhere(Section):
+class OffsiteStorage(Section):
     """Base of the off-site storages."""
 
     @property
@@ -31,7 +31,7 @@ class Elsewhere(Section):
         raise NotImplementedError
 
 
-class S3(Elsewhere):
+class S3(OffsiteStorage):
     """A bucket of any object storage that speaks the S3 protocol."""
 
     endpoint: Server = Field(description="Where it answers over HTTPS: s3.eu-central-1.amazonaws.com, or NAME:PORT.")
@@ -52,7 +52,7 @@ class S3(Elsewhere):
         return {"secret_key": self.secret_key} | ({"ca": self.ca} if self.ca else {})
 
 
-class Sftp(Elsewhere):
+class Sftp(OffsiteStorage):
     """A directory on a server elsewhere, reached over SSH."""
 
     server: Server = Field(description="Its name or address; NAME:PORT when SSH does not answer on port 22.")
@@ -82,7 +82,7 @@ class Place(Section):
     sftp: Sftp | None = Field(default=None, description="Or: a directory on a server elsewhere.")
 
     @property
-    def elsewhere(self) -> Elsewhere | None:
+    def elsewhere(self) -> OffsiteStorage | None:
         """The off-site storage; None if this item has none."""
         return self.s3 or self.sftp
 
@@ -111,7 +111,7 @@ class Repository:
 
     number: int
     host: str = ""
-    elsewhere: Elsewhere | None = None
+    elsewhere: OffsiteStorage | None = None
     site_number: int = 1
 
     @property
@@ -130,7 +130,7 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
 
     A site has the repositories on its own hosts, and a folder in each off-site storage: see `folder_of`.
     """
-    locations: list[tuple[str, Elsewhere | None]] = []
+    locations: list[tuple[str, OffsiteStorage | None]] = []
     for place in BackupOptions.of(layer).to:
         locations += [(host, None) for host in place.hosts] + ([("", place.elsewhere)] if place.elsewhere else [])
     if site := spec.by_site[0].site:
@@ -177,7 +177,7 @@ def exposed_hosts(spec: Spec) -> frozenset[str]:
     return frozenset(reached).difference(databases) if databases else frozenset()
 
 
-def served(spec: Spec, layer: Layer, host: str, sources: Iterable[str]) -> tuple[Repository, ...]:
+def repositories_served_by(spec: Spec, layer: Layer, host: str, sources: Iterable[str]) -> tuple[Repository, ...]:
     """Return the repositories that a host makes backups for: its own, and on one host also the off-site ones.
 
     ``sources``: the candidates for that one host if no host has a repository.

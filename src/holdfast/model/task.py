@@ -35,12 +35,14 @@ class Task:
     forced: bool = False
 
 
-def leaves(member: Member, *roles: str) -> Pending:
+def until_role_left(member: Member, *roles: str) -> Pending:
     """Return a condition that keeps ``member`` pending while it has, or may have, one of ``roles``."""
-    return lambda readings: [member] if readings[member].role in roles or member in in_doubt(readings, roles) else []
+    return lambda readings: (
+        [member] if readings[member].role in roles or member in possible_leaders(readings, roles) else []
+    )
 
 
-def in_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
+def possible_leaders(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
     """Return the members that may hold a leading role unnoticed: their probes timed out, and no member reports it."""
     if not roles or any(reading.role in roles for reading in readings.values()):
         return ()

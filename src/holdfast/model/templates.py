@@ -13,10 +13,10 @@ from jinja2.bccache import Bucket
 
 from holdfast.model import quoting
 
-HEAD = "# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.\n"
+MANAGED_HEADER = "# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.\n"
 
 
-class _Compiled(BytecodeCache):
+class _TemplateCache(BytecodeCache):
     """A cache of compiled templates in ``__pycache__``, because every command needs about a hundred templates.
 
     If that folder is not writable, as in a system-wide installation, templates are compiled on every run.
@@ -53,9 +53,9 @@ def _environment(package: str) -> Environment:
         lstrip_blocks=True,
         keep_trailing_newline=True,
         auto_reload=False,
-        bytecode_cache=_Compiled(package),
+        bytecode_cache=_TemplateCache(package),
     )
-    environment.filters["sh"] = quoting.sh
+    environment.filters["sh"] = quoting.quote_shell
     environment.globals["as_root"] = quoting.AS_ROOT
     return environment
 
@@ -66,14 +66,14 @@ def render(package: str, template: str, **values: object) -> str:
 
 
 @cache
-def program(package: str, name: str) -> str:
-    """Return ``service/NAME.py`` of a component's package, with `HEAD`. Raises OSError when there is none."""
+def program_source(package: str, name: str) -> str:
+    """Return ``service/NAME.py`` of a component's package, with `MANAGED_HEADER`. Raises OSError if there is none."""
     text = (files(package) / "service" / f"{name}.py").read_text()
-    return text.replace("\n", f"\n{HEAD}", 1) if text.startswith("#!") else HEAD + text
+    return text.replace("\n", f"\n{MANAGED_HEADER}", 1) if text.startswith("#!") else MANAGED_HEADER + text
 
 
 @cache
-def module(name: str) -> str:
+def module_source(name: str) -> str:
     """Return the source of a module, to copy to servers verbatim. Raises OSError when there is none."""
     spec = find_spec(name)
     if spec is None or spec.origin is None:
@@ -90,6 +90,6 @@ def submodules(name: str) -> tuple[str, ...]:
 
 
 @cache
-def table(package: str, name: str) -> tuple[str, ...]:
+def read_table(package: str, name: str) -> tuple[str, ...]:
     """Return the lines of ``NAME.txt`` of a component's package. Raises OSError when there is none."""
     return tuple((files(package) / f"{name}.txt").read_text().splitlines())

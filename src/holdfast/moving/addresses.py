@@ -7,13 +7,13 @@ from functools import partial
 # A slash: literal, escaped in (possibly nested) JSON, or URL-encoded.
 _SLASH = rb"(?P<slash>\\{0,7}/|%2F)"
 # Serialized values with a length prefix: strings, and objects with custom serialization.
-_SIZED = re.compile(rb'(?P<head>s:|C:\d+:"[\w\\]+":)(?P<size>\d{1,9})(?P<open>:["{])')
+_LENGTH_PREFIXED = re.compile(rb'(?P<head>s:|C:\d+:"[\w\\]+":)(?P<size>\d{1,9})(?P<open>:["{])')
 _CLOSE = {b':"': b'";', b":{": b"}"}
 _SERIALIZED = re.compile(rb'a:\d+:\{|[sOC]:\d+:"')
-_QUOTED_AGAIN = re.compile(rb's:\d+:(?:\\+"|&quot;)|s%3A\d+%3A%22')
+_ESCAPED_SERIALIZED = re.compile(rb's:\d+:(?:\\+"|&quot;)|s%3A\d+%3A%22')
 # Binary formats contain lengths and offsets too, which a replacement would break.
 _BINARY = re.compile(rb"\A%PDF-|\x00")
-_DEEPEST = 20
+_MAX_DEPTH = 20
 
 
 class Relocation:
@@ -27,17 +27,17 @@ class Relocation:
             rb"(?:(?P<scheme>https?)(?P<colon>:|%3A)|(?<![:\\/])(?<!%3A))" + _SLASH + rb"(?P=slash)(?:www\.)?"
             rb"(?:" + b"|".join(map(re.escape, names)) + rb")(?::80|:443)?(?![\w@-]|\.\w|:\d)"
         )
-        self._rules = [(re.compile(address, re.IGNORECASE), partial(_address, host.encode()))]
+        self._rules = [(re.compile(address, re.IGNORECASE), partial(_replace_address, host.encode()))]
         for parts in paths:
             path = rb"(?<![\w\\])" + _SLASH + b"(?P=slash)".join(map(re.escape, parts)) + rb"(?![\w.-])"
-            self._rules.append((re.compile(path), partial(_folder, folder.encode())))
+            self._rules.append((re.compile(path), partial(_replace_folder, folder.encode())))
 
     def __call__(self, text: bytes) -> bytes | None:
         """Return the text rewritten for the new site, or None if the required change would corrupt it."""
         lowered = text.lower()
         if not any(marker in lowered for marker in self._signs) or self._plain(text) == text:
             return text
-        return self._sized(text, _DEEPEST)
+        return self._sized(text, _MAX_DEPTH)
 
     def _plain(self, text: bytes) -> bytes:
         for pattern, replacement in self._rules:
@@ -47,7 +47,7 @@ class Relocation:
     def _sized(self, text: bytes, depth: int) -> bytes | None:
         """Replace, and correct all serialized lengths: PHP drops the whole value if one is wrong."""
         pieces, copied_to, position = list[bytes | None](), 0, 0
-        while match := _SIZED.search(text, position):
+        while match := _LENGTH_PREFIXED.search(text, position):
             position, end = match.end(), match.end() + int(match["size"])
             if not text.startswith(_CLOSE[match["open"]], end):
                 if _SERIALIZED.match(text):
@@ -63,12 +63,12 @@ class Relocation:
 
     def _unsized(self, text: bytes) -> bytes | None:
         replaced = self._plain(text)
-        return None if replaced != text and (_QUOTED_AGAIN.search(text) or _BINARY.search(text)) else replaced
+        return None if replaced != text and (_ESCAPED_SERIALIZED.search(text) or _BINARY.search(text)) else replaced
 
 
-def _address(host: bytes, match: re.Match[bytes]) -> bytes:
+def _replace_address(host: bytes, match: re.Match[bytes]) -> bytes:
     return (b"https" + match["colon"] if match["scheme"] else b"") + 2 * match["slash"] + host
 
 
-def _folder(folder: bytes, match: re.Match[bytes]) -> bytes:
+def _replace_folder(folder: bytes, match: re.Match[bytes]) -> bytes:
     return folder.replace(b"/", match["slash"])

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.design.design import Design
-from holdfast.design.layout import data_of
-from holdfast.model.dump import TRIAL, Answer, Ask, Contents, DumpError, Dumps, Refusal, Talk
+from holdfast.design.layout import data_folders_of
+from holdfast.model.dump import TRIAL_SUFFIX, Answer, DumpContents, DumpError, Dumps, Query, Refusal, SqlScript
 from holdfast.model.errors import UsageError
 from holdfast.model.sql import SqlTerms
 from holdfast.model.terms import LocalSqlTerms
@@ -29,14 +29,14 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 T = TypeVar("T")
 LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
 # An estimate: the tables, their indexes, and the log with its archive on that disk each take the size of the dump.
-ROOM_PER_DUMP_BYTE = 3
-AS_BEFORE = "No data was changed: run the same command again"
-DOUBTFUL = "The dump may or may not have been imported: run the same command to find out"
+SPACE_PER_DUMP_BYTE = 3
+NOTHING_CHANGED = "No data was changed: run the same command again"
+OUTCOME_UNKNOWN = "The dump may or may not have been imported: run the same command to find out"
 _TABLE = re.compile(rb"\b(?:TABLE|INTO|COPY)\s+(?:IF\s+NOT\s+EXISTS\s+|ONLY\s+)?([^\s(]+)", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
+class LoadResult:
     """The row count of each loaded table, and the optional parts of the dump that the database refused."""
 
     rows: Mapping[str, int | None]
@@ -66,7 +66,7 @@ def has_database(design: Design, application: str) -> bool:
     return bool(context.bound(SqlTerms) and context.bound(LocalSqlTerms))
 
 
-def database_of(design: Design, application: str) -> Database:
+def find_database(design: Design, application: str) -> Database:
     """Return the database that a layer uses. Raises UsageError when it has none."""
     members = design.of(design.serving(application))
     context = design.contexts[members[0]]
@@ -77,7 +77,9 @@ def database_of(design: Design, application: str) -> Database:
     if not terms.dumps:
         raise UsageError(f"layer {layer} cannot import dumps")
     hosts = tuple(member.host for member in members)
-    folders = {binding.server.host: folder for binding in servers for folder in data_of(design, binding.server)}
+    folders = {
+        binding.server.host: folder for binding in servers for folder in data_folders_of(design, binding.server)
+    }
     # Include both sites, since either may be in charge.
     server_hosts = (design.contexts[member].host for member in design.of(servers[0].server.component))
     addresses = {host.address: (host.name, servers[0].offer.port) for host in server_hosts}
@@ -85,7 +87,7 @@ def database_of(design: Design, application: str) -> Database:
     return Database(layer, hosts, routes[0].offer.port, account, terms, terms.dumps, folders, addresses)
 
 
-def contents_of(source: InputFile, database: Database) -> Contents:
+def read_dump_contents(source: InputFile, database: Database) -> DumpContents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
     if not database.dumps.known(source.begin()):
         problem = f"{source.path} is not a dump for layer {database.layer}"
@@ -103,9 +105,9 @@ def contents_of(source: InputFile, database: Database) -> Contents:
     return replace(contents, size_bytes=sum(sizes))
 
 
-async def require_room(fleet: Fleet, database: Database, dump_bytes: int) -> None:
+async def require_free_space(fleet: Fleet, database: Database, dump_bytes: int) -> None:
     """Raise DumpError if importing a dump would leave a disk nearly full; all members' disks would fill together."""
-    needed_bytes = ROOM_PER_DUMP_BYTE * dump_bytes
+    needed_bytes = SPACE_PER_DUMP_BYTE * dump_bytes
     for host in sorted(database.folders.keys() & fleet.wires.keys()):
         result = await fleet.wires[host].run(("df", "--block-size=1", "--output=used,avail", database.folders[host]))
         if result.exit_code:
@@ -152,12 +154,12 @@ class Access:
     async def as_temporary_account(self, name: str) -> AsyncIterator[BulkSession]:
         """Yield a session on the leader that reaches only the database ``name``. Raises WireError, DumpError."""
         async with self.as_application() as session:
-            address = await converse(session, _server_address(self.database.dumps))
+            address = await run_script(session, _query_server_address(self.database.dumps))
         host, port = self.database.servers[address]
         if host not in self.fleet.wires:
-            raise WireError(f"{host} leads the database, and does not answer. {AS_BEFORE}")
+            raise WireError(f"{host} leads the database, and does not answer. {NOTHING_CHANGED}")
         wire, terms, password = self.fleet.wires[host], self.database.terms, secrets.token_hex(24)
-        advice = f"{AS_BEFORE}; after an update of Holdfast, run holdfast apply first"
+        advice = f"{NOTHING_CHANGED}; after an update of Holdfast, run holdfast apply first"
         try:
             created = await wire.run((*terms.import_account, "create", name), password.encode(), ACCOUNT_TIMEOUT_S)
             if created.exit_code:
@@ -190,13 +192,13 @@ async def _closing(session: BulkSession) -> AsyncIterator[BulkSession]:
         await session.close()
 
 
-def _server_address(dumps: Dumps) -> Talk[str]:
-    rows = yield Ask(dumps.server_address)
+def _query_server_address(dumps: Dumps) -> SqlScript[str]:
+    rows = yield Query(dumps.server_address)
     assert not isinstance(rows, Refusal)
     return str(rows[0][0])
 
 
-async def converse(session: BulkSession, script: Talk[T], when_lost: str = AS_BEFORE) -> T:
+async def run_script(session: BulkSession, script: SqlScript[T], when_lost: str = NOTHING_CHANGED) -> T:
     """Run a script's queries and return its result. Raises DumpError if the database refuses a required query.
 
     Raises WireError if the session is lost; ``when_lost`` then describes the state of the data in the message.
@@ -214,32 +216,32 @@ async def converse(session: BulkSession, script: Talk[T], when_lost: str = AS_BE
         except RefusedError as error:
             answer = Refusal(str(error))
             if not query.may_fail:
-                script.throw(DumpError(f"{_place(query)}the database refuses it: {error}"))
+                script.throw(DumpError(f"{_describe_location(query)}the database refuses it: {error}"))
         except UnansweredError as error:
             reason = f"the session with the database was lost ({error}), as when another server takes over"
             raise WireError(f"{reason}. {when_lost}") from error
 
 
-def _place(query: Ask) -> str:
+def _describe_location(query: Query) -> str:
     """Describe a statement's position in the dump. A line number alone is hard to find in a compressed file."""
     match = _TABLE.search(query.text[:200])
     table = ", table " + re.sub('[`"]', "", match[1].decode(errors="replace")) if match else ""
     return f"line {query.line}{table}: " if query.line else ""
 
 
-async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, trial: bool) -> Loaded:
+async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, trial: bool) -> LoadResult:
     """Load a dump completely or not at all. A ``trial`` is never put in place. Raises DumpError, WireError."""
     dumps, name = access.database.dumps, access.database.name
 
-    async def fill(session: BulkSession, target: str) -> tuple[Talk[tuple[str, ...]], Mapping[str, int | None]]:
-        in_place = await converse(session, dumps.load(source.pieces(), target, replace))
+    async def fill(session: BulkSession, target: str) -> tuple[SqlScript[tuple[str, ...]], Mapping[str, int | None]]:
+        in_place = await run_script(session, dumps.load(source.pieces(), target, replace))
         # Count now, while no application can see or write to the tables.
-        return in_place, await converse(session, dumps.count(target, tables))
+        return in_place, await run_script(session, dumps.count(target, tables))
 
     if trial:
-        async with access.as_temporary_account(name + TRIAL) as session:
-            _, rows = await fill(session, name + TRIAL)
-        return Loaded(rows)
+        async with access.as_temporary_account(name + TRIAL_SUFFIX) as session:
+            _, rows = await fill(session, name + TRIAL_SUFFIX)
+        return LoadResult(rows)
     if not dumps.beside:
         async with access.as_application() as session:
             return await _put_in_place(session, *await fill(session, name))
@@ -249,24 +251,24 @@ async def load(access: Access, source: InputFile, tables: Iterable[str], replace
         async with access.as_application() as session:
             return await _put_in_place(session, in_place, rows)
     except BaseException:
-        await _clean(access)
+        await _clean_up(access)
         raise
 
 
-async def _clean(access: Access) -> None:
+async def _clean_up(access: Access) -> None:
     if clean := access.database.dumps.clean:
         # If the database is unreachable, the leftovers only take up space until the next import.
         with suppress(WireError, DumpError, TimeoutError):
             async with asyncio.timeout(CLEAN_TIMEOUT_S), access.as_application() as session:
-                await converse(session, clean(access.database.name))
+                await run_script(session, clean(access.database.name))
 
 
 async def _put_in_place(
-    session: BulkSession, in_place: Talk[tuple[str, ...]], rows: Mapping[str, int | None]
-) -> Loaded:
-    switch_task = asyncio.create_task(converse(session, in_place, DOUBTFUL))
+    session: BulkSession, in_place: SqlScript[tuple[str, ...]], rows: Mapping[str, int | None]
+) -> LoadResult:
+    switch_task = asyncio.create_task(run_script(session, in_place, OUTCOME_UNKNOWN))
     try:
-        return Loaded(rows, await asyncio.shield(switch_task))
+        return LoadResult(rows, await asyncio.shield(switch_task))
     except asyncio.CancelledError:
         # Finish despite the cancellation: a partial switch would be worse than a complete one or none.
         with suppress(DumpError, WireError):

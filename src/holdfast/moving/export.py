@@ -6,16 +6,16 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.model.dump import Contents, Dumps
+from holdfast.model.dump import DumpContents, Dumps
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import UploadFolder
-from holdfast.wire.base import Wire, once
+from holdfast.wire.base import Wire, single_chunk
 
 DUMP_FILE, FILES_FILE = "database.sql.gz", "files.tar.gz"
 # Base64, because a wire carries lines. Low effort, because most uploads are compressed and visitors come first.
-_SEND = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
+_SEND_SCRIPT = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
 # Runs as the application. A shared folder is a link, which only "/." follows. Exit code 1: a file changed meanwhile.
-_PACK = """cd "$STATE_DIRECTORY" || exit 2
+_PACK_SCRIPT = """cd "$STATE_DIRECTORY" || exit 2
 export LC_ALL=C
 tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exclude='.import-*' -- "$@" || [ $? = 1 ]
 """
@@ -23,10 +23,10 @@ tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exc
 
 def pack_command(upload_folder: UploadFolder, folders: Sequence[str]) -> tuple[str, ...]:
     """Return the command that prints a tar archive of an application's folders, each under its own path."""
-    return upload_folder.command(("sh", "-c", _PACK, "export", *(f"{folder}/." for folder in folders)))
+    return upload_folder.command(("sh", "-c", _PACK_SCRIPT, "export", *(f"{folder}/." for folder in folders)))
 
 
-def make_portable(dumps: Dumps, path: Path) -> Contents:
+def make_portable(dumps: Dumps, path: Path) -> DumpContents:
     """Make a downloaded dump portable in place; return its contents. Raises DumpError if unsafe or truncated."""
     if rewritten := dumps.portable(InputFile(path).pieces()):
         with files.replacing(path) as file, gzip.open(file, "wb", compresslevel=1) as gzip_file:
@@ -34,7 +34,7 @@ def make_portable(dumps: Dumps, path: Path) -> Contents:
     return dumps.read(InputFile(path).pieces())
 
 
-async def compressed(wire: Wire, command: Sequence[str]) -> AsyncIterator[bytes]:
+async def stream_compressed(wire: Wire, command: Sequence[str]) -> AsyncIterator[bytes]:
     """Yield a command's stdout, compressed with gzip. Raises WireError if the command fails."""
-    async for line in wire.lines(("bash", "-c", _SEND, "export", *command), once(b"")):
+    async for line in wire.lines(("bash", "-c", _SEND_SCRIPT, "export", *command), single_chunk(b"")):
         yield base64.b64decode(line)

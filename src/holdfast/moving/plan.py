@@ -42,6 +42,6 @@ class Move:
     files: Transfer = Transfer()
 
 
-def outage_s(*transfers: Transfer) -> float:
+def estimate_outage_s(*transfers: Transfer) -> float:
     """Return how long the site is closed if these transfers run during the outage."""
     return SWITCH_S + (1 + FETCH_SHARE) * sum(transfer.import_s for transfer in transfers)

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path, PurePosixPath
 
-from holdfast.design.load import IGNORED, MAX_SOURCE_FILES, Private
+from holdfast.design.load import IGNORED, MAX_SOURCE_FILES, FileIds
 from holdfast.host import files, records
 from holdfast.runner.errors import RunError
 
@@ -22,7 +22,7 @@ FILE_BYTES_MAX, ALL_BYTES_MAX = 2**28, 2**30
 VENV_MARKER = "pyvenv.cfg"
 DIGEST = re.compile("[0-9a-f]{64}")
 # Files that a site leaves behind while it runs or updates itself.
-_LITTER = re.compile(r"(^|/)(wp-content/upgrade(-temp-backup)?/|error_log$)|\.(log|pyc)$")
+_RUNTIME_FILES = re.compile(r"(^|/)(wp-content/upgrade(-temp-backup)?/|error_log$)|\.(log|pyc)$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,18 +61,20 @@ def read_listing(text: str) -> Listing:
     return listing
 
 
-def changes(listing: Listing, below: Sequence[str] = ()) -> tuple[Change, ...]:
+def list_changes(listing: Listing, below: Sequence[str] = ()) -> tuple[Change, ...]:
     """Return the changed files, sorted by name. If ``below`` is given, include only files under those paths."""
     differences, absent = [], ("", 0)
     for name in sorted(listing.before.keys() | listing.now.keys()):
         (before, _), (now, size_bytes) = listing.before.get(name, absent), listing.now.get(name, absent)
         is_wanted = not below or any(map(PurePosixPath(name).is_relative_to, below))
-        if before != now and is_wanted and not _LITTER.search(name):
-            differences.append(Change(name, before, now, size_bytes, _why_not(name, (before, now), size_bytes)))
+        if before != now and is_wanted and not _RUNTIME_FILES.search(name):
+            differences.append(
+                Change(name, before, now, size_bytes, _find_exclusion_reason(name, (before, now), size_bytes))
+            )
     return tuple(differences)
 
 
-def _why_not(name: str, digests: Iterable[str], size_bytes: int) -> str:
+def _find_exclusion_reason(name: str, digests: Iterable[str], size_bytes: int) -> str:
     parts = name.split("/")
     # On some file systems \ and : separate paths, and GIT~1 is .git.
     if not name.isprintable() or re.search(r"[\\:]|~\d", name) or not all(parts):
@@ -90,7 +92,7 @@ def _why_not(name: str, digests: Iterable[str], size_bytes: int) -> str:
     return "" if all(DIGEST.fullmatch(digest) for digest in digests if digest) else "it is no plain file"
 
 
-def conflicts(source: Path, selected: Sequence[Change], private: Private, is_built: bool) -> Iterator[str]:
+def find_conflicts(source: Path, selected: Sequence[Change], private: FileIds, is_built: bool) -> Iterator[str]:
     """Yield a message for each change that would destroy local data. With ``is_built``, a build adds files."""
     removed = {source / change.name for change in selected if not change.now}
     for change in (item for item in selected if item.now or os.path.lexists(source / item.name)):
@@ -116,7 +118,7 @@ def _local_digest(path: Path) -> str:
     return sha256(path.read_bytes()).hexdigest() if path.is_file() else ""
 
 
-def require_room(source: Path, selected: Sequence[Change]) -> None:
+def require_free_space(source: Path, selected: Sequence[Change]) -> None:
     """Raise RunError if the changes are too large to be code, or for the free disk space."""
     size_bytes = sum(change.size_bytes for change in selected)
     if size_bytes > min(ALL_BYTES_MAX, shutil.disk_usage(source).free // 2):
@@ -142,7 +144,7 @@ async def receive(lines: AsyncIterable[str], selected: Sequence[Change], folder:
         raise RunError(f"{pending[-1].name} has changed since it was listed; nothing was promoted: try again")
 
 
-def put(source: Path, selected: Sequence[Change], folder: Path) -> None:
+def apply_changes(source: Path, selected: Sequence[Change], folder: Path) -> None:
     """Apply changes to a source folder, each file atomically. ``folder`` has the received files. Idempotent."""
     for change in sorted(selected, key=lambda change: bool(change.now)):
         path = source / change.name
@@ -156,7 +158,7 @@ def put(source: Path, selected: Sequence[Change], folder: Path) -> None:
                 files.remove_empty(ancestor)
 
 
-def noted(selected: Sequence[Change]) -> bytes:
+def encode_promoted(selected: Sequence[Change]) -> bytes:
     """Return the message that reports the promoted changes to the staging copy."""
     return json.dumps(
         {change.name: (change.now, change.size_bytes) if change.now else None for change in selected}

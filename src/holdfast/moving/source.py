@@ -17,7 +17,7 @@ from holdfast.model.dump import DumpError
 
 PIECE_BYTES = 256 * 1024
 ZIP_MAGIC = b"PK\x03\x04"
-DAMAGED = (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile)
+DAMAGE_ERRORS = (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile)
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,11 +31,11 @@ class InputFile:
         """Yield the decompressed content from the start. Raises DumpError if the file is damaged or truncated."""
         with self.path.open("rb", buffering=0) as file:
             try:
-                with unpacked(file) as content:
+                with open_decompressed(file) as content:
                     while piece := content.read(PIECE_BYTES):
                         self.heard(os.lseek(file.fileno(), 0, os.SEEK_CUR))
                         yield piece
-            except DAMAGED as error:
+            except DAMAGE_ERRORS as error:
                 raise DumpError(f"{self.path} is damaged or truncated ({error}): copy it again") from error
 
     def begin(self) -> bytes:
@@ -43,7 +43,7 @@ class InputFile:
         return next(self.pieces(), b"")
 
 
-def unpacked(file: IO[bytes]) -> AbstractContextManager[IO[bytes]]:
+def open_decompressed(file: IO[bytes]) -> AbstractContextManager[IO[bytes]]:
     """Return a context manager for a file's decompressed content, detecting the compression format."""
     header = file.read(8)
     file.seek(0)
@@ -67,7 +67,7 @@ def open_zip(file: IO[bytes]) -> Iterator[zipfile.ZipFile]:
 
 
 @contextmanager
-def _only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
+def _open_only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
     with open_zip(file) as archive:
         # Ignore directories, and the metadata that macOS adds.
         names = [name for name in archive.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
@@ -78,7 +78,7 @@ def _only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
 
 
 @contextmanager
-def _by_program(file: IO[bytes]) -> Iterator[IO[bytes]]:
+def _open_with_zstd(file: IO[bytes]) -> Iterator[IO[bytes]]:
     """Decompress with the zstd program, since Python cannot read that format."""
     try:
         process = subprocess.Popen(("zstd", "-dcq"), stdin=file, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
@@ -99,6 +99,6 @@ _OPENERS: Mapping[bytes, Callable[[IO[bytes]], AbstractContextManager[Any]]] = {
     b"\x1f\x8b": gzip.open,
     b"\xfd7zXZ": lzma.open,
     b"BZh": bz2.open,
-    ZIP_MAGIC: _only_member,
-    b"\x28\xb5\x2f\xfd": _by_program,
+    ZIP_MAGIC: _open_only_member,
+    b"\x28\xb5\x2f\xfd": _open_with_zstd,
 }

@@ -20,17 +20,17 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 from holdfast.model.errors import UsageError
-from holdfast.model.templates import program
+from holdfast.model.templates import program_source
 from holdfast.moving.source import PIECE_BYTES
 from holdfast.moving.uploads import INCOMING, FileTree, Size, UploadFolder, free_bytes
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.wire.base import Wire, WireError, once
+from holdfast.wire.base import Wire, WireError, single_chunk
 
 # In a shared folder each file waits for several round trips and disks. sshd allows ten sessions per connection.
 MAX_STREAMS, FILES_PER_STREAM = 6, 50
 STALL_TIMEOUT_S = 300
-SLOW_WAY = "the files are copied one by one, which is slower"
+SLOW_COPY_NOTICE = "the files are copied one by one, which is slower"
 # rsync's remote shell. It sends the server's command line over an inherited socket, then connects rsync to that.
 _REMOTE_SHELL = 'link=$0; shift; printf "%s\\n" "$*" >&"$link"; cat <&0 >&"$link" & exec cat <&"$link"'
 # A line of --itemize-changes about a file: whether it is sent, and its name.
@@ -49,13 +49,13 @@ class Reporter:
     notice: Callable[[str], None]
 
 
-def require_program() -> None:
+def require_rsync() -> None:
     """Raise UsageError if this computer has no rsync."""
     if not shutil.which("rsync"):
         raise UsageError("importing files needs the program rsync, which is not on this computer: install it")
 
 
-async def changed_files(wire: Wire, folder: UploadFolder, tree: FileTree) -> FileTree:
+async def find_changed_files(wire: Wire, folder: UploadFolder, tree: FileTree) -> FileTree:
     """Return the files that the folder lacks, or has with another size or time. Raises WireError."""
     items = _rsync(wire, folder, tree.root, list(tree.sizes), ".", "--dry-run")
     unchanged = {name async for name, differs in items if not differs}
@@ -73,7 +73,7 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
         available_bytes = min([await free_bytes(wire, folder) for folder, _ in on_host], default=0)
         if needed_bytes > available_bytes:
             needed_bytes = sum(
-                [(await changed_files(wire, folder, tree)).size.size_bytes for folder, tree in on_host]
+                [(await find_changed_files(wire, folder, tree)).size.size_bytes for folder, tree in on_host]
             )
         if needed_bytes > available_bytes:
             raise RunError(
@@ -103,18 +103,18 @@ async def _bulk_load(wire: Wire, folder: UploadFolder, spool_path: str, tree: Fi
     spool = UploadFolder(folder.member, ".", lambda argv: ("env", f"STATE_DIRECTORY={spool_path}", *argv))
     # The spool and this host's copy of the shared folder may be on one disk.
     if await free_bytes(wire, spool) < 2 * tree.size.size_bytes:
-        reporter.notice(f"{SLOW_WAY}: {folder.member.host} has no space for a temporary copy")
+        reporter.notice(f"{SLOW_COPY_NOTICE}: {folder.member.host} has no space for a temporary copy")
         return False
     await send(wire, spool, tree, reporter)
     argv = (*folder.bulk_load.command, f"{spool_path}/{INCOMING}", f"{folder.bulk_load.target}/{INCOMING}")
     try:
         with reporter.progress("files to the shared folder", tree.size.size_bytes) as on_progress:
-            async for line in wire.lines(argv, once(b"")):
+            async for line in wire.lines(argv, single_chunk(b"")):
                 on_progress(int(line))
     except WireError as error:
         if wire.is_lost():
             raise
-        reporter.notice(f"{SLOW_WAY}: {error}")
+        reporter.notice(f"{SLOW_COPY_NOTICE}: {error}")
         return False
     return True
 
@@ -152,14 +152,14 @@ async def publish(wire: Wire, folder: UploadFolder, wanted: FileTree, sent: File
 
     Returns the folder's resulting size. Raises WireError.
     """
-    argv = folder.inside(("python3", "-I", "-c", program("holdfast.moving", "publish"), INCOMING))
+    argv = folder.inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
     lists = {"wanted": list(wanted.sizes), "sent": list(sent.sizes)}
     return Size(*map(int, (await _run_to_end(wire, argv, json.dumps(lists).encode())).split()))
 
 
 async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> str:
     """Return the output of a command, however long it takes. Raises WireError."""
-    return "\n".join([line async for line in wire.lines(argv, once(stdin))])
+    return "\n".join([line async for line in wire.lines(argv, single_chunk(stdin))])
 
 
 async def _rsync(

@@ -22,10 +22,10 @@ from holdfast.model.member import Member
 from holdfast.model.spec import SiteOptions
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
-from holdfast.moving.source import DAMAGED, PIECE_BYTES, ZIP_MAGIC, open_zip, unpacked
+from holdfast.moving.source import DAMAGE_ERRORS, PIECE_BYTES, ZIP_MAGIC, open_decompressed, open_zip
 from holdfast.runner.agent import run_data_command
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.vault import private_folder
+from holdfast.runner.vault import make_private_folder
 from holdfast.wire.base import Wire, WireError
 
 # Called with the name of each entry that is neither a regular file nor a folder.
@@ -39,19 +39,19 @@ _NO_TIME_UNTIL_S = 347155200
 INCOMING = ".import-new"
 # These scripts run as the application, in its folder. $1: a mark, $2: the host.
 # Holdfast's own file there (.released) does not count as one of the site's files.
-_COUNT = """find . -path './.import-*' -prune -o -type f ! -name .released -printf '%s\\n' |
+_COUNT_SCRIPT = """find . -path './.import-*' -prune -o -type f ! -name .released -printf '%s\\n' |
     awk '{ files++; bytes += $1 } END { printf "%.0f %.0f\\n", files, bytes }'
 """
 # A host that sees another host's mark shares its folder, and prints nothing.
-_MARK = """for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
+_MARK_SCRIPT = """for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
 mkdir ".import-$1-$2"
 echo marked
 """
 # Used, available and already staged (KiB).
-_ROOM = f"""df -Pk . | awk 'END {{ print $3, $4 }}'
+_SPACE_SCRIPT = f"""df -Pk . | awk 'END {{ print $3, $4 }}'
 du -sk {INCOMING} 2> /dev/null | awk '{{ kb = $1 }} END {{ print kb + 0 }}'
 """
-_CLEAN = 'rm -rf ".import-$1-"*'
+_CLEAN_SCRIPT = 'rm -rf ".import-$1-"*'
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +135,7 @@ class UploadFolder:
         return self.inside(("sh", "-euc", script, "import", mark, self.member.host))
 
 
-def upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
+def find_upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
     """Return ``folder`` on each host; "" selects the only shared one. Raises UsageError if it is ambiguous."""
     options = SiteOptions.of(design.spec.layers[application])
     declared = options.files
@@ -160,12 +160,12 @@ def upload_folders(design: Design, application: str, folder: str) -> tuple[Uploa
     return tuple(make_folder(member) for member in design.of(design.serving(application)))
 
 
-def spread(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
+def assign_to_folders(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
     """Assign the files to several folders; return {} if their paths are inconclusive. Raises as `examine`.
 
     The paths are conclusive if all lie in these folders, as in an export, or in a folder named like one of them.
     """
-    listing, links = _listing(path)
+    listing, links = _list_files(path)
     prefixes = sorted((Path(folder).parts for folder in folders if folder != "."), key=len, reverse=True)
     sizes: dict[tuple[str, ...], list[int]] = {}
     for parts, size in listing:
@@ -175,7 +175,7 @@ def spread(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
             "/".join(prefix): OldUploads(path, Size(len(file_sizes), sum(file_sizes)), prefix, links)
             for prefix, file_sizes in sizes.items()
         }
-    enclosing = (path.resolve().name,) if path.is_dir() else _common(listing)
+    enclosing = (path.resolve().name,) if path.is_dir() else _find_common_prefix(listing)
     matching = [folder for folder in folders if Path(folder).name in enclosing]
     return {matching[0]: examine(path, matching[0])} if len(matching) == 1 else {}
 
@@ -189,40 +189,40 @@ def examine(path: Path, folder: str) -> OldUploads:
 
     Raises OSError, and DumpError for an archive that cannot be read or has no file: that would empty the folder.
     """
-    listing, links = _listing(path)
-    common, folder_name = _common(listing), Path(folder).name
+    listing, links = _list_files(path)
+    common, folder_name = _find_common_prefix(listing), Path(folder).name
     prefix = common[: common.index(folder_name) + 1] if folder_name in common and not path.is_dir() else ()
     return OldUploads(path, Size(len(listing), sum(size for _, size in listing)), prefix, links)
 
 
-def size_of(path: Path) -> Size:
+def measure_archive(path: Path) -> Size:
     """Read a whole archive, and count its files. Raises DumpError when it cannot be read."""
-    with _entries(path, lambda _name: None) as entries:
+    with _open_entries(path, lambda _name: None) as entries:
         sizes = [entry.size_bytes for entry in entries]
     return Size(len(sizes), sum(sizes))
 
 
-def _listing(path: Path) -> tuple[Listing, tuple[str, ...]]:
+def _list_files(path: Path) -> tuple[Listing, tuple[str, ...]]:
     """Return the files, and the names of the skipped entries."""
     links: list[str] = []
-    with _entries(path, links.append) as entries:
-        listing = [(_parts(entry.name), entry.size_bytes) for entry in entries]
+    with _open_entries(path, links.append) as entries:
+        listing = [(_split_name(entry.name), entry.size_bytes) for entry in entries]
     if not listing:
         hint = f", only links such as {links[0]}: pack what they lead to (tar --dereference)" if links else ""
         raise DumpError(f"{path} has no file{hint}")
     return listing, tuple(links)
 
 
-def _common(listing: Listing) -> tuple[str, ...]:
+def _find_common_prefix(listing: Listing) -> tuple[str, ...]:
     return Path(os.path.commonpath([Path(*parts[:-1]) for parts, _ in listing])).parts
 
 
 @contextmanager
-def uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
+def open_uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
     """Yield an iterator over the files, named relative to the target folder. Raises as `examine`."""
-    with _entries(old.path, lambda _name: None) as entries:
-        selected = (entry for entry in entries if _is_below(_parts(entry.name), old.prefix))
-        yield (replace(entry, name="/".join(_parts(entry.name)[len(old.prefix) :])) for entry in selected)
+    with _open_entries(old.path, lambda _name: None) as entries:
+        selected = (entry for entry in entries if _is_below(_split_name(entry.name), old.prefix))
+        yield (replace(entry, name="/".join(_split_name(entry.name)[len(old.prefix) :])) for entry in selected)
 
 
 class _Header(tarfile.TarInfo):
@@ -244,49 +244,52 @@ class _Header(tarfile.TarInfo):
 
 
 @contextmanager
-def _entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
+def _open_entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
     if path.is_dir():
-        yield _of_folder(path, skip)
+        yield _iter_folder(path, skip)
         return
     try:
         with path.open("rb", buffering=0) as file:
             # Not `zipfile.is_zipfile`, which checks the end: the last file of a tar archive may be a zip archive.
             if os.pread(file.fileno(), len(ZIP_MAGIC), 0) == ZIP_MAGIC:
                 with open_zip(file) as archive:
-                    yield _of_zip(archive, skip)
+                    yield _iter_zip(archive, skip)
             else:
-                with unpacked(file) as content, tarfile.open(fileobj=content, mode="r|", tarinfo=_Header) as stream:
-                    yield _of_tar(stream, skip)
+                with (
+                    open_decompressed(file) as content,
+                    tarfile.open(fileobj=content, mode="r|", tarinfo=_Header) as stream,
+                ):
+                    yield _iter_tar(stream, skip)
                     # The checksum of a compressed file is at its very end.
                     while content.read(PIECE_BYTES):
                         pass
-    except (tarfile.TarError, *DAMAGED) as error:
+    except (tarfile.TarError, *DAMAGE_ERRORS) as error:
         raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 
-def refuse(error: OSError) -> None:
+def raise_walk_error(error: OSError) -> None:
     """Raise an error from `os.walk`, which would otherwise treat an unreadable folder as empty."""
     raise error
 
 
-def _of_folder(path: Path, skip: Skip) -> Iterator[Upload]:
-    for parent, folders, names in os.walk(path, onerror=refuse):
+def _iter_folder(path: Path, skip: Skip) -> Iterator[Upload]:
+    for parent, folders, names in os.walk(path, onerror=raise_walk_error):
         folders.sort()
         for entry in (Path(parent, name) for name in sorted((*names, *folders))):
             if entry.is_file() and not entry.is_symlink():
                 metadata = entry.stat()
                 yield Upload(
-                    str(entry.relative_to(path)), metadata.st_size, metadata.st_mtime, partial(_opened, entry)
+                    str(entry.relative_to(path)), metadata.st_size, metadata.st_mtime, partial(_open_file, entry)
                 )
             elif entry.is_symlink() or not entry.is_dir():
                 skip(str(entry.relative_to(path)))
 
 
-def _opened(path: Path) -> IO[bytes]:
+def _open_file(path: Path) -> IO[bytes]:
     return path.open("rb")
 
 
-def _of_zip(archive: zipfile.ZipFile, skip: Skip) -> Iterator[Upload]:
+def _iter_zip(archive: zipfile.ZipFile, skip: Skip) -> Iterator[Upload]:
     for member in archive.infolist():
         # The upper 16 bits are the file's Unix mode.
         if not member.is_dir() and (member.external_attr >> 16) & 0o170000 in (0, 0o100000):
@@ -296,21 +299,21 @@ def _of_zip(archive: zipfile.ZipFile, skip: Skip) -> Iterator[Upload]:
             skip(member.filename)
 
 
-def _of_tar(stream: tarfile.TarFile, skip: Skip) -> Iterator[Upload]:
+def _iter_tar(stream: tarfile.TarFile, skip: Skip) -> Iterator[Upload]:
     for member in stream:
         if member.isfile():
-            yield Upload(member.name, member.size, member.mtime, partial(_content, stream, member))
+            yield Upload(member.name, member.size, member.mtime, partial(_open_tar_member, stream, member))
         elif not member.isdir():
             skip(member.name)
 
 
-def _content(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:
+def _open_tar_member(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:
     content = stream.extractfile(member)
     assert content
     return content
 
 
-def _parts(name: str) -> list[str]:
+def _split_name(name: str) -> list[str]:
     parts = [part for part in Path(name).parts if part not in ("/", ".")]
     if ".." in parts:
         raise DumpError(f"{name} would lie outside of the folder: this archive is not loaded")
@@ -318,21 +321,21 @@ def _parts(name: str) -> list[str]:
 
 
 @contextmanager
-def on_disk(old: OldUploads, scratch_parent: Path) -> Iterator[FileTree]:
+def open_file_tree(old: OldUploads, scratch_parent: Path) -> Iterator[FileTree]:
     """Yield the files as a tree in a local folder.
 
     An archive is unpacked below ``scratch_parent`` while the block runs. Raises as `examine`, and UsageError if it
     does not fit there.
     """
     if old.path.is_dir():
-        with uploads(old) as entries:
+        with open_uploads(old) as entries:
             yield FileTree(old.path.joinpath(*old.prefix), {upload.name: upload.size_bytes for upload in entries})
         return
-    private_folder(scratch_parent)
+    make_private_folder(scratch_parent)
     if shutil.disk_usage(scratch_parent).free < old.size.size_bytes:
         raise UsageError(f"{scratch_parent} has no space to unpack {old.path}: unpack it elsewhere, and import that")
     with files.scratch(scratch_parent) as scratch:
-        with uploads(old) as entries:
+        with open_uploads(old) as entries:
             sizes = {upload.name: _unpack(upload, scratch / upload.name) for upload in entries}
         yield FileTree(scratch, sizes)
 
@@ -347,7 +350,7 @@ def _unpack(upload: Upload, path: Path) -> int:
     return upload.size_bytes
 
 
-async def distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> list[UploadFolder]:
+async def find_distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> list[UploadFolder]:
     """Return the folders, keeping only one of each group that is shared between hosts. Raises WireError."""
     mark, distinct = secrets.token_hex(8), list[UploadFolder]()
     for folder in folders:
@@ -355,17 +358,17 @@ async def distinct_folders(fleet: Fleet, folders: tuple[UploadFolder, ...]) -> l
             raise WireError(f"{fleet.unreachable[folder.member.host]}: its files would be missing there")
     try:
         for folder in folders:
-            if await _run(fleet.wires[folder.member.host], folder, _MARK, mark):
+            if await _run_script(fleet.wires[folder.member.host], folder, _MARK_SCRIPT, mark):
                 distinct.append(folder)
     finally:
         for folder in distinct:
-            await _run(fleet.wires[folder.member.host], folder, _CLEAN, mark)
+            await _run_script(fleet.wires[folder.member.host], folder, _CLEAN_SCRIPT, mark)
     return distinct
 
 
 async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
     """Return how many bytes an import may add beside the existing files. Raises WireError."""
-    used, available, staged = (1024 * int(kb) for kb in (await _run(wire, folder, _ROOM)).split())
+    used, available, staged = (1024 * int(kb) for kb in (await _run_script(wire, folder, _SPACE_SCRIPT)).split())
     # A shared folder does not count the databases' reserve as available.
     reserve = 0 if folder.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
     return max(0, available + staged - reserve)
@@ -373,10 +376,10 @@ async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
 
 async def count(wire: Wire, folder: UploadFolder) -> Size:
     """Return the number and total size of the files in a folder. Raises WireError."""
-    return Size(*map(int, (await _run(wire, folder, _COUNT)).split()))
+    return Size(*map(int, (await _run_script(wire, folder, _COUNT_SCRIPT)).split()))
 
 
-async def _run(wire: Wire, folder: UploadFolder, script: str, mark: str = "") -> str:
+async def _run_script(wire: Wire, folder: UploadFolder, script: str, mark: str = "") -> str:
     result = await run_data_command(wire, folder.run(script, mark))
     if result.exit_code:
         reason = " / ".join(result.stderr.strip().splitlines()[-3:])

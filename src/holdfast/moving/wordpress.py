@@ -12,32 +12,32 @@ from pathlib import Path, PurePosixPath
 
 from holdfast.components.app.site_check import is_site_backup
 from holdfast.components.app.written import written_folders
-from holdfast.design.planning.first_file import FEWEST, LAB_VIP, Servers, lab_servers
+from holdfast.design.planning.first_file import LAB_VIP, MIN_SERVERS, Servers, lab_servers
 from holdfast.design.planning.software import MYSQL
 from holdfast.host import files
 from holdfast.model.dump import Dumps, Fits
 from holdfast.model.errors import KnownError
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.htaccess import SETS_OURS
 from holdfast.model.templates import render
 from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import refuse
+from holdfast.moving.uploads import raise_walk_error
 
 HEADING = "# Written by `holdfast move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
 # The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
 LAYER, SOURCE, LIVE = "app", "site", "/opt/holdfast/app/current"
-CONFIG, PATIENT_DATABASE, OBJECT_CACHE = "wp-config.php", "wp-content/db.php", "wp-content/object-cache.php"
-BY_HAND = "docs/how-to/move-in.md shows how to move it step by step"
+CONFIG, DATABASE_DROP_IN, OBJECT_CACHE = "wp-config.php", "wp-content/db.php", "wp-content/object-cache.php"
+MANUAL_ADVICE = "docs/how-to/move-in.md shows how to move it step by step"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
 # Files in which WordPress and its plugins store the site's path.
 _SETTINGS = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
 # Tools on the operator's computer execute commands from hidden files, so only those that sites need are copied.
 # With HEAD any folder can be a repository, and with pyvenv.cfg a Python environment.
-_HIDDEN_OF_SITES = r"(ht[\w.-]*|user\.ini|well-known|vite|gitignore|gitkeep)(/|$)"
-_TOOLS = re.compile(rf"(?is)(.*?/)??(\.(?!{_HIDDEN_OF_SITES})[^/]+|HEAD$|pyvenv\.cfg$)")
+_ALLOWED_HIDDEN = r"(ht[\w.-]*|user\.ini|well-known|vite|gitignore|gitkeep)(/|$)"
+_TOOLS = re.compile(rf"(?is)(.*?/)??(\.(?!{_ALLOWED_HIDDEN})[^/]+|HEAD$|pyvenv\.cfg$)")
 # A rule with its conditions, and comments between them. cPanel escapes most punctuation with a backslash.
 _REDIRECT = re.compile(
     r"(?im)(?:^[ \t]*RewriteCond\b.*\n(?:[ \t\r]*(?:#.*)?\n)*+)++"
@@ -55,7 +55,7 @@ _FOLDER = re.compile(
     rb"(?<![\w/.-])(/(?:bitnami|customers|data|home\w*|hosting|kunden|mnt|nas|opt|srv|usr|var|web\w*|www)"
     rb"(?:/[\w.@-]+)+?)/(?:wp-content\b|wp-load\.php|wordfence-waf\.php)"
 )
-_TOP = re.compile(r"https?://([a-z0-9][a-z0-9.-]*(?::[0-9]+)?)/?")
+_ROOT_URL = re.compile(r"https?://([a-z0-9][a-z0-9.-]*(?::[0-9]+)?)/?")
 # A post's GUID is not a link. If it changed, feed readers and newsletters would deliver all old posts again.
 _GUID = re.compile(rb"https?://[^/\s]+/\?(?:p|page_id|post_type)=\S+")
 
@@ -107,7 +107,7 @@ class Origin:
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class MoveOptions:
     """The destination of a site; a lab if ``servers`` is None. ``host`` is its address, ``mail`` its mail service.
 
     ``rehearsal`` means that the old site still runs, so the new site's cron must not. In a lab, cron never runs.
@@ -119,9 +119,9 @@ class Wishes:
     mail: Mapping[str, str] = field(default_factory=dict)
     rehearsal: bool = False
 
-    def over(self, former: "Wishes") -> "Wishes":
+    def over(self, former: "MoveOptions") -> "MoveOptions":
         """Return these options, with unset values taken from ``former``."""
-        return Wishes(
+        return MoveOptions(
             self.servers or former.servers,
             self.host or former.host,
             self.acme or former.acme,
@@ -130,10 +130,10 @@ class Wishes:
         )
 
 
-def old_site(folder: Path) -> OldSite:
+def read_old_site(folder: Path) -> OldSite:
     """Read a site's folder. Raises KnownError unless it is an ordinary WordPress site."""
     names, links = list[str](), list[str]()
-    for parent, folder_names, file_names in os.walk(folder, onerror=refuse):
+    for parent, folder_names, file_names in os.walk(folder, onerror=raise_walk_error):
         for path in (Path(parent, name) for name in (*file_names, *folder_names)):
             # A link could lead to any file of this computer, which the site would then serve.
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
@@ -141,24 +141,24 @@ def old_site(folder: Path) -> OldSite:
             elif path.is_file():
                 names.append(path.relative_to(folder).as_posix())
     if "wp-settings.php" not in names or not any(name.startswith("wp-content/") for name in names):
-        raise KnownError(f"{folder} is no WordPress folder, with wp-settings.php and wp-content/: {BY_HAND}")
+        raise KnownError(f"{folder} is no WordPress folder, with wp-settings.php and wp-content/: {MANUAL_ADVICE}")
     if CONFIG not in names:
         raise KnownError(f"{folder} has no {CONFIG}: copy it there. The old server may keep it one folder up")
-    text = _text(folder / CONFIG)
-    constants, prefix = wp_config.constants(text), wp_config.table_prefix(text)
+    text = _read_latin1(folder / CONFIG)
+    constants, prefix = wp_config.read_constants(text), wp_config.table_prefix(text)
     if constants.get("MULTISITE", "false").lower() not in ("false", "0"):
-        raise KnownError(f"{folder} is a multisite network: {BY_HAND}")
+        raise KnownError(f"{folder} is a multisite network: {MANUAL_ADVICE}")
     if prefix is None or "DB_NAME" not in constants:
-        raise KnownError(f"{folder / CONFIG} does not set DB_NAME and $table_prefix itself: {BY_HAND}")
+        raise KnownError(f"{folder / CONFIG} does not set DB_NAME and $table_prefix itself: {MANUAL_ADVICE}")
     return OldSite(folder, tuple(sorted(names)), tuple(sorted(links)), prefix, constants)
 
 
-def _text(path: Path) -> str:
+def _read_latin1(path: Path) -> str:
     """Read a file as Latin-1, so that every byte can be written back unchanged."""
     return path.read_bytes().decode("latin-1")
 
 
-def origin_of(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
+def find_origin(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
     """Find a site's old addresses and folders. Raises KnownError for another site's dump, or a site in a subpath."""
     assert dumps.texts
     table, urls, folders = f"{site.prefix}options", dict[bytes, str](), set[bytes]()
@@ -174,8 +174,8 @@ def origin_of(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
         *(value for value in configured_urls if re.fullmatch(r"https?://[\w.:/-]+", value)),
         *(urls[name] for name in sorted(urls)),
     ):
-        if not (match := _TOP.fullmatch(url.lower())):
-            raise KnownError(f"WordPress is at {shown(url)}, not at the top of a domain: {BY_HAND}")
+        if not (match := _ROOT_URL.fullmatch(url.lower())):
+            raise KnownError(f"WordPress is at {quote_input(url)}, not at the top of a domain: {MANUAL_ADVICE}")
         hosts[match[1]] = None
     for settings_file in filter(_SETTINGS.fullmatch, site.code):
         folders.update(_FOLDER.findall((site.folder / settings_file).read_bytes()))
@@ -184,9 +184,13 @@ def origin_of(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
 
 def copy_code(site: OldSite, origin: Origin, target: Path) -> tuple[str, ...]:
     """Create the source folder of a release atomically; return the files that differ from the old site's."""
-    changed = {name: text for name in filter(_SETTINGS.fullmatch, site.code) if (text := _moved(site, origin, name))}
-    if PATIENT_DATABASE not in site.names:
-        changed[PATIENT_DATABASE] = _text(_EXAMPLE / PATIENT_DATABASE)
+    changed = {
+        name: text
+        for name in filter(_SETTINGS.fullmatch, site.code)
+        if (text := _rewrite_settings(site, origin, name))
+    }
+    if DATABASE_DROP_IN not in site.names:
+        changed[DATABASE_DROP_IN] = _read_latin1(_EXAMPLE / DATABASE_DROP_IN)
     with files.scratch(target.resolve().parent) as temp_dir:
         for name in {*site.code, *changed}:
             (temp_dir / name).parent.mkdir(parents=True, exist_ok=True)
@@ -198,16 +202,16 @@ def copy_code(site: OldSite, origin: Origin, target: Path) -> tuple[str, ...]:
     return tuple(sorted(changed))
 
 
-def _moved(site: OldSite, origin: Origin, name: str) -> str:
+def _rewrite_settings(site: OldSite, origin: Origin, name: str) -> str:
     """Return a settings file rewritten for the cluster, or "" if it needs no change."""
-    old = _text(site.folder / name)
+    old = _read_latin1(site.folder / name)
     if name.endswith(".php"):
-        new = wp_config.with_own_folder(old, origin.folders, len(PurePosixPath(name).parts) - 1)
+        new = wp_config.relocate_paths(old, origin.folders, len(PurePosixPath(name).parts) - 1)
     else:
         longest_first = sorted(origin.folders, key=len, reverse=True)
         new = re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old) if longest_first else old
         new = without_canonical_redirect(SETS_OURS.sub("\n", new), origin.hosts)
-    new = wp_config.rewritten(new) if name == CONFIG else new
+    new = wp_config.rewrite_config(new) if name == CONFIG else new
     return new if new != old else ""
 
 
@@ -229,21 +233,21 @@ def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
 
 def is_copy(folder: Path) -> bool:
     """Return whether `copy_code` created this folder."""
-    return (folder / CONFIG).is_file() and wp_config.MARK in _text(folder / CONFIG)
+    return (folder / CONFIG).is_file() and wp_config.MARK in _read_latin1(folder / CONFIG)
 
 
-def mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str]:
+def find_mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str]:
     """Yield FILE:LINE for each settings or theme file that mentions ``host``."""
     pattern = re.compile(r"(?im)^(?!# ).*?" + re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."))
     for name in names:
         if (_SETTINGS.fullmatch(name) or _THEME.fullmatch(name)) and (folder / name).is_file():
-            text = _text(folder / name)
+            text = _read_latin1(folder / name)
             if match := pattern.search(text):
                 line = text.count("\n", 0, match.start()) + 1
                 yield f"{name}:{line}"
 
 
-class Rewriting:
+class DumpRewriter:
     """Rewrites a dump's texts for the new address and folder; counts by table those ``changed`` and ``left``."""
 
     def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
@@ -259,10 +263,10 @@ class Rewriting:
         return new or text
 
 
-def cluster_file(name: str, site: OldSite, options: Wishes) -> str:
+def render_cluster_file(name: str, site: OldSite, options: MoveOptions) -> str:
     """Return the text of the cluster file for a site."""
-    servers, host = options.servers or lab_servers(FEWEST), options.host or LAB_VIP
-    edge = (f"{key}: {_quoted(text)}" for key, text in (("vip", servers.vip), ("acme", options.acme)) if text)
+    servers, host = options.servers or lab_servers(MIN_SERVERS), options.host or LAB_VIP
+    edge = (f"{key}: {_quote(text)}" for key, text in (("vip", servers.vip), ("acme", options.acme)) if text)
     names = sorted(servers.hosts)
     return render(
         __package__,
@@ -270,20 +274,20 @@ def cluster_file(name: str, site: OldSite, options: Wishes) -> str:
         heading=HEADING,
         name=name,
         servers=servers,
-        mail={key: _quoted(text) for key, text in options.mail.items() if text},
+        mail={key: _quote(text) for key, text in options.mail.items() if text},
         edge=f"{{{', '.join(edge)}}}",
         source=SOURCE,
         rehearsal=REHEARSAL if options.rehearsal or not options.servers else "",
         address=host,
-        domains=_domains(host),
-        folders=map(_quoted, site.written),
+        domains=_list_domains(host),
+        folders=map(_quote, site.written),
         engine=MYSQL.engine,
         # A fourth copy would let no more servers die than three do.
-        on_three=f", hosts: [{', '.join(names[:FEWEST])}]" if len(names) > FEWEST else "",
+        on_three=f", hosts: [{', '.join(names[:MIN_SERVERS])}]" if len(names) > MIN_SERVERS else "",
     )
 
 
-def _domains(host: str) -> tuple[str, ...]:
+def _list_domains(host: str) -> tuple[str, ...]:
     """Return a site's names with and without www (WordPress redirects one of them); none for an IP address."""
     if re.fullmatch(r"[\d.]+", host):
         return ()
@@ -292,5 +296,5 @@ def _domains(host: str) -> tuple[str, ...]:
     return (host, f"www.{host}") if host.count(".") == 1 else (host,)
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     return text if re.fullmatch(r"\w[\w.@-]*[./@][\w./@-]*\w", text) else json.dumps(text)

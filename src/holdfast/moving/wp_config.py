@@ -13,29 +13,31 @@ _REPLACED = re.compile(
     r"|DISALLOW_FILE_MODS|DISABLE_WP_CRON|FS_METHOD|FTP_\w+"
 )
 _STRING = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
-_NO_CODE = re.compile(rf"(?P<string>{_STRING})|/\*.*?\*/|(?://|#)[^\n]*", re.DOTALL)
+_STRING_OR_COMMENT = re.compile(rf"(?P<string>{_STRING})|/\*.*?\*/|(?://|#)[^\n]*", re.DOTALL)
 _DEFINE = re.compile(r"""(?<![\w$>:])@?\\?define\s*\(\s*['"](_+)['"]\s*,""", re.IGNORECASE)
 _PREFIX = re.compile(r"""\$table_prefix\s*=\s*['"](_*)['"]\s*;""")
 _END_OF_LINE = re.compile(r"\s*;[ \t]*\r?\n?")
 _OPENING = re.compile(r"<\?php\s+(?:declare\s*\([^)]*\)\s*;\s*)?", re.IGNORECASE)
 
 
-def constants(text: str) -> dict[str, str]:
+def read_constants(text: str) -> dict[str, str]:
     """Return the constants that a file defines, as PHP source without quotes. As in PHP, the first one wins."""
-    definitions = [(name, text[comma : end - 1].strip().strip("'\"")) for name, _, comma, end in _definitions(text)]
+    definitions = [
+        (name, text[comma : end - 1].strip().strip("'\"")) for name, _, comma, end in _find_definitions(text)
+    ]
     return dict(reversed(definitions))
 
 
 def table_prefix(text: str) -> str | None:
     """Return the prefix of the site's table names, or None if it is not a string literal."""
-    match = _PREFIX.search(_code(text))
+    match = _PREFIX.search(_mask_non_code(text))
     return text[match.start(1) : match.end(1)] if match else None
 
 
-def rewritten(text: str) -> str:
+def rewrite_config(text: str) -> str:
     """Rewrite a configuration to take database and address from the environment. Keys, salts and the rest stay."""
-    code = _code(text)
-    for name, start, _, end in reversed(list(_definitions(text))):
+    code = _mask_non_code(text)
+    for name, start, _, end in reversed(list(_find_definitions(text))):
         if _REPLACED.fullmatch(name):
             line_end = _END_OF_LINE.match(text, end)
             if line_end and code[:start].rstrip().endswith((";", "{", "}", "<?php")):
@@ -43,12 +45,12 @@ def rewritten(text: str) -> str:
             else:
                 # After an `if` or `||`, PHP still needs an expression.
                 text = f"{text[:start]}null{text[end:]}"
-    opening = _OPENING.search(_code(text))
+    opening = _OPENING.search(_mask_non_code(text))
     insert_at = opening.start() + len(opening[0].rstrip()) if opening else 0
     return f"{text[:insert_at]}\n{render(__package__, 'wp-config.php.j2', mark=MARK)}{text[insert_at:]}"
 
 
-def with_own_folder(text: str, folders: Iterable[str], depth: int) -> str:
+def relocate_paths(text: str, folders: Iterable[str], depth: int) -> str:
     """Make the paths below ``folders`` in a PHP file relative to the site's root, ``depth`` levels above it."""
     site_root = f"dirname(__DIR__, {depth})" if depth else "__DIR__"
     old_roots = "|".join(map(re.escape, sorted(folders, key=len, reverse=True)))
@@ -58,22 +60,22 @@ def with_own_folder(text: str, folders: Iterable[str], depth: int) -> str:
         path = path_start.match(match[0]) if match["string"] else None
         return f"{site_root} . {path[1]}{match[0][path.end() :]}" if path else match[0]
 
-    return _NO_CODE.sub(replace_root, text) if old_roots else text
+    return _STRING_OR_COMMENT.sub(replace_root, text) if old_roots else text
 
 
-def _code(text: str) -> str:
+def _mask_non_code(text: str) -> str:
     """Return a text of the same length, with comments blanked out and string contents replaced by underscores."""
 
     def blank(match: re.Match[str]) -> str:
         size = len(match[0])
         return f"{match[0][0]}{'_' * (size - 2)}{match[0][0]}" if match["string"] else " " * size
 
-    return _NO_CODE.sub(blank, text)
+    return _STRING_OR_COMMENT.sub(blank, text)
 
 
-def _definitions(text: str) -> Iterator[tuple[str, int, int, int]]:
+def _find_definitions(text: str) -> Iterator[tuple[str, int, int, int]]:
     """Yield each call of `define`: the constant's name, and the offsets of the call, its value and its end."""
-    code = _code(text)
+    code = _mask_non_code(text)
     for match in _DEFINE.finditer(code):
         depth = 1
         for bracket in re.compile("[()]").finditer(code, match.end()):

@@ -9,10 +9,10 @@ from holdfast import __version__
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Part
 from holdfast.runner import agent, gate, send_archive
-from holdfast.runner.agent import AskError
+from holdfast.runner.agent import HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.manifest import to_act
+from holdfast.runner.manifest import serialize_for_act
 from holdfast.runner.releases import pieces_of
 from holdfast.wire.base import Wire, WireError
 
@@ -33,7 +33,7 @@ async def act_on_hosts(
         member_requests = [
             {
                 "name": member.name,
-                "parts": [to_act(part, ctx.values) for part in parts if not isinstance(part, Archive)],
+                "parts": [serialize_for_act(part, ctx.values) for part in parts if not isinstance(part, Archive)],
                 "restart": restart.get(member, []),
             }
             for member, parts in members
@@ -41,10 +41,10 @@ async def act_on_hosts(
         if any(request["parts"] or request["restart"] for request in member_requests):
             await act(ctx, host, ctx.fleet.wires[host], {"members": member_requests})
 
-    await side_by_side({host: act_on_host(host, members) for host, members in requests.items()})
+    await run_concurrently({host: act_on_host(host, members) for host, members in requests.items()})
 
 
-async def side_by_side(work: Mapping[str, Awaitable[None]]) -> None:
+async def run_concurrently(work: Mapping[str, Awaitable[None]]) -> None:
     """Await each host's work. Failures raise RunError only after all have finished, so no host is interrupted."""
     results = await asyncio.gather(*work.values(), return_exceptions=True)
     reasons: dict[str, list[str]] = {}
@@ -62,8 +62,10 @@ async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
     wire, packed = ctx.fleet.wires[host], ctx.packed(archive.digest)
     try:
         await send_archive.send_pieces(host, wire, archive.path, pieces_of(packed), ctx.packed, ctx.tell)
-        await send_archive.send(wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit)
-    except (AskError, WireError) as error:
+        await send_archive.send_for_unpacking(
+            wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit
+        )
+    except (HelperError, WireError) as error:
         raise RunError(f"{host}: {error}") from error
 
 
@@ -79,7 +81,7 @@ async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -
                     event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
                 )
                 ctx.say(f"{host}: {message}")
-    except AskError as error:
+    except HelperError as error:
         cause = await gate.last_error(ctx, host, starting_unit) if starting_unit else ""
         raise RunError(f"{host}: {error}" + (f"\nlast error of {starting_unit}: {cause}" if cause else "")) from error
     except WireError as error:

@@ -12,7 +12,7 @@ from typing import Any
 from holdfast.model.errors import KnownError
 from holdfast.model.probes import Output
 from holdfast.model.programs import with_imports
-from holdfast.model.templates import module
+from holdfast.model.templates import module_source
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
@@ -33,16 +33,16 @@ _PIECE_BYTES = 256 * 1024
 Data = dict[str, Any]
 
 
-class AskError(KnownError):
+class HelperError(KnownError):
     """A helper on a server reported that the request failed. The message is its reason."""
 
 
 @cache
-def _modules(helper: str) -> list[tuple[str, str]]:
+def _required_modules(helper: str) -> list[tuple[str, str]]:
     """Return name and source of only the modules that a helper needs: inspections are frequent and must be cheap."""
     parents = [(name, "") for name in ("holdfast", "holdfast.host", "holdfast.model", "holdfast.runner", _PACKAGE)]
     needed = dict.fromkeys((*with_imports(f"{_PACKAGE}.{helper}"), *with_imports(f"{_PACKAGE}.entry")))
-    return parents + [(name, module(name)) for name in needed]
+    return parents + [(name, module_source(name)) for name in needed]
 
 
 def source(name: str) -> str:
@@ -50,9 +50,9 @@ def source(name: str) -> str:
     return (files(_PACKAGE) / f"{name}.py").read_text()
 
 
-def payload(helper: str, request: Data, stay: bool = False) -> bytes:
+def encode_request(helper: str, request: Data, stay: bool = False) -> bytes:
     """Encode a request as one line for the server's stdin. With ``stay``, the helper then waits for another one."""
-    data = json.dumps({"modules": _modules(helper), "request": {"ask": helper} | request, "stay": stay})
+    data = json.dumps({"modules": _required_modules(helper), "request": {"ask": helper} | request, "stay": stay})
     return base64.b64encode(zlib.compress(data.encode(), 1)) + b"\n"
 
 
@@ -64,13 +64,13 @@ async def events(
     Raises AskError if the request fails, and WireError if the connection is lost.
     """
     answered = False
-    request_line = payload(helper, request, stay=stream is None)
+    request_line = encode_request(helper, request, stay=stream is None)
     async for line in (
-        wire.exchange(ARGV, request_line) if stream is None else wire.lines(ARGV, _after(request_line, stream))
+        wire.exchange(ARGV, request_line) if stream is None else wire.lines(ARGV, _prepend(request_line, stream))
     ):
-        event = event_of(line)
+        event = parse_event(line)
         if event["event"] == "failed":
-            raise AskError(event["why"])
+            raise HelperError(event["why"])
         answered = event["event"] == "answer"
         yield event
     if not answered:
@@ -89,25 +89,25 @@ async def run_data_command(wire: Wire, argv: Sequence[str], stdin: str = "") -> 
     """Run a command whose time grows with the data, until it ends or stalls. Raises WireError."""
     try:
         answer = await ask(wire, "data_command", {"argv": list(argv), "stdin": stdin})
-    except AskError as error:
+    except HelperError as error:
         raise WireError(str(error)) from error
     return Output(answer["exit_code"], answer["stdout"], answer["stderr"])
 
 
-async def from_file(path: Path) -> AsyncIterator[bytes]:
+async def read_in_pieces(path: Path) -> AsyncIterator[bytes]:
     """Yield the content of a file in pieces."""
     with path.open("rb") as file:
         while piece := file.read(_PIECE_BYTES):
             yield piece
 
 
-async def _after(first: bytes, rest: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+async def _prepend(first: bytes, rest: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
     yield first
     async for chunk in rest:
         yield chunk
 
 
-def event_of(line: str) -> Data:
+def parse_event(line: str) -> Data:
     """Parse a line of a helper's output as an event. Raises WireError if it is not JSON."""
     try:
         event: Data = json.loads(line)

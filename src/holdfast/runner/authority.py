@@ -20,7 +20,7 @@ AUTHORITY_RENEW_BEFORE = timedelta(days=730)
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class CertifiedKey:
     """A certificate and its private key (both PEM)."""
 
     certificate: str
@@ -32,52 +32,54 @@ class Pair:
         return self.key + self.certificate
 
 
-def new_authority(cluster: str, now: datetime, purpose: str = "") -> Pair:
+def new_authority(cluster: str, now: datetime, purpose: str = "") -> CertifiedKey:
     """Return a new CA for a cluster, or for one purpose there. P-256: handshakes of health checks must stay cheap."""
     name = f"Holdfast CA of {cluster}{purpose and f' for {purpose}'}"
-    return _root(_name(name), ec.generate_private_key(ec.SECP256R1()), now)
+    return _self_signed_ca(_x509_name(name), ec.generate_private_key(ec.SECP256R1()), now)
 
 
-def successor(authority: Pair, now: datetime) -> Pair:
+def new_successor_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
     """Return a replacement CA with a new key. Its name gets a random number, as clients look CAs up by name."""
-    subject = _load(authority.certificate).subject
+    subject = _load_certificate(authority.certificate).subject
     number = x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{x509.random_serial_number():x}"[:8])
     name = x509.Name([*subject.get_attributes_for_oid(NameOID.COMMON_NAME), number])
-    return _root(name, ec.generate_private_key(ec.SECP256R1()), now)
+    return _self_signed_ca(name, ec.generate_private_key(ec.SECP256R1()), now)
 
 
-def renewed_authority(authority: Pair, now: datetime) -> Pair:
+def renew_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
     """Return the CA, signed again if it expires soon or cannot sign intermediate CAs yet.
 
     Key and name stay the same, so a client that trusts either version accepts whatever either one signed directly.
     """
-    ca = _load(authority.certificate)
+    ca = _load_certificate(authority.certificate)
     can_delegate = ca.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length != 0
     if can_delegate and ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
         return authority
-    return _root(ca.subject, _private_key(authority), now)
+    return _self_signed_ca(ca.subject, _private_key(authority), now)
 
 
-def _root(
+def _self_signed_ca(
     name: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, constraints: x509.NameConstraints | None = None
-) -> Pair:
+) -> CertifiedKey:
     builder = (
         _builder(name, name, key.public_key(), now, AUTHORITY_LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
-        .add_extension(_usage(authority=True), critical=True)
+        .add_extension(_key_usage(authority=True), critical=True)
     )
     builder = builder.add_extension(constraints, critical=True) if constraints else builder
-    return Pair(_pem(builder.sign(key, hashes.SHA256())), _key_pem(key))
+    return CertifiedKey(_certificate_pem(builder.sign(key, hashes.SHA256())), _key_pem(key))
 
 
-def name_constrained(authority: Pair, certificates: Iterable[Certificate], current_pem: str, now: datetime) -> str:
+def constrain_authority(
+    authority: CertifiedKey, certificates: Iterable[Certificate], current_pem: str, now: datetime
+) -> str:
     """Return a CA certificate for users to import, valid only for the names in ``certificates``.
 
     It has the CA's key and name. ``current_pem``, the one that users have now, is returned if it is still correct.
     """
-    ca, constraints = _load(authority.certificate), _only(*certificates)
+    ca, constraints = _load_certificate(authority.certificate), _name_constraints(*certificates)
     if current_pem:
-        current = _load(current_pem)
+        current = _load_certificate(current_pem)
         same_constraints = current.extensions.get_extension_for_class(x509.NameConstraints).value == constraints
         if (
             same_constraints
@@ -85,55 +87,59 @@ def name_constrained(authority: Pair, certificates: Iterable[Certificate], curre
             and current.not_valid_after_utc >= ca.not_valid_after_utc
         ):
             return current_pem
-    return _root(ca.subject, _private_key(authority), now, constraints).certificate
+    return _self_signed_ca(ca.subject, _private_key(authority), now, constraints).certificate
 
 
-def cross_signed(newer: Pair, authority: Pair, now: datetime) -> str:
+def cross_sign(newer: CertifiedKey, authority: CertifiedKey, now: datetime) -> str:
     """Return the certificate of a newer CA as signed by an older one (cross-signed).
 
     With it in the chain, clients that trust only the older CA accept the newer CA's certificates.
     """
-    builder = _issued_by(authority, _load(newer.certificate).subject, _private_key(newer), now, LIFETIME, is_ca=True)
+    builder = _builder_under(
+        authority, _load_certificate(newer.certificate).subject, _private_key(newer), now, LIFETIME, is_ca=True
+    )
     return _sign(builder, authority)
 
 
-def delegate(authority: Pair, requested: Certificate, now: datetime) -> Pair:
+def new_issuer(authority: CertifiedKey, requested: Certificate, now: datetime) -> CertifiedKey:
     """Return an issuer that can sign certificates for the names and addresses of one certificate only."""
     key = ec.generate_private_key(ec.SECP256R1())
-    builder = _issued_by(
-        authority, _name(f"Holdfast issuer of {requested.name}"), key, now, AUTHORITY_LIFETIME, is_ca=True
+    builder = _builder_under(
+        authority, _x509_name(f"Holdfast issuer of {requested.name}"), key, now, AUTHORITY_LIFETIME, is_ca=True
     )
-    return Pair(_sign(builder.add_extension(_only(requested), critical=True), authority), _key_pem(key))
+    return CertifiedKey(
+        _sign(builder.add_extension(_name_constraints(requested), critical=True), authority), _key_pem(key)
+    )
 
 
-def can_renew(issuer: Pair, requested: Certificate, authority: Pair) -> bool:
+def can_renew(issuer: CertifiedKey, requested: Certificate, authority: CertifiedKey) -> bool:
     """Return whether an issuer is still usable: same names, same CA, and it does not expire before the CA."""
-    certificate = _load(issuer.certificate)
-    ca = _load(authority.certificate)
+    certificate = _load_certificate(issuer.certificate)
+    ca = _load_certificate(authority.certificate)
     try:
         certificate.verify_directly_issued_by(ca)
     except (ValueError, InvalidSignature):
         return False
     return (
-        certificate.extensions.get_extension_for_class(x509.NameConstraints).value == _only(requested)
+        certificate.extensions.get_extension_for_class(x509.NameConstraints).value == _name_constraints(requested)
         and certificate.not_valid_after_utc >= ca.not_valid_after_utc
     )
 
 
-def issue(authority: Pair, requested: Certificate, now: datetime) -> Pair:
+def issue(authority: CertifiedKey, requested: Certificate, now: datetime) -> CertifiedKey:
     """Return a certificate for server and client use, signed by the authority itself."""
     key = ec.generate_private_key(ec.SECP256R1())
     uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     builder = (
-        _issued_by(authority, _name(requested.common_name), key, now, LIFETIME, is_ca=False)
+        _builder_under(authority, _x509_name(requested.common_name), key, now, LIFETIME, is_ca=False)
         .add_extension(uses, critical=False)
-        .add_extension(x509.SubjectAlternativeName(_alternatives(requested)), critical=False)
+        .add_extension(x509.SubjectAlternativeName(_subject_alt_names(requested)), critical=False)
     )
-    return Pair(_sign(builder, authority), _key_pem(key))
+    return CertifiedKey(_sign(builder, authority), _key_pem(key))
 
 
-def _issued_by(
-    authority: Pair,
+def _builder_under(
+    authority: CertifiedKey,
     subject: x509.Name,
     key: ec.EllipticCurvePrivateKey,
     now: datetime,
@@ -143,18 +149,18 @@ def _issued_by(
     """Return a builder for a certificate under ``authority``. With ``is_ca`` it is a CA that can sign no other CA."""
     signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(_private_key(authority).public_key())
     return (
-        _builder(subject, _load(authority.certificate).subject, key.public_key(), now, lifetime)
+        _builder(subject, _load_certificate(authority.certificate).subject, key.public_key(), now, lifetime)
         .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
-        .add_extension(_usage(authority=is_ca), critical=True)
+        .add_extension(_key_usage(authority=is_ca), critical=True)
         .add_extension(signer, critical=False)
     )
 
 
-def _sign(builder: x509.CertificateBuilder, authority: Pair) -> str:
-    return _pem(builder.sign(_private_key(authority), hashes.SHA256()))
+def _sign(builder: x509.CertificateBuilder, authority: CertifiedKey) -> str:
+    return _certificate_pem(builder.sign(_private_key(authority), hashes.SHA256()))
 
 
-def _load(pem: str) -> x509.Certificate:
+def _load_certificate(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
 
 
@@ -173,25 +179,25 @@ def _builder(
     )
 
 
-def _private_key(pair: Pair) -> ec.EllipticCurvePrivateKey:
+def _private_key(pair: CertifiedKey) -> ec.EllipticCurvePrivateKey:
     key = serialization.load_pem_private_key(pair.key.encode(), None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ValueError("the authority's key is not an elliptic-curve key")
     return key
 
 
-def _name(common_name: str) -> x509.Name:
+def _x509_name(common_name: str) -> x509.Name:
     # X.509 allows 64 characters. Keep the end, which distinguishes the CAs of a cluster with a long name.
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name[-64:])])
 
 
-def _alternatives(requested: Certificate) -> list[x509.GeneralName]:
+def _subject_alt_names(requested: Certificate) -> list[x509.GeneralName]:
     dns = [x509.DNSName(name) for name in sorted(set(requested.dns))]
     addresses = [x509.IPAddress(ip_address(address)) for address in sorted(set(requested.addresses))]
     return [*dns, *addresses]
 
 
-def _only(*certificates: Certificate) -> x509.NameConstraints:
+def _name_constraints(*certificates: Certificate) -> x509.NameConstraints:
     # A name constraint also permits all subdomains, so a wildcard needs no entry of its own.
     names = {name.removeprefix("*.") for certificate in certificates for name in certificate.dns}
     addresses = {address for certificate in certificates for address in certificate.addresses}
@@ -199,7 +205,7 @@ def _only(*certificates: Certificate) -> x509.NameConstraints:
     return x509.NameConstraints([*dns, *(x509.IPAddress(ip_network(address)) for address in sorted(addresses))], None)
 
 
-def _usage(authority: bool) -> x509.KeyUsage:
+def _key_usage(authority: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
@@ -213,7 +219,7 @@ def _usage(authority: bool) -> x509.KeyUsage:
     )
 
 
-def _pem(certificate: x509.Certificate) -> str:
+def _certificate_pem(certificate: x509.Certificate) -> str:
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 

@@ -10,19 +10,19 @@ from typing import BinaryIO
 
 from holdfast.model.event import Event
 from holdfast.model.quoting import systemd_value
-from holdfast.model.recipe import Recipe, contents, places
+from holdfast.model.recipe import Recipe, release_directories, split_release_name
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError
+from holdfast.runner.agent import HelperError
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.build import FOLDER
-from holdfast.runner.onhost.pieces import PIECE
-from holdfast.runner.plan import redacted
-from holdfast.runner.releases import Releases, Split, Tree, is_piece, pack, packed, pieces_of, split
+from holdfast.runner.onhost.pieces import PIECE_NAME_PATTERN
+from holdfast.runner.plan import redact_secrets
+from holdfast.runner.releases import Releases, SplitTree, Tree, is_piece, pack, pack_to_bytes, pieces_of, split_tree
 from holdfast.runner.send_archive import Tell, send_pieces
-from holdfast.wire.base import Wire, once
+from holdfast.wire.base import Wire, single_chunk
 
 # A build's output goes to all other servers, so a compromised server must not be able to reach them through it.
-DISTRUST = "the build was discarded. Check that server for a compromise before you build there again"
+COMPROMISE_WARNING = "the build was discarded. Check that server for a compromise before you build there again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +42,11 @@ class Build:
 
 async def build(host: str, wire: Wire, job: Build, releases: Releases, report: Tell) -> None:
     """Build the missing parts of a release. On failure, store nothing and raise RunError with the last output."""
-    release_digest, dependencies_digest = contents(job.release)
+    release_digest, dependencies_digest = split_release_name(job.release)
     digests = {"release": release_digest, "dependencies": dependencies_digest}
     missing = [name for name, digest in digests.items() if digest in releases.missing(job.release)]
     selection = {"wanted": missing, "there": sorted(job.shared)}
-    folders = dict(zip(("own", "needed"), places(job.recipe.home, job.release), strict=True))
+    folders = dict(zip(("own", "needed"), release_directories(job.recipe.home, job.release), strict=True))
     environment = "".join(f"{name}={systemd_value(text)}\n" for name, text in job.given.items())
     hidden = {text: name for name, text in job.given.items()}
     request = asdict(job.recipe) | folders | selection | {"given": environment}
@@ -56,39 +56,43 @@ async def build(host: str, wire: Wire, job: Build, releases: Releases, report: T
         try:
             source_folder = f"{FOLDER}/sources/{Path(job.recipe.home).name}/next"
             parts = await _send_pieces(host, wire, source_folder, job.source if "release" in missing else (), report)
-            rest = packed(parts.rest)
+            rest = pack_to_bytes(parts.rest)
             request |= {"source": source_folder, "pieces": parts.names, "size_bytes": len(rest)}
-            async for event in agent.events(wire, "build", request, once(rest)):
+            async for event in agent.events(wire, "build", request, single_chunk(rest)):
                 if event["event"] == "data":
                     part: str = event["part"]
                     if part not in files:
-                        if part not in missing and (part in digests.values() or not _may_be_piece(part, releases)):
-                            raise RunError(f"{host} sent {part!r}, which was not requested: {DISTRUST}")
+                        if part not in missing and (
+                            part in digests.values() or not _is_valid_piece_name(part, releases)
+                        ):
+                            raise RunError(f"{host} sent {part!r}, which was not requested: {COMPROMISE_WARNING}")
                         files[part] = stack.enter_context(releases.receiving(digests.get(part, part)))
                     files[part].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
-                    text, waiting = redacted(event["text"], hidden), event["event"] == "progress"
+                    text, waiting = redact_secrets(event["text"], hidden), event["event"] == "progress"
                     report(Event(f"{host}: {text[:150] if waiting else text}", waiting=waiting))
-        except AskError as error:
-            raise RunError(f"{host}: {redacted(str(error), hidden)}\nnothing was changed") from None
+        except HelperError as error:
+            raise RunError(f"{host}: {redact_secrets(str(error), hidden)}\nnothing was changed") from None
         for part, file in files.items():
             file.flush()
             path = Path(file.name)
             # Every piece that a release names is sent to its hosts, including this one: allow no other application's.
             allowed = job.shared | files.keys() if part == "release" else frozenset()
             if not (pieces_of(path) <= allowed if part in digests else is_piece(part, path)):
-                raise RunError(f"{host} sent {part} with invalid content: {DISTRUST}")
+                raise RunError(f"{host} sent {part} with invalid content: {COMPROMISE_WARNING}")
 
 
-def _may_be_piece(name: str, releases: Releases) -> bool:
+def _is_valid_piece_name(name: str, releases: Releases) -> bool:
     """Return whether a name is a valid piece name that would not overwrite a release in the store."""
-    return bool(PIECE.fullmatch(name)) and (name not in releases.there() or is_piece(name, releases.packed(name)))
+    return bool(PIECE_NAME_PATTERN.fullmatch(name)) and (
+        name not in releases.there() or is_piece(name, releases.packed(name))
+    )
 
 
-async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: Tell) -> Split:
+async def _send_pieces(host: str, wire: Wire, source_folder: str, source: Tree, report: Tell) -> SplitTree:
     """Split a source, send its pieces to the build server, and return the split. Raises AskError."""
     with TemporaryDirectory() as temp_folder:
-        parts, outgoing = split(source, Path(temp_folder)), Path(temp_folder, "outgoing")
+        parts, outgoing = split_tree(source, Path(temp_folder)), Path(temp_folder, "outgoing")
 
         def packed_piece(piece: str) -> Path:
             with outgoing.open("wb") as file:

@@ -23,13 +23,13 @@ async def try_canaries(cluster: Cluster) -> list[Canary]:
             if repository.elsewhere:
                 location = {"storage": repository.elsewhere.model_dump(), "folder": folder_of(site)}
                 request = location | {"keys": f"{keys[host]}/{repository.number}."}
-                attempts.append(_try(repository.place, host, fleet.wires[host], request))
+                attempts.append(_try_canary(repository.place, host, fleet.wires[host], request))
         return await asyncio.gather(*attempts)
 
 
-async def _try(place: str, host: str, wire: Wire, request: agent.Data) -> Canary:
+async def _try_canary(place: str, host: str, wire: Wire, request: agent.Data) -> Canary:
     try:
         result = await agent.ask(wire, "canary", request)
-    except (agent.AskError, WireError) as error:
+    except (agent.HelperError, WireError) as error:
         return Canary(place, host, Verdict.UNKNOWN, str(error))
     return Canary(place, host, Verdict(result["verdict"]), result["why"])

@@ -38,21 +38,21 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Connect, Fleet, connected, list_backups, look, observe, survey
 from holdfast.runner.gate import roles_of
-from holdfast.runner.key_pairs import public_keys
+from holdfast.runner.key_pairs import fetch_public_keys
 from holdfast.runner.lock import locked
-from holdfast.runner.mail import left_behind
+from holdfast.runner.mail import find_mail_left_behind
 from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart
-from holdfast.runner.plan import HostState, Plan, make_plan, what_changed, with_roles
+from holdfast.runner.plan import HostState, Plan, describe_stale_plan, make_plan, with_roles
 from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
-from holdfast.runner.runs import Run, recorded
+from holdfast.runner.runs import Run, record_run
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import Reach, Transition, forget_layout, refuse_layout
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import refuse_newer
 
 NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and apply"
-NOBODY_TOLD = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
+NO_ALERT_RECEIVER = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
 # Alerts are grouped before they are sent, and a receiver may be slow to reject one.
 ALERT_TIMEOUT_S = 90.0
 # Long enough to take the lock, too short to build or wait for a task. A colleague's change is refused regardless.
@@ -105,7 +105,7 @@ class Cluster:
             readings = await survey(self.design, fleet)
             return judge(self.design, await with_root_causes(self.design, fleet, self._values, readings, thorough))
 
-    async def pull_state(self, key: str) -> state.Joined:
+    async def pull_state(self, key: str) -> state.JoinResult:
         """Fetch the newest state from the servers into the state folder, or from off-site storage if they have none.
 
         Raises RunError, UnreachableError.
@@ -152,7 +152,7 @@ class Cluster:
     async def prepared(self, component: str) -> Mapping[str, datetime]:
         """Return the releases for which an application's data was prepared, with the times; empty if unknown."""
         async with self.connected() as fleet:
-            return await post_restore.prepared(self.design, fleet, component) or {}
+            return await post_restore.fetch_migration_times(self.design, fleet, component) or {}
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
         """Return the active alerts, urgent ones first. Raises RunError if no host can list them."""
@@ -166,15 +166,14 @@ class Cluster:
         raise RunError("; ".join(reasons) or NO_ALERTS)
 
     async def try_alerts(self) -> str:
-        """Send a test alert, and return the host from which all receivers accepted it.
-
-        Raises RunError with the error messages if no host succeeds.
-        """
+        """Send a test alert; return the host from which all receivers accepted it. Raises RunError if none."""
         answers = await self._run_alert_command(lambda commands: commands.trial)
         for _, host, output in answers:
             if not output.exit_code:
                 return host
-        raise RunError("; ".join(f"{host}: {output.stderr.strip()}" for _, host, output in answers) or NOBODY_TOLD)
+        raise RunError(
+            "; ".join(f"{host}: {output.stderr.strip()}" for _, host, output in answers) or NO_ALERT_RECEIVER
+        )
 
     async def _run_alert_command(
         self, command: Callable[[AlertCommands], tuple[str, ...]]
@@ -236,7 +235,7 @@ class Cluster:
         for step in operation.steps:
             if isinstance(step, Plan):
                 refuse_takeovers(step, take_over)
-        with recorded(self.file, operation.command, self.design.digest) as run:
+        with record_run(self.file, operation.command, self.design.digest) as run:
             async with self.operating(run, operation.command) as ctx:
                 for step in operation.steps:
                     match step:
@@ -261,7 +260,7 @@ class Cluster:
 
     async def remove(self) -> None:
         """Remove the cluster from its servers, but keep the data. Raises LockedError, RunError."""
-        with recorded(self.file, "remove", self.design.digest) as run:
+        with record_run(self.file, "remove", self.design.digest) as run:
             async with self.operating(run, "remove") as ctx:
                 await removal.remove_cluster(ctx)
         forget_layout(self.vault.path.parent)
@@ -272,7 +271,7 @@ class Cluster:
             # The fresh plan lacks the changes of these hosts, although they may still be needed.
             raise UnreachableError("\n".join([*failures, "the plan could not be checked, so it was not begun"]))
         if fresh.fingerprint != plan.fingerprint:
-            raise StaleError(what_changed(plan, fresh))
+            raise StaleError(describe_stale_plan(plan, fresh))
         return fresh
 
     async def _converge(self, ctx: RunContext, plan: Plan, command: str, begin: Callable[[], None]) -> None:
@@ -282,7 +281,7 @@ class Cluster:
         await self.keep_state(ctx, command)
         keep_state = partial(self.keep_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._values, keep_state)
-        self.vault.remember(await public_keys(self.design, ctx.fleet, self.vault.public_keys))
+        self.vault.remember(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
         if not self.vault.is_apart:
             await self._part(ctx, command)
 
@@ -298,7 +297,7 @@ class Cluster:
         """Save the vault, and update the servers' copies of the state."""
         key = self.vault.recovery_key
         self.vault.save()
-        failures = await state.keep(self.design, ctx.fleet, self.vault.path.parent, key, command, interim)
+        failures = await state.push(self.design, ctx.fleet, self.vault.path.parent, key, command, interim)
         for host, reason in failures.items():
             ctx.say(f"{host} still has an older copy of the cluster's state: {reason}")
 
@@ -316,7 +315,7 @@ class Cluster:
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
                 )
             # Every operation ends by writing this folder's state over that of the servers.
-            stamps = [listing["stamp"] for listing in (await state.listings(fleet)).values()]
+            stamps = [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()]
             state.refuse_stale(stamps, self.vault.path.parent)
             values = self._values()
             packed = Releases.beside(self.file).packed
@@ -358,14 +357,14 @@ class Cluster:
         return plan
 
     async def _compare(self, fleet: Fleet) -> Plan:
-        self.vault.remember(await public_keys(self.design, fleet, self.vault.public_keys))
+        self.vault.remember(await fetch_public_keys(self.design, fleet, self.vault.public_keys))
         host_states, unreachable = await look(self.design, fleet, self._values())
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
         self._refuse_foreign(host_states)
         state.refuse_stale((host.ledger["state"] for host in host_states.values()), self.vault.path.parent)
         plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
         moves = await self._transition().checked(fleet, host_states)
-        plan = replace(plan, moves=moves, notes=(*plan.notes, *await left_behind(plan, fleet)))
+        plan = replace(plan, moves=moves, notes=(*plan.notes, *await find_mail_left_behind(plan, fleet)))
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
         return with_roles(plan, self.design, await roles_of(self.design, fleet, restarted)) if restarted else plan
 

@@ -11,30 +11,38 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package, Part, Step, Unit, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.runner import gate
-from holdfast.runner.acting import Requests, act, act_on_hosts, side_by_side
+from holdfast.runner.acting import Requests, act, act_on_hosts, run_concurrently
 from holdfast.runner.context import RunContext
-from holdfast.runner.drain import drained, put_back
+from holdfast.runner.drain import drained, undrain_member
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet, look
-from holdfast.runner.gate import lasting, leads, let_finish, observe_only, standbys, wait_for, wait_for_standbys
-from holdfast.runner.key_pairs import with_keys
-from holdfast.runner.plan import FOREIGN, Change, HostState, Plan, member_changes
+from holdfast.runner.gate import (
+    count_standbys,
+    is_leader,
+    lasting,
+    observe_only,
+    wait_for,
+    wait_for_standbys,
+    wait_until_idle,
+)
+from holdfast.runner.key_pairs import ensure_key_pairs
+from holdfast.runner.plan import FOREIGN_KEY_PREFIX, Change, HostState, Plan, member_changes
 from holdfast.runner.remote_tasks import carry_out, run_once
 
 # The Once parts that have already run, as pairs of component and key.
-Done = Set[tuple[str, str]]
+DoneOnceKeys = Set[tuple[str, str]]
 # A stage that still has changes after this many rounds will never converge.
-ROUNDS = 5
+MAX_ROUNDS = 5
 
 
 async def apply(ctx: RunContext, plan: Plan) -> None:
     """Make the changes of a plan. Raises RunError at the first failure; running it again resumes from there."""
     await prepare(ctx, plan)
-    ctx = await with_keys(ctx)
+    ctx = await ensure_key_pairs(ctx)
     await take_over(ctx, plan)
     await _deliver(ctx, plan)
     stages = stages_from_first_change(ctx.design, plan)
-    readings = await observe_only(ctx, tuple(member for stage in stages for member in _members(ctx, stage)))
+    readings = await observe_only(ctx, tuple(member for stage in stages for member in _reachable_members(ctx, stage)))
     for stage in stages:
         await _apply_stage(ctx, stage, readings)
     await _finish(ctx, plan)
@@ -48,7 +56,7 @@ def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...
 
 async def apply_component(ctx: RunContext, *stage: str) -> None:
     """Bring the members of one component, or several of one stage, to the design. Raises RunError."""
-    members = _members(ctx, stage)
+    members = _reachable_members(ctx, stage)
     changes = (change for pending in (await stage_changes(ctx, members)).values() for change in pending)
     plan = Plan(ctx.design.spec.name, ctx.design.digest, tuple(changes))
     await prepare(ctx, plan)
@@ -58,7 +66,9 @@ async def apply_component(ctx: RunContext, *stage: str) -> None:
 
 async def prepare(ctx: RunContext, plan: Plan) -> None:
     """Write the early files and install all packages of a host in one go, before any engine is configured."""
-    requests = _wanted(ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early))
+    requests = _select_changed_parts(
+        ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early)
+    )
     hosts = [
         host
         for host, entries in requests.items()
@@ -75,10 +85,10 @@ async def _deliver(ctx: RunContext, plan: Plan) -> None:
     A live release that is damaged is repaired later, when its member is changed.
     """
     quiet = replace(plan, changes=tuple(change for change in plan.changes if not _interrupts([change])))
-    await act_on_hosts(ctx, _wanted(ctx, quiet, lambda part: isinstance(part, Archive)))
+    await act_on_hosts(ctx, _select_changed_parts(ctx, quiet, lambda part: isinstance(part, Archive)))
 
 
-def _wanted(ctx: RunContext, plan: Plan, is_selected: Callable[[Part], bool]) -> Requests:
+def _select_changed_parts(ctx: RunContext, plan: Plan, is_selected: Callable[[Part], bool]) -> Requests:
     """Return the parts that a plan changes and that ``is_selected`` accepts, by host."""
     changed = {(change.member, change.key) for change in plan.changes}
     parts = {
@@ -86,10 +96,10 @@ def _wanted(ctx: RunContext, plan: Plan, is_selected: Callable[[Part], bool]) ->
         for member, member_parts in ctx.design.parts.items()
         if member.host in ctx.fleet.wires
     }
-    return _by_host(parts)
+    return _group_by_host(parts)
 
 
-def _by_host(parts: Mapping[Member, list[Part]]) -> Requests:
+def _group_by_host(parts: Mapping[Member, list[Part]]) -> Requests:
     requests: Requests = {}
     for member, member_parts in parts.items():
         if member_parts:
@@ -100,7 +110,9 @@ def _by_host(parts: Mapping[Member, list[Part]]) -> Requests:
 async def take_over(ctx: RunContext, plan: Plan) -> None:
     """Stop and disable the foreign services that are in the way; the operator has already agreed."""
     for host, wire in ctx.fleet.wires.items():
-        units = [change.key.removeprefix(FOREIGN) for change in plan.takeovers if change.member.host == host]
+        units = [
+            change.key.removeprefix(FOREIGN_KEY_PREFIX) for change in plan.takeovers if change.member.host == host
+        ]
         if units:
             ctx.say(f"{host}: stopping and disabling {', '.join(units)}")
             await act(ctx, host, wire, {"stop": units})
@@ -111,27 +123,27 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Me
 
     Only the engine can report that a new parameter needs a restart, for example. Non-interrupting changes go first.
     """
-    members = _members(ctx, stage)
+    members = _reachable_members(ctx, stage)
     touched: dict[Member, None] = {}
     readings = dict(before)
-    for _ in range(ROUNDS):
+    for _ in range(MAX_ROUNDS):
         changes = await stage_changes(ctx, members)
         if not changes:
             await wait_for(ctx, touched)
             return
         # A step may have been deferred until the member has a full copy of its data.
         await wait_for(ctx, touched, lasting)
-        done = done_once(ctx.design, members, changes)
-        if pending_once := once_parts(ctx.design, changes, done):
-            await _do_once(ctx, pending_once, changes)
+        done = find_completed_once_keys(ctx.design, members, changes)
+        if pending_once := find_pending_once_parts(ctx.design, changes, done):
+            await _run_once_parts(ctx, pending_once, changes)
             continue
-        due_changes = {member: due(ctx.design, member, pending) for member, pending in changes.items()}
+        due_changes = {member: select_due_changes(ctx.design, member, pending) for member, pending in changes.items()}
         # A member that was down may serve by now, and one that served may come back: change both one by one.
         fresh_readings = await observe_only(
             ctx, tuple(member for member in due_changes if _interrupts(due_changes[member]))
         )
         readings |= {member: reading for member, reading in fresh_readings.items() if reading.state is not State.DOWN}
-        together, alone = split(ctx.design, members, due_changes, readings)
+        together, alone = split_by_interruption(ctx.design, members, due_changes, readings)
         touched |= dict.fromkeys(together)
         if together:
             await _change_together(ctx, together, due_changes)
@@ -141,12 +153,12 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Me
         for member in alone:
             # Skip changes made along with another member's (a leader that had to restart before its replicas).
             if remaining := (await stage_changes(ctx, (member,))).get(member):
-                await _change_alone(ctx, member, due(ctx.design, member, remaining))
+                await _change_alone(ctx, member, select_due_changes(ctx.design, member, remaining))
     recurring = "; ".join(change.what for pending in changes.values() for change in pending)
     raise GateError(f"{', '.join(stage)} does not converge; these changes keep coming back: {recurring}")
 
 
-def _members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:
+def _reachable_members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:
     return tuple(member for name in stage for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
 
 
@@ -168,7 +180,9 @@ async def _look_at(ctx: RunContext, members: tuple[Member, ...]) -> dict[str, Ho
     return host_states
 
 
-def done_once(design: Design, members: Iterable[Member], changes: Mapping[Member, Iterable[Change]]) -> Done:
+def find_completed_once_keys(
+    design: Design, members: Iterable[Member], changes: Mapping[Member, Iterable[Change]]
+) -> DoneOnceKeys:
     """Return the Once parts that have already run: at least one member of the component has no change for them."""
     return {
         (member.component, key_of(part))
@@ -178,7 +192,9 @@ def done_once(design: Design, members: Iterable[Member], changes: Mapping[Member
     }
 
 
-def once_parts(design: Design, changes: Mapping[Member, Iterable[Change]], done: Done) -> dict[Member, list[Once]]:
+def find_pending_once_parts(
+    design: Design, changes: Mapping[Member, Iterable[Change]], done: DoneOnceKeys
+) -> dict[Member, list[Once]]:
     """Return the Once parts that still have to run, assigned to the first member of each component that can."""
     first_member: dict[str, Member] = {}
     pending: dict[Member, list[Once]] = {}
@@ -191,30 +207,32 @@ def once_parts(design: Design, changes: Mapping[Member, Iterable[Change]], done:
     return pending
 
 
-async def _do_once(
+async def _run_once_parts(
     ctx: RunContext, pending_once: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
 ) -> None:
     """Run Once parts before any member changes. The member that runs them stays in use, with its units untouched."""
     keys = {(member, change.key) for member in pending_once for change in changes[member]}
     parts = {
         member: [
-            part for part in ctx.design.parts[member] if (member, key_of(part)) in keys and _is_due(part, member_once)
+            part
+            for part in ctx.design.parts[member]
+            if (member, key_of(part)) in keys and _is_needed_before_once(part, member_once)
         ]
         for member, member_once in pending_once.items()
     }
-    await act_on_hosts(ctx, _by_host(parts))
+    await act_on_hosts(ctx, _group_by_host(parts))
     for member, member_once in pending_once.items():
         for part in member_once:
             await run_once(ctx, member, part)
 
 
-def _is_due(part: Part, once_steps: Iterable[Once]) -> bool:
+def _is_needed_before_once(part: Part, once_steps: Iterable[Once]) -> bool:
     if isinstance(part, File):
         return not part.unit or any(part.path in step.reads for step in once_steps)
     return isinstance(part, (User, Directory))
 
 
-def due(design: Design, member: Member, changes: tuple[Change, ...]) -> tuple[Change, ...]:
+def select_due_changes(design: Design, member: Member, changes: tuple[Change, ...]) -> tuple[Change, ...]:
     """Return the changes of a member that are due now; a step that interrupts waits for all other changes.
 
     Those may make the step unnecessary or harmless, for example by fixing a parameter that prevents a start.
@@ -227,7 +245,7 @@ def _is_interrupting(part: Part) -> bool:
     return isinstance(part, Step) and part.effect >= Effect.RESTART
 
 
-def split(
+def split_by_interruption(
     design: Design,
     members: Iterable[Member],
     changes: Mapping[Member, tuple[Change, ...]],
@@ -235,21 +253,21 @@ def split(
 ) -> tuple[tuple[Member, ...], tuple[Member, ...]]:
     """Split members into two groups: changed together without interruption, and one by one with the leader last."""
     touched = [member for member in members if member in changes]
-    alone = {member for member in touched if _interrupts(changes[member]) and _serving(member, readings)}
+    alone = {member for member in touched if _interrupts(changes[member]) and _is_serving(member, readings)}
     together = tuple(member for member in touched if member not in alone)
-    return together, tuple(sorted(alone, key=lambda member: _turn(design, member, readings)))
+    return together, tuple(sorted(alone, key=lambda member: _change_order(design, member, readings)))
 
 
-def _turn(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
+def _change_order(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
     """Return the sort key for the order of changes: idle members, then busy ones, then the leader."""
-    return leads(design, member, readings), member in readings and bool(readings[member].busy), member
+    return is_leader(design, member, readings), member in readings and bool(readings[member].busy), member
 
 
 def _interrupts(changes: Iterable[Change]) -> bool:
     return any(change.effect >= Effect.RESTART for change in changes)
 
 
-def _serving(member: Member, readings: Mapping[Member, Reading]) -> bool:
+def _is_serving(member: Member, readings: Mapping[Member, Reading]) -> bool:
     # A member in an unknown state may be serving, so it is changed alone.
     return member in readings and readings[member].state is not State.DOWN
 
@@ -265,27 +283,28 @@ async def _change_together(
             member: [part for part in member_parts if (isinstance(part, Step) and not part.ahead) is is_step_pass]
             for member, member_parts in parts.items()
         }
-        await act_on_hosts(ctx, _by_host(selected), {} if is_step_pass else restarts(changes))
+        await act_on_hosts(ctx, _group_by_host(selected), {} if is_step_pass else find_units_to_restart(changes))
 
 
 async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
-    await let_finish(ctx, member)
+    await wait_until_idle(ctx, member)
     ctx.say(f"changing {member.name}")
-    standby_count = await standbys(ctx, member.component)
+    standby_count = await count_standbys(ctx, member.component)
     if await switch_over(ctx, member):
         await wait_for_standbys(ctx, member.component, standby_count)
     async with drained(ctx, member):
         parts = _parts_to_act(ctx.design, member, changes)
         try:
-            await act_on_hosts(ctx, {member.host: [(member, parts)]}, restarts({member: changes}))
+            await act_on_hosts(ctx, {member.host: [(member, parts)]}, find_units_to_restart({member: changes}))
         except RunError:
             with suppress(RunError):
                 await _put_back_untouched(ctx, member, changes)
             raise
         if await gate.needs_steps(ctx, member):
-            # The change needs a step that `due` defers, such as a restart for a parameter that was just shared.
+            # The change needs a step that `select_due_changes` defers, such as a restart
+            # for a parameter that was just shared.
             steps = [part for part in ctx.design.parts[member] if _is_interrupting(part)]
-            await act_on_hosts(ctx, _by_host({member: steps}))
+            await act_on_hosts(ctx, _group_by_host({member: steps}))
             # A step that has to wait for the other site comes back in the next round.
             await wait_for(ctx, (member,), gate.recovering)
     await wait_for_standbys(ctx, member.component, standby_count)
@@ -295,21 +314,21 @@ async def _put_back_untouched(ctx: RunContext, member: Member, changes: Iterable
     """Undrain a member if it rejected its changes and is still healthy. Raises RunError."""
     remaining_keys = {change.key for change in (await stage_changes(ctx, (member,))).get(member, ())}
     untouched = all(change.key in remaining_keys for change in changes if _interrupts([change]))
-    if untouched and not gate.unhealthy(await observe_only(ctx, (member,))):
-        await put_back(ctx, member)
+    if untouched and not gate.unhealthy_members(await observe_only(ctx, (member,))):
+        await undrain_member(ctx, member)
 
 
 async def restart(ctx: RunContext, component: str) -> None:
     """Restart all units of a component, one member after the other, the leader last. Raises RunError."""
-    members = _members(ctx, (component,))
+    members = _reachable_members(ctx, (component,))
     readings = await observe_only(ctx, members)
-    for member in sorted(members, key=lambda member: _turn(ctx.design, member, readings)):
+    for member in sorted(members, key=lambda member: _change_order(ctx.design, member, readings)):
         units = [part for part in ctx.design.parts[member] if isinstance(part, Unit) and part.running]
         changes = [Change(member, key_of(unit), "~", Effect.RESTART, "asked for") for unit in units]
         await _change_alone(ctx, member, changes)
 
 
-def restarts(changes: Mapping[Member, Iterable[Change]]) -> dict[Member, list[str]]:
+def find_units_to_restart(changes: Mapping[Member, Iterable[Change]]) -> dict[Member, list[str]]:
     """Return, by member, the units whose restart is a change of its own, not the result of a changed file."""
     units = {
         member: [change.key for change in pending if change.key.startswith("unit:") and _interrupts([change])]
@@ -353,4 +372,4 @@ async def _finish(ctx: RunContext, plan: Plan) -> None:
             "design": ctx.design.digest,
         }
 
-    await side_by_side({host: act(ctx, host, wire, request(host)) for host, wire in ctx.fleet.wires.items()})
+    await run_concurrently({host: act(ctx, host, wire, request(host)) for host, wire in ctx.fleet.wires.items()})

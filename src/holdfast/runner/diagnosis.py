@@ -11,9 +11,9 @@ from holdfast.model.logs import LogLine
 
 # Events within the first gap belong to one outage. A machine or process that fails or falls silent begins a new
 # outage after the shorter gap already, because such failures are logged at once.
-APART, NEW_CAUSE_AFTER = timedelta(seconds=60), timedelta(seconds=15)
+OUTAGE_GAP, NEW_CAUSE_GAP = timedelta(seconds=60), timedelta(seconds=15)
 # An unreachable host that logs nothing for this long is frozen; if it keeps logging, its network has failed.
-STILL = timedelta(seconds=6)
+FREEZE_THRESHOLD = timedelta(seconds=6)
 # The journal's first message after a boot, and its last one before a clean shutdown.
 STARTED, STOPPED = "Journal started", "Journal stopped"
 CUT_OFF = "{host} kept running but could not reach the other hosts: its network failed"
@@ -24,7 +24,7 @@ SILENT = "{host} has been silent since: it is off or unreachable"
 
 
 @dataclass(frozen=True, slots=True)
-class Reported:
+class ReportedEvent:
     """An event, its rank as a possible cause, and the hosts that logged it."""
 
     rank: Rank
@@ -37,7 +37,7 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near: dateti
 
     The cause is the symptom with the lowest rank: a machine before a process, a process before silence.
     """
-    outages = _outages(sorted(_events(sorted(lines), symptoms), key=lambda report: report.event.at))
+    outages = _group_outages(sorted(_match_symptoms(sorted(lines), symptoms), key=lambda report: report.event.at))
     if not outages:
         return Diagnosis(None)
     cause, reports = min(outages, key=lambda outage: abs(outage[0].event.at - near))
@@ -50,29 +50,29 @@ def diagnose(lines: Sequence[LogLine], symptoms: Iterable[Symptom], near: dateti
     )
 
 
-def _is_explained(report: Reported, cause: Reported) -> bool:
+def _is_explained(report: ReportedEvent, cause: ReportedEvent) -> bool:
     """Return whether a failed machine explains an event: the event is about it, or only that machine logged it."""
     host = cause.event.host
     return cause.rank is Rank.MACHINE and (report.event.host == host or report.reporters <= {host})
 
 
-def _outages(reports: list[Reported]) -> list[tuple[Reported, list[Reported]]]:
+def _group_outages(reports: list[ReportedEvent]) -> list[tuple[ReportedEvent, list[ReportedEvent]]]:
     """Group events at long pauses, and return (cause, events) for each group that contains a possible cause."""
-    groups: list[list[Reported]] = []
-    for burst in _parts(reports):
-        pause = NEW_CAUSE_AFTER if any(report.rank <= Rank.SILENCE for report in burst) else APART
+    groups: list[list[ReportedEvent]] = []
+    for burst in _split_bursts(reports):
+        pause = NEW_CAUSE_GAP if any(report.rank <= Rank.SILENCE for report in burst) else OUTAGE_GAP
         if not groups or burst[0].event.at - groups[-1][-1].event.at > pause:
             groups.append([])
         groups[-1] += burst
-    merged_groups = [_merged(group) for group in groups]
-    return [(_beginning(group), group) for group in merged_groups if any(report.rank.begins for report in group)]
+    merged_groups = [_merge_duplicates(group) for group in groups]
+    return [(_find_cause(group), group) for group in merged_groups if any(report.rank.begins for report in group)]
 
 
-def _parts(reports: list[Reported]) -> Iterator[list[Reported]]:
+def _split_bursts(reports: list[ReportedEvent]) -> Iterator[list[ReportedEvent]]:
     """Yield the bursts of events that short pauses separate."""
-    burst: list[Reported] = []
+    burst: list[ReportedEvent] = []
     for report in reports:
-        if burst and report.event.at - burst[-1].event.at > NEW_CAUSE_AFTER:
+        if burst and report.event.at - burst[-1].event.at > NEW_CAUSE_GAP:
             yield burst
             burst = []
         burst.append(report)
@@ -80,19 +80,19 @@ def _parts(reports: list[Reported]) -> Iterator[list[Reported]]:
         yield burst
 
 
-def _merged(reports: Iterable[Reported]) -> list[Reported]:
+def _merge_duplicates(reports: Iterable[ReportedEvent]) -> list[ReportedEvent]:
     """Return each event of an outage once, with its count and all hosts that logged it."""
-    merged: dict[tuple[str, str], Reported] = {}
+    merged: dict[tuple[str, str], ReportedEvent] = {}
     for report in reports:
         former = merged.get(
             (report.event.host, report.event.what), replace(report, event=replace(report.event, times=0))
         )
         event = replace(former.event, times=former.event.times + 1)
-        merged[event.host, event.what] = Reported(former.rank, event, former.reporters | report.reporters)
+        merged[event.host, event.what] = ReportedEvent(former.rank, event, former.reporters | report.reporters)
     return list(merged.values())
 
 
-def _beginning(reports: Iterable[Reported]) -> Reported:
+def _find_cause(reports: Iterable[ReportedEvent]) -> ReportedEvent:
     """Return the event that most likely began an outage.
 
     An isolated host reports all others as unreachable, so within a rank the host that most others report wins.
@@ -103,7 +103,7 @@ def _beginning(reports: Iterable[Reported]) -> Reported:
     )
 
 
-def _events(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> Iterator[Reported]:
+def _match_symptoms(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> Iterator[ReportedEvent]:
     """Yield an event for each line that matches a symptom."""
     # Try the most informative symptom first.
     patterns = [
@@ -117,35 +117,35 @@ def _events(lines: Sequence[LogLine], symptoms: Iterable[Symptom]) -> Iterator[R
             if symptom.unit not in ("", line.unit) or not (match := pattern.search(line.text)):
                 continue
             groups = {name: text for name, text in match.groupdict().items() if text}
-            event = _event(symptom, {"host": line.host, "unit": line.unit} | groups, line, lines_by_host)
+            event = _make_event(symptom, {"host": line.host, "unit": line.unit} | groups, line, lines_by_host)
             if event.what:
-                yield Reported(symptom.rank, event, frozenset({line.host}))
+                yield ReportedEvent(symptom.rank, event, frozenset({line.host}))
             break
 
 
-def _event(
+def _make_event(
     symptom: Symptom, groups: dict[str, str], line: LogLine, lines_by_host: Mapping[str, Sequence[LogLine]]
 ) -> Event:
     host, at, description = groups["host"], line.at, symptom.what.format(**groups)
     if symptom.is_host:
-        at, description = _fate(host, line.at, lines_by_host.get(host, ()))
+        at, description = _explain_host_silence(host, line.at, lines_by_host.get(host, ()))
     return Event(at, host, description, symptom.remedy.format(**groups), line.text)
 
 
-def _fate(host: str, at: datetime, host_lines: Sequence[LogLine]) -> tuple[datetime, str]:
+def _explain_host_silence(host: str, at: datetime, host_lines: Sequence[LogLine]) -> tuple[datetime, str]:
     """Return when and why a host became unreachable, from its own log lines; the text is "" if nothing failed."""
     if host_lines and host_lines[0].at >= at and host_lines[0].text.startswith(STARTED):
         # This is the host's first start.
         return at, ""
     for before, after in pairwise(host_lines):
-        if before.at <= at + STILL and after.at >= at and after.text.startswith(STARTED):
-            if before.text.startswith(STOPPED) and after.at - before.at < STILL:
+        if before.at <= at + FREEZE_THRESHOLD and after.at >= at and after.text.startswith(STARTED):
+            if before.text.startswith(STOPPED) and after.at - before.at < FREEZE_THRESHOLD:
                 # Only the journal was restarted, for new settings.
                 return at, ""
             template = RESTARTED if before.text.startswith(STOPPED) else LOST_POWER
             return before.at, template.format(host=host, back=f"{after.at:%H:%M:%S}")
-        if before.at <= at <= after.at and after.at - at > STILL:
+        if before.at <= at <= after.at and after.at - at > FREEZE_THRESHOLD:
             return before.at, STOOD_STILL.format(host=host, seconds=round((after.at - before.at).total_seconds()))
-    if not host_lines or host_lines[-1].at <= at + STILL:
+    if not host_lines or host_lines[-1].at <= at + FREEZE_THRESHOLD:
         return host_lines[-1].at if host_lines else at, SILENT.format(host=host)
     return at, CUT_OFF.format(host=host)

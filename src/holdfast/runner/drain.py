@@ -26,7 +26,7 @@ class Drainer:
     drain: Drain
 
 
-def drainers(ctx: RunContext, member: Member) -> tuple[Drainer, ...]:
+def find_drainers(ctx: RunContext, member: Member) -> tuple[Drainer, ...]:
     """Return every reachable client that can drain a member."""
     clients: list[Drainer] = []
     for binding in ctx.design.bindings:
@@ -37,9 +37,9 @@ def drainers(ctx: RunContext, member: Member) -> tuple[Drainer, ...]:
     return tuple(dict.fromkeys(clients))
 
 
-async def take_out(ctx: RunContext, member: Member) -> None:
+async def drain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients stop using a member. Raises RunError."""
-    clients = drainers(ctx, member)
+    clients = find_drainers(ctx, member)
     if clients:
         ctx.say(f"draining {member.name}")
         await asyncio.gather(
@@ -48,9 +48,9 @@ async def take_out(ctx: RunContext, member: Member) -> None:
         await asyncio.sleep(max(drainer.drain.settle_s for drainer in clients))
 
 
-async def put_back(ctx: RunContext, member: Member) -> None:
+async def undrain_member(ctx: RunContext, member: Member) -> None:
     """Make all clients use a member again. Raises RunError."""
-    clients = drainers(ctx, member)
+    clients = find_drainers(ctx, member)
     await asyncio.gather(
         *(ctx.fleet.run(drainer.client.host, drainer.drain.back, COMMAND_TIMEOUT_S) for drainer in clients)
     )
@@ -59,12 +59,12 @@ async def put_back(ctx: RunContext, member: Member) -> None:
 @asynccontextmanager
 async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain a member for the duration of a block; it stays drained if the block fails. Raises RunError."""
-    await take_out(ctx, member)
+    await drain_member(ctx, member)
     async with AsyncExitStack() as stack:
         for user in folder_users(ctx.design, member):
-            await stack.enter_async_context(_spared(ctx, user))
+            await stack.enter_async_context(_drained_if_redundant(ctx, user))
         yield
-    await put_back(ctx, member)
+    await undrain_member(ctx, member)
 
 
 def folder_users(design: Design, member: Member) -> tuple[Member, ...]:
@@ -74,24 +74,24 @@ def folder_users(design: Design, member: Member) -> tuple[Member, ...]:
 
 
 @asynccontextmanager
-async def _spared(ctx: RunContext, member: Member) -> AsyncIterator[None]:
+async def _drained_if_redundant(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Drain a member that is not itself being changed, provided that a healthy peer can do its work.
 
     Failures are ignored: a new edge host cannot drain yet, and a leftover drain shows in the status and expires.
     """
     peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
-    readings = await observe_only(ctx, tuple(peer for peer in peers if peer != member and drainers(ctx, peer)))
+    readings = await observe_only(ctx, tuple(peer for peer in peers if peer != member and find_drainers(ctx, peer)))
     stand_in = next((peer for peer, reading in readings.items() if reading.state is State.OK), None)
     try:
         if stand_in:
             with suppress(RunError):
                 # A killed command may have left the stand-in drained.
-                await put_back(ctx, stand_in)
-                await take_out(ctx, member)
+                await undrain_member(ctx, stand_in)
+                await drain_member(ctx, member)
         yield
     finally:
         with suppress(RunError, WireError):
-            await put_back(ctx, member)
+            await undrain_member(ctx, member)
 
 
 @asynccontextmanager

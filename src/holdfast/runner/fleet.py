@@ -6,17 +6,17 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from holdfast.design.cluster_status import unreachable, warned
+from holdfast.design.cluster_status import unreachable_readings, with_warning
 from holdfast.design.design import Design
-from holdfast.model.backup import Backups, Inventory, merged
+from holdfast.model.backup import Backups, Inventory, merge_inventories
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Package, Part, Unit
 from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, SEVERITY, Output, Probe, Reading, State, reading_of, worst
 from holdfast.model.warnings import Code
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError, Data
+from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.manifest import is_on_servers, to_look
+from holdfast.runner.manifest import is_on_servers, serialize_for_look
 from holdfast.runner.plan import HostState
 from holdfast.runner.preflight.system import explain_failure
 from holdfast.wire.base import Wire, WireError
@@ -59,7 +59,9 @@ async def connected(design: Design, connect: Connect, without: frozenset[str] = 
         await asyncio.gather(*(wire.close() for wire in fleet.wires.values()), return_exceptions=True)
 
 
-async def each_host(fleet: Fleet, work: Callable[[str, Wire], Awaitable[T]]) -> tuple[dict[str, T], dict[str, str]]:
+async def run_on_hosts(
+    fleet: Fleet, work: Callable[[str, Wire], Awaitable[T]]
+) -> tuple[dict[str, T], dict[str, str]]:
     """Run ``work`` on all reachable hosts in parallel; return the results and the failure reasons, both by host."""
     return await _gather({host: work(host, wire) for host, wire in fleet.wires.items()})
 
@@ -68,7 +70,7 @@ async def _gather(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[
     answers: dict[str, T] = {}
     failures: dict[str, str] = {}
     for host, answer in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
-        if isinstance(answer, (WireError, AskError)):
+        if isinstance(answer, (WireError, HelperError)):
             failures[host] = str(answer)
         elif isinstance(answer, BaseException):
             raise answer
@@ -83,22 +85,27 @@ async def look(
     """Return the state of all members' parts (or ``only`` some) and the failures, by host; one round trip each."""
 
     async def look_at_host(host: str, wire: Wire) -> HostState:
-        members = _those(design, host, only)
-        parts = [to_look(part, values) for member in members for part in design.parts[member] if is_on_servers(part)]
+        members = _select_members(design, host, only)
+        parts = [
+            serialize_for_look(part, values)
+            for member in members
+            for part in design.parts[member]
+            if is_on_servers(part)
+        ]
         # Foreign services matter only before the first change; afterwards the running services are Holdfast's.
-        scope = {"wanted": claims(design, host)} if only is None else {"partial": True}
+        scope = {"wanted": claimed_units_and_ports(design, host)} if only is None else {"partial": True}
         try:
             answer = await agent.ask(wire, "look", {"parts": parts} | scope)
-        except (WireError, AskError):
+        except (WireError, HelperError):
             await explain_failure(host, wire)
             raise
         return HostState(answer["states"], answer["extra"], answer["ledger"], tuple(answer["foreign"]))
 
-    host_states, failures = await each_host(fleet, look_at_host)
+    host_states, failures = await run_on_hosts(fleet, look_at_host)
     return host_states, {**fleet.unreachable, **failures}
 
 
-def claims(design: Design, host: str) -> Data:
+def claimed_units_and_ports(design: Design, host: str) -> Data:
     """Return the units and TCP ports that the design's engines need on a host, each with the member's name."""
     engines = [member for member in design.on(host) if not design.components[member.component].system]
     units = {part.name: member.name for member in engines for part in design.parts[member] if isinstance(part, Unit)}
@@ -119,15 +126,15 @@ async def observe(design: Design, fleet: Fleet, only: frozenset[Member] | None =
     """
 
     async def observe_host(host: str, wire: Wire) -> dict[Member, Reading]:
-        members = _those(design, host, only)
+        members = _select_members(design, host, only)
         answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members, RETRY_TIMEOUT_FACTOR)})
         return readings_of(design, members, answer)
 
-    answers, failures = await each_host(fleet, observe_host)
-    return _and_silent(design, fleet, answers.values(), failures, only)
+    answers, failures = await run_on_hosts(fleet, observe_host)
+    return _merge_with_unreachable(design, fleet, answers.values(), failures, only)
 
 
-def _and_silent(
+def _merge_with_unreachable(
     design: Design,
     fleet: Fleet,
     answers: Iterable[Mapping[Member, Reading]],
@@ -136,7 +143,7 @@ def _and_silent(
 ) -> dict[Member, Reading]:
     readings = {member: reading for answer in answers for member, reading in answer.items()}
     for host, reason in {**fleet.unreachable, **failures}.items():
-        readings |= unreachable(_those(design, host, only), reason)
+        readings |= unreachable_readings(_select_members(design, host, only), reason)
     return readings
 
 
@@ -146,7 +153,7 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
 
     async def survey_host(host: str, wire: Wire) -> dict[Member, Reading]:
         members = design.on(host)
-        units = {member: read_at_start(design.parts[member]) for member in members}
+        units = {member: packages_by_running_unit(design.parts[member]) for member in members}
         packages = {unit: names for member_units in units.values() for unit, names in member_units.items()}
         archives = [
             (member, part) for member in members for part in design.parts[member] if isinstance(part, Archive)
@@ -157,7 +164,7 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
         readings = readings_of(design, members, answer["probes"])
         for member, member_units in units.items():
             if member_units.keys() & answer["outdated"].keys():
-                readings[member] = warned(readings[member], Code.RESTART_NEEDED, OUTDATED)
+                readings[member] = with_warning(readings[member], Code.RESTART_NEEDED, OUTDATED)
             idle = [name for name in member_units if name in answer["idle"]]
             if idle and readings[member].state is State.OK:
                 # The probes can pass although a unit is stopped: a timer, for instance.
@@ -170,8 +177,8 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
             in_use[member, part.path] = state.get("in_use", True)
         return readings
 
-    answers, failures = await each_host(fleet, survey_host)
-    return with_outdated(_and_silent(design, fleet, answers.values(), failures), in_use)
+    answers, failures = await run_on_hosts(fleet, survey_host)
+    return with_outdated(_merge_with_unreachable(design, fleet, answers.values(), failures), in_use)
 
 
 def with_outdated(readings: dict[Member, Reading], in_use: dict[tuple[Member, str], bool]) -> dict[Member, Reading]:
@@ -216,16 +223,17 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
             backups for question, output in zip(questions, outputs, strict=True) for backups in question.read(output)
         )
 
-    answers, _ = await each_host(fleet, list_on_host)
+    answers, _ = await run_on_hosts(fleet, list_on_host)
     if thorough and any(backups.is_cut for answer in answers.values() for backups in answer):
         # One member may have listed a gap while another one was filling it.
-        answers, _ = await each_host(fleet, list_on_host)
+        answers, _ = await run_on_hosts(fleet, list_on_host)
     return tuple(
-        replace(backups, database=_layer(design, backups.database)) for backups in merged(tuple(answers.values()))
+        replace(backups, database=_layer_name(design, backups.database))
+        for backups in merge_inventories(tuple(answers.values()))
     )
 
 
-def unlisted(design: Design, without: frozenset[str], listed: Iterable[Backups]) -> list[str]:
+def find_unlisted_backups(design: Design, without: frozenset[str], listed: Iterable[Backups]) -> list[str]:
     """Return the databases and files missing from `list_backups`: never backed up, or their listing failed."""
     return sorted(expected_backups(design, without) - {backups.database for backups in listed})
 
@@ -234,7 +242,7 @@ def expected_backups(design: Design, without: frozenset[str]) -> set[str]:
     """Return the databases and files that are to be backed up, as `list_backups` names them."""
     hosts = {host.name for host in design.spec.hosts} - without
     inventories = (inventory for host in hosts for inventory in _inventories(design, host))
-    return {_layer(design, name) for inventory in inventories for name in inventory.expected}
+    return {_layer_name(design, name) for inventory in inventories for name in inventory.expected}
 
 
 def _inventories(design: Design, host: str, thorough: bool = False, folder: str = "") -> list[Inventory]:
@@ -246,11 +254,11 @@ def _inventories(design: Design, host: str, thorough: bool = False, folder: str 
     ]
 
 
-def _layer(design: Design, database: str) -> str:
+def _layer_name(design: Design, database: str) -> str:
     return next((design.contexts[member].layer.name for member in design.of(database)), database)
 
 
-def read_at_start(parts: Iterable[Part]) -> dict[str, list[str]]:
+def packages_by_running_unit(parts: Iterable[Part]) -> dict[str, list[str]]:
     """Return every unit that should run, with the packages that it reads only when it starts."""
     all_parts = tuple(parts)
     units = (part.name for part in all_parts if isinstance(part, Unit) and part.running)
@@ -259,7 +267,7 @@ def read_at_start(parts: Iterable[Part]) -> dict[str, list[str]]:
     }
 
 
-def _those(design: Design, host: str, only: frozenset[Member] | None) -> tuple[Member, ...]:
+def _select_members(design: Design, host: str, only: frozenset[Member] | None) -> tuple[Member, ...]:
     return tuple(member for member in design.on(host) if only is None or member in only)
 
 

@@ -13,26 +13,26 @@ from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY, Reading, State
 from holdfast.model.progress import GateClock, Progress
-from holdfast.model.task import Pending, in_doubt
+from holdfast.model.task import Pending, possible_leaders
 from holdfast.runner import agent
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
 from holdfast.runner.journals import search_journal
 from holdfast.runner.log_excerpts import JournalLine, failure_line
-from holdfast.runner.plan import redacted
+from holdfast.runner.plan import redact_secrets
 from holdfast.wire.base import WireError
 
 # How long a changed member may be unhealthy without progress, unless `--timeout` is given: in general, for a plain
 # restart or a switchover, and for a switch to the other site.
 TIMEOUT_S, RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 180.0, 60.0, 120.0
 # Most members are back within a second or two, so a gate polls more often at first.
-PAUSE_S, FIRST_PAUSE_S, FIRST_S = 0.5, 0.1, 2.0
+PAUSE_S, FIRST_PAUSE_S, FAST_POLLING_S = 0.5, 0.1, 2.0
 # For a member that stays unhealthy: how many journal lines are shown, how many searched, and their maximum length.
 LAST_LINES, SEARCHED_LINES, LINE_LENGTH = 12, 1000, 500
 
 
-def unhealthy(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+def unhealthy_members(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
     """Return the members that are not healthy."""
     return tuple(member for member, reading in readings.items() if reading.state is not State.OK)
 
@@ -44,7 +44,7 @@ def awaits_apply(reading: Reading) -> bool:
 
 def recovering(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
     """Return the unhealthy members that may recover by themselves."""
-    return tuple(member for member in unhealthy(readings) if not awaits_apply(readings[member]))
+    return tuple(member for member in unhealthy_members(readings) if not awaits_apply(readings[member]))
 
 
 def lasting(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
@@ -57,14 +57,14 @@ def in_roles(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tupl
     return tuple(member for member, reading in readings.items() if reading.role in roles)
 
 
-def leads(design: Design, member: Member, readings: Mapping[Member, Reading]) -> bool:
+def is_leader(design: Design, member: Member, readings: Mapping[Member, Reading]) -> bool:
     """Return whether a member is known to have a leading role."""
     return member in readings and readings[member].role in design.components[member.component].leading.roles
 
 
-def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
+def refuse_unknown_leader(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
     """Raise UnreachableError if no member reports a leading role, and one whose probe timed out may have it."""
-    if doubted := in_doubt(readings, roles):
+    if doubted := possible_leaders(readings, roles):
         raise UnreachableError(
             f"cannot tell whether {doubted[0].name} leads: {readings[doubted[0]].reason}. "
             "Try again; if it hangs, stop it on its host first"
@@ -72,7 +72,7 @@ def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> 
 
 
 async def wait_for(
-    ctx: RunContext, members: Iterable[Member], pending_of: Pending = unhealthy
+    ctx: RunContext, members: Iterable[Member], pending_of: Pending = unhealthy_members
 ) -> dict[Member, Reading]:
     """Wait until no member is pending. Raises GateError with the reason and the last journal lines.
 
@@ -89,38 +89,38 @@ async def wait_for(
         pending = {member: readings[member] for member in pending_of(readings)}
         if not pending:
             return readings
-        work = await _work_of(ctx, pending)
+        work = await _measure_progress(ctx, pending)
         gate_clock.update(work.items(), bool(lasting(pending)), time.monotonic())
         vital = {member.host for member in pending if ctx.design.components[member.component].vital}
         _refuse_lost(ctx.fleet, vital)
         if gate_clock.idle_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not vital:
-            ctx.say(f"continuing without {_words(pending)}: no customer depends on it")
+            ctx.say(f"continuing without {_describe_pending(pending)}: no customer depends on it")
             return readings
         if gate_clock.is_over:
-            raise GateError(await _explain(ctx, pending, gate_clock.failure))
-        summary = _words(pending)
+            raise GateError(await _explain_timeout(ctx, pending, gate_clock.failure))
+        summary = _describe_pending(pending)
         ctx.tell(Event(f"waiting for {summary}  {gate_clock.describe(work)}", {}, summary == last_summary))
         last_summary = summary
         await asyncio.sleep(
-            FIRST_PAUSE_S if time.monotonic() - started_s < FIRST_S and not lasting(pending) else PAUSE_S
+            FIRST_PAUSE_S if time.monotonic() - started_s < FAST_POLLING_S and not lasting(pending) else PAUSE_S
         )
 
 
-async def _work_of(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
+async def _measure_progress(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
     """Return the progress of the members that work on their data, by name."""
     work = {}
     for member, reading in pending.items():
         if (progress := reading.work) is None:
             continue
         if progress.done_bytes is None and (wire := ctx.fleet.wires.get(member.host)):
-            with suppress(WireError, agent.AskError):
-                answer = await agent.ask(wire, "disk_traffic", {"units": _units(ctx, member)})
+            with suppress(WireError, agent.HelperError):
+                answer = await agent.ask(wire, "disk_traffic", {"units": _probed_units(ctx, member)})
                 progress = replace(progress, done_bytes=answer["disk_bytes"])
         work[member.name] = progress
     return work
 
 
-def _units(ctx: RunContext, member: Member) -> tuple[str, ...]:
+def _probed_units(ctx: RunContext, member: Member) -> tuple[str, ...]:
     return tuple(dict.fromkeys(unit for probe in probes_of(ctx.design, member) for unit in probe.units))
 
 
@@ -138,7 +138,7 @@ async def needs_steps(ctx: RunContext, member: Member) -> bool:
     return awaits_apply((await wait_for(ctx, (member,), recovering))[member])
 
 
-async def let_finish(ctx: RunContext, member: Member) -> None:
+async def wait_until_idle(ctx: RunContext, member: Member) -> None:
     """Wait until a member has finished the jobs that a restart would interrupt, or their timeouts have passed."""
     started_s, last_summary = time.monotonic(), ""
     busy: Mapping[str, float] = {}
@@ -156,7 +156,7 @@ async def let_finish(ctx: RunContext, member: Member) -> None:
         await asyncio.sleep(PAUSE_S)
 
 
-async def standbys(ctx: RunContext, component: str) -> int:
+async def count_standbys(ctx: RunContext, component: str) -> int:
     """Return how many members of a component have a role that its leader relies on."""
     roles = ctx.design.components[component].leading.standby_roles
     return len(in_roles(await observe_only(ctx, ctx.design.of(component)), roles)) if roles else 0
@@ -194,45 +194,45 @@ async def roles_of(design: Design, fleet: Fleet, members: frozenset[Member]) -> 
         group, roles = design.of(name), design.components[name].leading.roles
         if roles and len(group) > 1:
             group_readings = await observe(design, fleet, frozenset(group))
-            if members.intersection(in_doubt(group_readings, roles)):
-                refuse_doubt(group_readings, roles)
+            if members.intersection(possible_leaders(group_readings, roles)):
+                refuse_unknown_leader(group_readings, roles)
             readings |= {member: group_readings[member] for member in members & group_readings.keys()}
     return readings
 
 
-def _words(pending: Mapping[Member, Reading]) -> str:
-    return "; ".join(f"{member.name} ({_why(reading)})" for member, reading in pending.items())
+def _describe_pending(pending: Mapping[Member, Reading]) -> str:
+    return "; ".join(f"{member.name} ({_describe_reading(reading)})" for member, reading in pending.items())
 
 
-def _why(reading: Reading) -> str:
+def _describe_reading(reading: Reading) -> str:
     return reading.reason or (f"{reading.role} only" if reading.role else str(reading.state))
 
 
-async def _explain(ctx: RunContext, pending: Mapping[Member, Reading], verdict: str) -> str:
-    texts = [f"{verdict}: {_words(pending)}"]
+async def _explain_timeout(ctx: RunContext, pending: Mapping[Member, Reading], verdict: str) -> str:
+    texts = [f"{verdict}: {_describe_pending(pending)}"]
     for member in pending:
-        log_lines = await _journal(ctx, member.host, _units(ctx, member))
+        log_lines = await _read_journal(ctx, member.host, _probed_units(ctx, member))
         excerpt = (
             "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.text}" for line in log_lines[-LAST_LINES:]) or "(none)"
         )
         texts.append(f"last journal lines of {member.name}:\n{excerpt}")
         # The error goes last, where it is noticed: a stack trace has often pushed it out of the lines above.
-        if error := _error_in(log_lines):
+        if error := _find_error_line(log_lines):
             texts.append(f"last error of {member.name}: {error}")
-    details = redacted("\n".join(texts[1:]), ctx.hidden)
+    details = redact_secrets("\n".join(texts[1:]), ctx.hidden)
     return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in details.split("\n"))))
 
 
 async def last_error(ctx: RunContext, host: str, unit: str) -> str:
     """Return the journal line that best explains why a unit failed; "" if there is none."""
-    return redacted(_error_in(await _journal(ctx, host, (unit,))), ctx.hidden)[:LINE_LENGTH]
+    return redact_secrets(_find_error_line(await _read_journal(ctx, host, (unit,))), ctx.hidden)[:LINE_LENGTH]
 
 
-def _error_in(log_lines: Iterable[LogLine]) -> str:
+def _find_error_line(log_lines: Iterable[LogLine]) -> str:
     return failure_line([JournalLine(line.at.timestamp(), line.unit, line.text) for line in log_lines])
 
 
-async def _journal(ctx: RunContext, host: str, units: tuple[str, ...]) -> tuple[LogLine, ...]:
+async def _read_journal(ctx: RunContext, host: str, units: tuple[str, ...]) -> tuple[LogLine, ...]:
     """Return the last journal lines of the given units; empty if they cannot be read."""
     if units and (wire := ctx.fleet.wires.get(host)):
         with suppress(WireError):

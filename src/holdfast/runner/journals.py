@@ -15,22 +15,24 @@ EPOCH = datetime.fromtimestamp(0, UTC)
 
 async def search_journal(host: str, wire: Wire, query: LogQuery, timeout_s: float) -> tuple[LogLine, ...]:
     """Return a host's newest lines that match a query, oldest first. Raises WireError."""
-    answer = await wire.run(tuple(command(query)), timeout_s=timeout_s)
+    answer = await wire.run(tuple(journalctl_argv(query)), timeout_s=timeout_s)
     # If no line matches, journalctl exits with 1 and prints no error.
     if answer.exit_code and (answer.exit_code != 1 or answer.stderr.strip()):
         raise WireError(f"{host}: {answer.stderr.strip() or 'its journal cannot be read'}")
     # Not splitlines(): messages may contain other characters that Python treats as line breaks.
     entries = map(object_in, answer.stdout.split("\n"))
-    lines = [_line(host, entry) for entry in entries if "__REALTIME_TIMESTAMP" in entry and not _is_question(entry)]
+    lines = [
+        _parse_entry(host, entry) for entry in entries if "__REALTIME_TIMESTAMP" in entry and not _is_own_query(entry)
+    ]
     return tuple(reversed(lines))
 
 
-def _is_question(entry: dict[str, Any]) -> bool:
+def _is_own_query(entry: dict[str, Any]) -> bool:
     """Return whether an entry is sudo's log of this query. A visitor's URL with the same text must not be hidden."""
     return entry.get("SYSLOG_IDENTIFIER") == "sudo" and FIELDS in str(entry.get("MESSAGE"))
 
 
-def command(query: LogQuery) -> Iterator[str]:
+def journalctl_argv(query: LogQuery) -> Iterator[str]:
     """Yield the journalctl command line for a query."""
     yield from ("journalctl", "--quiet", "--no-pager", "--all", "--output=json", f"--output-fields={FIELDS}")
     yield from ("--reverse", f"--lines={query.most}", *(f"--unit={unit}" for unit in query.units))
@@ -40,10 +42,10 @@ def command(query: LogQuery) -> Iterator[str]:
         if moment:
             yield f"--{option}=@{moment.timestamp():.6f}"
     if query.words:
-        yield from ("--case-sensitive=true", f"--grep=(?s)^{''.join(map(_somewhere, query.words))}")
+        yield from ("--case-sensitive=true", f"--grep=(?s)^{''.join(map(_word_pattern, query.words))}")
 
 
-def _somewhere(word: str) -> str:
+def _word_pattern(word: str) -> str:
     """Return a lookahead for a whole word anywhere in a line; a lower-case word matches case-insensitively."""
     before, after = r"(?<!\w)" * bool(re.match(r"\w", word)), r"(?!\w)" * bool(re.search(r"\w$", word))
     # Use hex escapes: sudo logs this command to the journal, and the search would otherwise match itself.
@@ -51,7 +53,7 @@ def _somewhere(word: str) -> str:
     return f"(?=.*{before}(?{'i' if word.islower() else ''}:{escaped}){after})"
 
 
-def _line(host: str, entry: dict[str, Any]) -> LogLine:
+def _parse_entry(host: str, entry: dict[str, Any]) -> LogLine:
     text, level = entry.get("MESSAGE") or "", str(entry.get("PRIORITY"))
     # A message with control characters, such as colours, arrives as a list of bytes. Any field may be sent twice.
     if isinstance(text, list) and all(isinstance(byte, int) for byte in text):

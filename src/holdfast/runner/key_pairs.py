@@ -9,7 +9,7 @@ from holdfast.host.commands import NOT_FOUND
 from holdfast.model.parts import KeyPair
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.fleet import Fleet, each_host
+from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.wire.base import Wire
 
 TIMEOUT_S = 60.0
@@ -17,14 +17,14 @@ TIMEOUT_S = 60.0
 # must be zero, or the other hosts could not load any of their peers.
 _KEY = re.compile("[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 # The key in use, and the next one.
-MOST_KEYS = 2
+MAX_KEYS = 2
 
 
-def _on(design: Design, host: str) -> list[KeyPair]:
+def _key_pairs_on(design: Design, host: str) -> list[KeyPair]:
     return [part for member in design.on(host) for part in design.parts[member] if isinstance(part, KeyPair)]
 
 
-async def public_keys(design: Design, fleet: Fleet, remembered: Mapping[str, str]) -> dict[str, str]:
+async def fetch_public_keys(design: Design, fleet: Fleet, remembered: Mapping[str, str]) -> dict[str, str]:
     """Return the public keys of the reachable hosts, by name. Raises RunError for an invalid or duplicate key.
 
     A pair whose command fails is omitted, so that an apply can repair it. ``remembered``: the keys last seen, by
@@ -33,26 +33,26 @@ async def public_keys(design: Design, fleet: Fleet, remembered: Mapping[str, str
 
     async def fetch_keys(host: str, wire: Wire) -> dict[str, str]:
         host_keys = {}
-        for pair in _on(design, host):
+        for pair in _key_pairs_on(design, host):
             # A new host lacks the program. env has an exit code for that; sudo has none.
             output = await wire.run(("env", *pair.show), timeout_s=TIMEOUT_S)
             keys = output.stdout.split()
-            if len(keys) > MOST_KEYS or not all(map(_KEY.fullmatch, keys)):
+            if len(keys) > MAX_KEYS or not all(map(_KEY.fullmatch, keys)):
                 raise RunError(f"{host}: {' '.join(pair.show)} prints something else than public keys")
             if output.exit_code in (0, NOT_FOUND):
                 host_keys[pair.name] = " ".join(keys)
         return host_keys
 
-    answers, _ = await each_host(fleet, fetch_keys)
+    answers, _ = await run_on_hosts(fleet, fetch_keys)
     last_seen = {
-        host.name: {pair.name: remembered.get(pair.name, "") for pair in _on(design, host.name)}
+        host.name: {pair.name: remembered.get(pair.name, "") for pair in _key_pairs_on(design, host.name)}
         for host in design.spec.hosts
     }
-    _refuse_copies({host: keys | answers.get(host, {}) for host, keys in last_seen.items()})
+    _refuse_duplicate_keys({host: keys | answers.get(host, {}) for host, keys in last_seen.items()})
     return {name: keys for host_keys in answers.values() for name, keys in host_keys.items()}
 
 
-def _refuse_copies(answers: Mapping[str, Mapping[str, str]]) -> None:
+def _refuse_duplicate_keys(answers: Mapping[str, Mapping[str, str]]) -> None:
     owners: dict[str, str] = {}
     for host, host_keys in answers.items():
         for key in " ".join(host_keys.values()).split():
@@ -63,10 +63,10 @@ def _refuse_copies(answers: Mapping[str, Mapping[str, str]]) -> None:
                 )
 
 
-async def with_keys(ctx: RunContext) -> RunContext:
+async def ensure_key_pairs(ctx: RunContext) -> RunContext:
     """Generate missing key pairs on all hosts, and return the context with the public keys. Raises RunError."""
     absent_hosts = [host.name for host in ctx.design.spec.hosts if host.name not in ctx.fleet.wires]
     for host in ctx.fleet.wires:
-        for pair in _on(ctx.design, host):
+        for pair in _key_pairs_on(ctx.design, host):
             await ctx.fleet.run(host, (*pair.make, *absent_hosts), TIMEOUT_S)
-    return replace(ctx, values={**ctx.values, **await public_keys(ctx.design, ctx.fleet, ctx.values)})
+    return replace(ctx, values={**ctx.values, **await fetch_public_keys(ctx.design, ctx.fleet, ctx.values)})

@@ -9,7 +9,7 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.model.errors import UsageError
 from holdfast.runner.runs import read_json
-from holdfast.runner.vault import LAB_KEY_FILE, private_folder
+from holdfast.runner.vault import LAB_KEY_FILE, make_private_folder
 
 HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
 FORMER_LAB = "former-lab"
@@ -72,7 +72,7 @@ def retire_lab_state(folder: Path) -> bool:
     # The files that mark the state as a lab's go last, so that an interrupted command can be repeated.
     for path in sorted(entries, key=lambda path: path.name == "ca.crt"):
         target = path.parent / FORMER_LAB / path.name
-        private_folder(target.parent)
+        make_private_folder(target.parent)
         files.remove(target)
         files.move(path, target)
     files.remove(key.parent.resolve() / key.name)

@@ -14,7 +14,7 @@ from holdfast.model.errors import Exit, KnownError
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.vault import FOLDER, private_folder
+from holdfast.runner.vault import FOLDER, make_private_folder
 from holdfast.runner.version import refuse_newer
 from holdfast.wire.base import Wire
 
@@ -36,17 +36,19 @@ async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
     """
     async with AsyncExitStack() as stack:
         wires = sorted(fleet.wires.items())
-        running_tasks = {host: await stack.enter_async_context(_held(host, wire, command)) for host, wire in wires}
+        running_tasks = {
+            host: await stack.enter_async_context(_hold_lock(host, wire, command)) for host, wire in wires
+        }
         yield {host: task for host, task in running_tasks.items() if task}
 
 
 @asynccontextmanager
-async def _held(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
-    lines = wire.lines(agent.ARGV, heartbeats(agent.payload("hold", {"owner": _owner(command)})))
-    answer = agent.event_of(await anext(lines))["answer"]
+async def _hold_lock(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
+    lines = wire.lines(agent.ARGV, heartbeats(agent.encode_request("hold", {"owner": _owner_record(command)})))
+    answer = agent.parse_event(await anext(lines))["answer"]
     if not answer["held"]:
         await lines.aclose()
-        raise LockedError(f"{host}: {_words(answer['by'])}")
+        raise LockedError(f"{host}: {_describe_owner(answer['by'])}")
     try:
         refuse_newer(host, answer.get("version", ""))
         yield answer["left"]
@@ -55,21 +57,23 @@ async def _held(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
 
 
 @contextmanager
-def measuring(cluster_file: Path, command: str) -> Iterator[None]:
+def measurement_lock(cluster_file: Path, command: str) -> Iterator[None]:
     """Allow only one drill or load test per state folder during the block: their clients share tables and faults.
 
     Raises LockedError.
     """
     folder = cluster_file.resolve().parent / FOLDER
-    private_folder(folder)
+    make_private_folder(folder)
     with (folder / "measuring.lock").open("a+") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             file.seek(0)
-            raise LockedError(f"{_words(file.read())}; an interrupted drill first undoes its faults") from error
+            raise LockedError(
+                f"{_describe_owner(file.read())}; an interrupted drill first undoes its faults"
+            ) from error
         file.truncate(0)
-        file.write(json.dumps(_owner(command)))
+        file.write(json.dumps(_owner_record(command)))
         file.flush()
         yield
         file.truncate(0)
@@ -83,12 +87,12 @@ async def heartbeats(first: bytes = b"\n") -> AsyncIterator[bytes]:
         yield b"\n"
 
 
-def _owner(command: str) -> dict[str, str]:
+def _owner_record(command: str) -> dict[str, str]:
     since = datetime.now(UTC).isoformat(timespec="seconds")
     return {"user": getpass.getuser(), "machine": socket.gethostname(), "command": command, "since": since}
 
 
-def _words(owner: str) -> str:
+def _describe_owner(owner: str) -> str:
     try:
         data = json.loads(owner)
         if "patching" in data:

@@ -8,7 +8,7 @@ from holdfast.model.probes import object_in
 
 # The messages that systemd logs whenever a unit starts or stops. Its other messages (a missing program, an unknown
 # user) can explain a failure.
-_MANAGER = "systemd"
+_SYSTEMD = "systemd"
 _ROUTINE = re.compile(
     r"^(Start|Stop|Reload|Finish|Restart)(ed|ing|ped|ping) |^Failed to start |Main process exited|"
     r"Control process exited|Failed with result|Scheduled restart job|Consumed |"
@@ -16,16 +16,16 @@ _ROUTINE = re.compile(
     r"Killing process|State '.*' timed out|Unit process .* remains|Found left-over process"
 )
 # Any engine logs these when it or its peers are stopped, so they do not explain its own failure.
-_FOLLOWS = re.compile(
+_CONSEQUENCE = re.compile(
     r"starting up|shutting down|terminating connection|administrator command|not yet accepting|"
     r"check (the )?(server )?logs?|examine the log|see .* for details|received .*signal|exiting now|"
     r"errors?(\(s\))? found in|has no server available|SSLEOFError",
     re.IGNORECASE,
 )
 # The frames of a stack trace in Ruby, Node or Java, Python and PHP. Their files and functions may be called "error".
-_FRAME = re.compile(r"""^\s*(from \S+:\d+|at \S.*:\d+\)?$|File ".*", line \d+|#\d+ )|:\d+:in [`'][^']*'$""")
-_WORST = re.compile(r"\b(fatal|panic|emerg|alert|crit|critical)\b", re.IGNORECASE)
-_BAD = re.compile(
+_STACK_FRAME = re.compile(r"""^\s*(from \S+:\d+|at \S.*:\d+\)?$|File ".*", line \d+|#\d+ )|:\d+:in [`'][^']*'$""")
+_FATAL_WORDS = re.compile(r"\b(fatal|panic|emerg|alert|crit|critical)\b", re.IGNORECASE)
+_ERROR_WORDS = re.compile(
     r"error|exception|fail|cannot|can't|could not|couldn't|unable|denied|corrupt|invalid|refuse|no space|no such|"
     r"not permitted|not found|wrong|damaged|in use|mismatch|expired|unknown|unexpected|missing|read-only|bad |"
     r"crc|checksum|truncated|short read|"
@@ -33,15 +33,15 @@ _BAD = re.compile(
     re.IGNORECASE,
 )
 # "2026-12-24 13:00:01.123 UTC [812] FATAL:  …", "[emerg] 812#0: …", "[ALERT]    (812) : …".
-_HEAD = re.compile(
+_SEVERITY_PREFIX = re.compile(
     r"^.{0,80}?\b(fatal|panic|error|emerg|alert|crit|critical|err)\b[\]:]*\s*(\(\d+\)\s*:|\d+#\d+:)?\s*",
     re.IGNORECASE,
 )
-_STAMP = re.compile(r"^[\d\-/]{8,10}[T ][\d:.,]+(Z|[+-]\d\d:?\d\d)?( [A-Z]{3,4})?( \[\d+\])?\s*")
-_PAIR = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
+_TIMESTAMP_PREFIX = re.compile(r"^[\d\-/]{8,10}[T ][\d:.,]+(Z|[+-]\d\d:?\d\d)?( [A-Z]{3,4})?( \[\d+\])?\s*")
+_KEY_VALUE = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
 # Lines this much older than the newest line are unrelated to the current failure.
 RECENT_S = 300.0
-LENGTH = 240
+MAX_REASON_LENGTH = 240
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,25 +58,29 @@ def failure_reason(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bo
 
     ``since_s``: ignore earlier lines. ``fatal``: consider only lines that the engine itself marks as fatal.
     """
-    return plain_text(failure_line(lines, since_s, fatal))[:LENGTH]
+    return plain_text(failure_line(lines, since_s, fatal))[:MAX_REASON_LENGTH]
 
 
 def failure_line(lines: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
     """Return the untrimmed line that `failure_reason` selects."""
     begin_s = max(since_s, max((line.at_s for line in lines), default=0.0) - RECENT_S)
-    candidates = [line for line in lines if line.at_s >= begin_s and _weight(line) > fatal]
-    return max(candidates, key=lambda line: (_weight(line), line.at_s)).text if candidates else ""
+    candidates = [line for line in lines if line.at_s >= begin_s and _severity(line) > fatal]
+    return max(candidates, key=lambda line: (_severity(line), line.at_s)).text if candidates else ""
 
 
-def _weight(line: JournalLine) -> int:
-    if (line.by == _MANAGER and _ROUTINE.search(line.text)) or _FOLLOWS.search(line.text) or _FRAME.search(line.text):
+def _severity(line: JournalLine) -> int:
+    if (
+        (line.by == _SYSTEMD and _ROUTINE.search(line.text))
+        or _CONSEQUENCE.search(line.text)
+        or _STACK_FRAME.search(line.text)
+    ):
         return 0
-    return 2 if _WORST.search(line.text) else 1 if _BAD.search(line.text) else 0
+    return 2 if _FATAL_WORDS.search(line.text) else 1 if _ERROR_WORDS.search(line.text) else 0
 
 
 def was_stopped(lines: Sequence[JournalLine]) -> bool:
     """Return whether systemd has stopped a unit since its last start, as opposed to the unit exiting by itself."""
-    events = [line.text.split(" ", 1)[0] for line in lines if line.by == _MANAGER]
+    events = [line.text.split(" ", 1)[0] for line in lines if line.by == _SYSTEMD]
     return next(
         (event == "Stopping" for event in reversed(events) if event in ("Started", "Starting", "Stopping")), False
     )
@@ -84,17 +88,17 @@ def was_stopped(lines: Sequence[JournalLine]) -> bool:
 
 def plain_text(line: str) -> str:
     """Return the message of a log line, which may be plain text, JSON or ``key=value`` pairs."""
-    fields = _fields(line)
+    fields = _parse_fields(line)
     if text := fields.get("msg") or fields.get("message"):
         cause = fields.get("error") or fields.get("err") or ""
         return f"{text}: {cause}" if cause and cause not in text else text
-    text = _HEAD.sub("", line.strip(), count=1) or line
-    return _STAMP.sub("", text).strip()
+    text = _SEVERITY_PREFIX.sub("", line.strip(), count=1) or line
+    return _TIMESTAMP_PREFIX.sub("", text).strip()
 
 
-def _fields(line: str) -> dict[str, str]:
+def _parse_fields(line: str) -> dict[str, str]:
     if line.startswith("{"):
         return {key: str(text) for key, text in object_in(line).items()}
     if "msg=" not in line:
         return {}
-    return {key: text.strip('"').replace('\\"', '"') for key, text in _PAIR.findall(line)}
+    return {key: text.strip('"').replace('\\"', '"') for key, text in _KEY_VALUE.findall(line)}

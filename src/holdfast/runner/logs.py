@@ -12,7 +12,7 @@ from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.runner.errors import RunError
-from holdfast.runner.fleet import Fleet, each_host
+from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.journals import search_journal
 from holdfast.wire.base import Wire, WireError
 
@@ -40,7 +40,7 @@ async def search(design: Design, fleet: Fleet, query: LogQuery, tell: Callable[[
             raise WireError(f"{host}: {answer.stdout.strip() or answer.stderr.strip()}")
         return searches[host].read(answer.stdout)
 
-    answers, failures = await each_host(fleet, search_host)
+    answers, failures = await run_on_hosts(fleet, search_host)
     failed_hosts = {
         host: reason for host, reason in {**fleet.unreachable, **failures}.items() if host in queried_hosts
     }

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from holdfast.design.design import Design
 from holdfast.host import records
 from holdfast.host.commands import NOT_FOUND
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.mail import MailTerms
 from holdfast.model.mail_queue import MailState, QueuedMail
 from holdfast.model.mailing import PROGRAM
@@ -21,7 +21,7 @@ from holdfast.wire.base import WireError
 TIMEOUT_S = 180.0
 NO_MAIL = "no application of this cluster has mail: name your mail service under mail in the cluster file, and apply"
 # A host, and a mail in its queue.
-Placed = tuple[str, QueuedMail]
+HostMail = tuple[str, QueuedMail]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,13 +39,15 @@ class Relays:
     async def test(self, address: str) -> dict[str, str]:
         """Send a test mail from each host; return by host why the service rejected it, or "" if it was accepted."""
         answers = await self._run(("test", address), dict.fromkeys(self.hosts, ()))
-        return {host: _failure(output) for host, output in answers.items()}
+        return {host: _failure_reason(output) for host, output in answers.items()}
 
-    async def queued(self) -> list[Placed]:
+    async def queued(self) -> list[HostMail]:
         """Return all queued mail, oldest first. Raises RunError."""
         answers = await self._run(("list",), dict.fromkeys(self.hosts, ()))
         # A host without a relay (not yet installed, or removed) has no queue.
-        listings = _checked({host: output for host, output in answers.items() if output.exit_code != NOT_FOUND})
+        listings = _require_success(
+            {host: output for host, output in answers.items() if output.exit_code != NOT_FOUND}
+        )
         try:
             mails = [
                 (host, records.parse(QueuedMail, line)) for host in listings for line in listings[host].splitlines()
@@ -54,10 +56,10 @@ class Relays:
             raise RunError(f"the answer of a relay cannot be read: {error}") from None
         return sorted(mails, key=lambda entry: entry[1].accepted_s)
 
-    async def act(self, verb: str, mails: Iterable[Placed]) -> str:
+    async def act(self, verb: str, mails: Iterable[HostMail]) -> str:
         """Show, retry or drop mails; return what the hosts printed. Raises RunError."""
-        ids = grouped((host, mail.id) for host, mail in mails)
-        return "".join(_checked(await self._run((verb,), ids)).values())
+        ids = group_by_key((host, mail.id) for host, mail in mails)
+        return "".join(_require_success(await self._run((verb,), ids)).values())
 
     async def _run(self, args: tuple[str, ...], ids: Mapping[str, Iterable[str]]) -> dict[str, Output]:
         wires = {host: wire for host, wire in self.fleet.wires.items() if host in ids}
@@ -67,30 +69,35 @@ class Relays:
 
 def relay_hosts(design: Design) -> tuple[str, ...]:
     """Return the hosts that have a relay. Raises RunError when there is none."""
-    if not (hosts := _offering(design)):
+    if not (hosts := _hosts_with_relay(design)):
         raise RunError(NO_MAIL)
     return hosts
 
 
-async def stranded(before: Design, after: Design, fleet: Fleet) -> list[str]:
+async def find_stranded_mail(before: Design, after: Design, fleet: Fleet) -> list[str]:
     """Return a message with a remedy for each host that would lose its relay with mail unsent. Raises RunError."""
-    staying = _offering(after)
-    return await _unsent(Relays(tuple(host for host in _offering(before) if host not in staying), fleet))
+    staying = _hosts_with_relay(after)
+    return await _describe_unsent(
+        Relays(tuple(host for host in _hosts_with_relay(before) if host not in staying), fleet)
+    )
 
 
-async def left_behind(plan: Plan, fleet: Fleet) -> list[str]:
-    """Like `stranded`, for a plan that removes relays without moving members. A broken relay only adds a message."""
+async def find_mail_left_behind(plan: Plan, fleet: Fleet) -> list[str]:
+    """Like `find_stranded_mail`, for a plan that removes relays without moving members.
+
+    A broken relay only adds a message.
+    """
     hosts = tuple(
         change.member.host for change in plan.changes if (change.action, change.key) == ("-", f"file:{PROGRAM}")
     )
     try:
-        return await _unsent(Relays(hosts, fleet))
+        return await _describe_unsent(Relays(hosts, fleet))
     except (RunError, WireError) as error:
         return [f"mail may be left in a queue that nobody would send: {error}"]
 
 
-async def _unsent(relays: Relays) -> list[str]:
-    unsent = grouped((host, mail) for host, mail in await relays.queued() if mail.state is not MailState.CAUGHT)
+async def _describe_unsent(relays: Relays) -> list[str]:
+    unsent = group_by_key((host, mail) for host, mail in await relays.queued() if mail.state is not MailState.CAUGHT)
     return [
         f"{host} has mail in its queue ({len(mails)}) that nobody would send. With the previous file, run "
         "holdfast mail list, then mail retry or mail drop"
@@ -98,7 +105,7 @@ async def _unsent(relays: Relays) -> list[str]:
     ]
 
 
-def _offering(design: Design) -> tuple[str, ...]:
+def _hosts_with_relay(design: Design) -> tuple[str, ...]:
     offered = (
         (member.host, offer.terms)
         for member, declaration in design.declarations.items()
@@ -107,13 +114,13 @@ def _offering(design: Design) -> tuple[str, ...]:
     return tuple(host for host, terms in offered if isinstance(terms, MailTerms))
 
 
-def _failure(output: Output) -> str:
+def _failure_reason(output: Output) -> str:
     if output.exit_code == NOT_FOUND:
         return "it has no relay yet: holdfast apply installs it"
     return (output.stderr.strip() or f"exit code {output.exit_code}") if output.exit_code else ""
 
 
-def _checked(answers: Mapping[str, Output]) -> dict[str, str]:
-    if failed := [f"{host}: {_failure(output)}" for host, output in answers.items() if output.exit_code]:
+def _require_success(answers: Mapping[str, Output]) -> dict[str, str]:
+    if failed := [f"{host}: {_failure_reason(output)}" for host, output in answers.items() if output.exit_code]:
         raise RunError("\n".join(failed))
     return {host: output.stdout for host, output in answers.items()}

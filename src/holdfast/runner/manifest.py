@@ -25,12 +25,12 @@ def is_on_servers(part: Part) -> bool:
     return not isinstance(part, Secret | KeyPair)
 
 
-def to_look(part: Part, values: Mapping[str, str]) -> Data:
+def serialize_for_look(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for a ``look`` request. A file normally carries only the digest of its content."""
-    data = _base(part)
+    data = _serialize(part)
     if isinstance(part, File):
         data["sha256"] = sha256(content(part, values).encode()).hexdigest()
-        if certificates := left_to_server(part, values):
+        if certificates := server_side_values(part, values):
             data |= {"content": content(part, values), "certificates": certificates}
         else:
             del data["content"]
@@ -40,17 +40,17 @@ def to_look(part: Part, values: Mapping[str, str]) -> Data:
     return data
 
 
-def to_act(part: Part, values: Mapping[str, str]) -> Data:
+def serialize_for_act(part: Part, values: Mapping[str, str]) -> Data:
     """Serialize a part for an ``act`` request, with its full content."""
-    data = _base(part)
+    data = _serialize(part)
     if isinstance(part, File):
-        data |= {"content": content(part, values), "certificates": left_to_server(part, values)}
+        data |= {"content": content(part, values), "certificates": server_side_values(part, values)}
     if isinstance(part, Certificate):
         data |= {"issuer": values[f"{part.issuer}.pem"], "pem": values[f"{part.name}.pem"]}
     return data
 
 
-def _base(part: Part) -> Data:
+def _serialize(part: Part) -> Data:
     # Avoid the deep copy of `asdict`: a plan serializes a thousand parts, and their fields are immutable.
     attributes = {field.name: getattr(part, field.name) for field in fields(part)}
     data = {"kind": type(part).__name__.lower(), "key": key_of(part)} | attributes
@@ -62,6 +62,6 @@ def content(file: File, values: Mapping[str, str]) -> str:
     return put_values(file.content, dict(values))
 
 
-def left_to_server(file: File, values: Mapping[str, str]) -> list[str]:
+def server_side_values(file: File, values: Mapping[str, str]) -> list[str]:
     """Return the names of a file's values that only its server has: certificates, which the server renews."""
     return sorted(name for name in values_in(file.content) if values[name] == value(name))

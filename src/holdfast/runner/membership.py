@@ -6,8 +6,8 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from holdfast.design.design import Design
-from holdfast.design.layout import data_of
-from holdfast.design.transition import QUORUM_FROM, Phase
+from holdfast.design.layout import data_folders_of
+from holdfast.design.transition import MIN_QUORUM_GROUP, Phase
 from holdfast.model.contract import HostCommand
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Directory, Effect, File, Part, Unit, User, key_of
@@ -15,11 +15,11 @@ from holdfast.model.probes import Reading, State
 from holdfast.runner import converge, removal
 from holdfast.runner.acting import act_on_hosts
 from holdfast.runner.context import RunContext
-from holdfast.runner.drain import servers_drained, take_out
+from holdfast.runner.drain import drain_member, servers_drained
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.gate import in_roles, let_finish, observe_only, unhealthy, wait_for
+from holdfast.runner.gate import in_roles, observe_only, unhealthy_members, wait_for, wait_until_idle
 from holdfast.runner.plan import Change
-from holdfast.runner.site_switch import stands_by
+from holdfast.runner.site_switch import is_standby_site
 
 COMMAND_TIMEOUT_S = 120.0
 
@@ -60,14 +60,14 @@ async def _introduce(ctx: RunContext, members: Iterable[Member], regrouped: tupl
     # Host by host, so that the others keep serving while one reloads.
     for host in ctx.fleet.wires:
         member_parts = [
-            (member, quiet_parts(ctx.design, member, member_changes, member.component in regrouped))
+            (member, non_interrupting_parts(ctx.design, member, member_changes, member.component in regrouped))
             for member, member_changes in changes.items()
             if member.host == host
         ]
         await act_on_hosts(ctx, {host: member_parts})
 
 
-def quiet_parts(design: Design, member: Member, changes: Iterable[Change], grows: bool) -> list[Part]:
+def non_interrupting_parts(design: Design, member: Member, changes: Iterable[Change], grows: bool) -> list[Part]:
     """Return the changed parts of a member that need a reload at most, and the running units that may get one.
 
     If the member's group ``grows``, also return the units that it has to start: a lone member runs no voting
@@ -103,7 +103,9 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
         members = tuple(phase.leaving.intersection(design.of(name)))
         if name not in phase.after.components:
             # The whole component goes: stop all members together, so that none notices the loss of its peers.
-            await asyncio.gather(*(removal.stop(ctx, member) for member in members if member.host in ctx.fleet.wires))
+            await asyncio.gather(
+                *(removal.stop_member(ctx, member) for member in members if member.host in ctx.fleet.wires)
+            )
             continue
         readings = await observe_only(ctx, members)
         leaders = in_roles(readings, design.components[name].leading.roles)
@@ -112,12 +114,12 @@ async def leave(ctx: RunContext, phase: Phase) -> None:
         for retired_count, member in enumerate(ordered):
             await _retire(ctx, phase, member, readings[member], len(design.of(name)) - retired_count)
     # This comes last, because a leaving host can do harm until its members have stopped.
-    for host, argv in forgetting(phase):
+    for host, argv in forget_commands(phase):
         if host in ctx.fleet.wires:
             await ctx.fleet.run(host, argv, COMMAND_TIMEOUT_S)
 
 
-def forgetting(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
+def forget_commands(phase: Phase) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield (host, argv) to make leaving members forget the released hosts. Staying members get new settings."""
     for member in sorted(phase.leaving):
         if forget := phase.before.components[member.component].membership.forget:
@@ -137,33 +139,33 @@ async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
 async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
     engine, staying = ctx.design.components[member.component], phase.staying(member.component)
     # A standby site's leader may be at the other site.
-    needs_leader = engine.leading.switchover and not await stands_by(ctx.design, ctx.fleet)
+    needs_leader = engine.leading.switchover and not await is_standby_site(ctx.design, ctx.fleet)
 
     def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         has_leader = not needs_leader or in_roles(readings, engine.leading.roles)
-        return unhealthy(readings) if has_leader else tuple(readings)
+        return unhealthy_members(readings) if has_leader else tuple(readings)
 
     await wait_for(ctx, staying, pending)
     ctx.say(f"{member.name} leaves")
-    expel = engine.membership.expel if staying and data_of(ctx.design, member) else None
+    expel = engine.membership.expel if staying and data_folders_of(ctx.design, member) else None
     # A member expelled while running returns errors to its clients. But if one of two stops, no quorum can expel it.
-    stops_first = group_size >= QUORUM_FROM
+    stops_first = group_size >= MIN_QUORUM_GROUP
     if expel and not stops_first:
-        await _run(ctx, staying[0], expel, member)
+        await _run_host_command(ctx, staying[0], expel, member)
     if member.host in ctx.fleet.wires:
         if reading.state is not State.DOWN:
-            await let_finish(ctx, member)
-            await take_out(ctx, member)
+            await wait_until_idle(ctx, member)
+            await drain_member(ctx, member)
         remaining_parts = () if member in phase.joining else phase.after.parts.get(member, ())
         discard = engine.membership.disposable(ctx.design.contexts[member])
         async with servers_drained(ctx, member) if engine.membership.leaves_first else nullcontext():
-            await removal.stop(
+            await removal.stop_member(
                 ctx, member, [part.name for part in remaining_parts if isinstance(part, Unit)], discard
             )
     if expel and stops_first:
-        await _run(ctx, staying[0], expel, member)
+        await _run_host_command(ctx, staying[0], expel, member)
 
 
-async def _run(ctx: RunContext, executor: Member, command: HostCommand, member: Member) -> None:
+async def _run_host_command(ctx: RunContext, executor: Member, command: HostCommand, member: Member) -> None:
     argv = command(ctx.design.contexts[executor], ctx.design.spec.host(member.host))
     await ctx.fleet.run(executor.host, argv, COMMAND_TIMEOUT_S)

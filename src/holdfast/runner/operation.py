@@ -13,7 +13,7 @@ from holdfast.model.restore import RecoveryTarget
 from holdfast.model.task import Task
 from holdfast.model.updates import Order
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import in_roles, leads, refuse_doubt
+from holdfast.runner.gate import in_roles, is_leader, refuse_unknown_leader
 from holdfast.runner.plan import Plan
 
 NO_BACKUPS = "this cluster has no backups: add backup: {} under layers, and apply"
@@ -79,7 +79,7 @@ def switchover_of(design: Design, component: str, to_host: str, readings: Mappin
     The operation has no steps if that host leads already. Raises RunError if there is no leader.
     """
     engine = design.components[component]
-    refuse_doubt(readings, engine.leading.roles)
+    refuse_unknown_leader(readings, engine.leading.roles)
     leading = in_roles(readings, engine.leading.roles)
     if engine.leading.switchover is None or not leading:
         raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
@@ -93,7 +93,7 @@ def switchover_command(layer: str, to_host: str) -> str:
     return f"switchover --layer {layer}" + (to_host and f" --to {to_host}")
 
 
-def back_up(
+def plan_backup(
     design: Design,
     requested_at: datetime,
     without: frozenset[str],
@@ -118,7 +118,7 @@ def backup_tasks(
     leaders: frozenset[Member] = frozenset(),
     corrupt: frozenset[Member] = frozenset(),
 ) -> tuple[Task, ...]:
-    """Return the steps of `back_up`; none in a cluster without backups."""
+    """Return the steps of `plan_backup`; none in a cluster without backups."""
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
         members = sorted(design.of(name), key=lambda member: (member not in corrupt, member not in leaders))
@@ -128,7 +128,7 @@ def backup_tasks(
     return steps
 
 
-def prove(design: Design, requested_at: datetime, readings: Mapping[Member, Reading]) -> Operation:
+def plan_restore_tests(design: Design, requested_at: datetime, readings: Mapping[Member, Reading]) -> Operation:
     """Return the operation that runs a restore test of each kind of backup, preferring hosts that lead no database.
 
     Raises RunError if there are no backups.
@@ -143,14 +143,14 @@ def prove(design: Design, requested_at: datetime, readings: Mapping[Member, Read
         )
         if tasks := {host: task for host, task in candidates if task}:
             # With several databases, it matters most that the host does not lead the one being tested.
-            replica_hosts = [host for host, task in tasks.items() if not leads(design, task.member, readings)]
-            steps.append(tasks[least_busy(design, replica_hosts or tasks, readings)])
+            replica_hosts = [host for host, task in tasks.items() if not is_leader(design, task.member, readings)]
+            steps.append(tasks[pick_least_busy_host(design, replica_hosts or tasks, readings)])
     if not steps:
         raise RunError(NO_BACKUPS)
     return Operation("backup prove", tuple(steps))
 
 
-def open_copy(
+def plan_restored_copy(
     design: Design,
     database: str,
     target: RecoveryTarget,
@@ -175,10 +175,10 @@ def open_copy(
     }
     if not copies:
         raise RunError(NO_BACKUPS)
-    return copies[least_busy(design, copies, readings)]
+    return copies[pick_least_busy_host(design, copies, readings)]
 
 
-def restore_part(
+def plan_partial_restore(
     design: Design,
     database: str,
     target: RecoveryTarget,
@@ -202,7 +202,9 @@ def restore_part(
     raise RunError(NO_BACKUPS)
 
 
-def dumps(design: Design, database: str, target: RecoveryTarget, name: str) -> dict[str, tuple[str, ...]]:
+def build_dump_commands(
+    design: Design, database: str, target: RecoveryTarget, name: str
+) -> dict[str, tuple[str, ...]]:
     """Return, by host, the command that dumps the database called ``name`` from the backups."""
     candidates = (
         (context, design.components[member.component].backups.dump) for member, context in design.contexts.items()
@@ -214,7 +216,7 @@ def dumps(design: Design, database: str, target: RecoveryTarget, name: str) -> d
     }
 
 
-def restore_files(
+def plan_file_restore(
     design: Design,
     layer: str,
     restore_point: str,
@@ -238,7 +240,7 @@ def restore_files(
     return tuple(task for task in tasks if task)
 
 
-def least_busy(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
+def pick_least_busy_host(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
     """Return the host with the fewest database leaders; ties go to healthy databases, then to no other leaders.
 
     A database leader refuses a restore test, whereas a cache leader or the holder of an address is only busier.
@@ -259,7 +261,7 @@ def least_busy(design: Design, hosts: Iterable[str], readings: Mapping[Member, R
     return min(hosts, key=rank)
 
 
-def restoration(
+def plan_restore(
     design: Design,
     component: str,
     command: str,
@@ -279,7 +281,7 @@ def restoration(
         raise RunError(f"no member of {component} can be restored")
     # The leader's data is kept until the end, so the leader must be known for certain.
     component_readings = {member: reading for member, reading in readings.items() if member.component == component}
-    refuse_doubt(component_readings, design.components[component].leading.roles)
+    refuse_unknown_leader(component_readings, design.components[component].leading.roles)
     for target in targets:
         tasks = recovery.restore(contexts, readings, target)
         backups = backup_tasks(design, target.begun or datetime.now(UTC), without)
@@ -295,9 +297,11 @@ def restoration(
     raise RunError(f"{component} is already at that recovery target")
 
 
-def refuse_moved_lead(
+def refuse_changed_leader(
     design: Design, component: str, planned: Mapping[Member, Reading], current: Mapping[Member, Reading]
 ) -> None:
     """Raise RunError if the leader has changed since a restore was planned: the wrong data would be kept."""
-    if any(leads(design, member, planned) != leads(design, member, current) for member in design.of(component)):
+    if any(
+        is_leader(design, member, planned) != is_leader(design, member, current) for member in design.of(component)
+    ):
         raise RunError(f"the leader of {component} has changed meanwhile; nothing was changed: run the command again")

@@ -13,13 +13,13 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Reading, object_in
 from holdfast.model.updates import PROGRAM, Order, Pending, Update
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError
+from holdfast.runner.agent import HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
-from holdfast.runner.fleet import Connect, Fleet, each_host
+from holdfast.runner.fleet import Connect, Fleet, run_on_hosts
 from holdfast.runner.operation import Patch
 from holdfast.runner.remote_tasks import without_secrets
-from holdfast.wire.base import Wire, WireError, once
+from holdfast.wire.base import Wire, WireError, single_chunk
 
 # Servers with much memory spend minutes in their firmware.
 REBOOT_TIMEOUT_S = 900.0
@@ -29,33 +29,35 @@ PAUSE_S = 2.0
 NOT_FOUND = 127
 
 
-async def ask(wire: Wire, verb: str, request: object) -> str:
+async def call_patcher(wire: Wire, verb: str, request: object) -> str:
     """Call a host's patch program and return its stdout. Raises AskError, WireError."""
     result = await wire.run(("env", PROGRAM, verb), json.dumps(request).encode(), ANSWER_TIMEOUT_S)
     if result.exit_code == NOT_FOUND:
-        raise AskError("it is not set up for patching yet: run holdfast apply first")
+        raise HelperError("it is not set up for patching yet: run holdfast apply first")
     if result.exit_code:
-        raise AskError(result.stderr.strip())
+        raise HelperError(result.stderr.strip())
     return result.stdout
 
 
-def steps(
+def plan_patch_steps(
     design: Design, pending: Mapping[str, Pending], readings: Mapping[Member, Reading], order: Order
 ) -> tuple[Patch, ...]:
     """Return a step for each host that needs one: unfinished hosts first, hosts with leaders last."""
-    hosts = to_roll_back(pending) if order.back else [host for host, status in pending.items() if status.due]
+    hosts = (
+        find_hosts_to_roll_back(pending) if order.back else [host for host, status in pending.items() if status.due]
+    )
     # A resumed run keeps its ID, so that a rollback covers all of it.
     run_id = next((status.last.run for status in pending.values() if status.last.unfinished), order.run)
-    interruptions = {host: _interruptions(design, host, readings) for host in hosts}
+    interruptions = {host: _list_interruptions(design, host, readings) for host in hosts}
 
     def step(host: str) -> Patch:
         status = pending[host]
         pinned = tuple(update.pinned for update in status.updates if update.new)
         description = f"{host}: roll back to the previous versions" if order.back else f"{host}: patch and restart"
         reason = (
-            _changes(Update(update.name, update.new, update.old) for update in status.last.updates)
+            _format_updates(Update(update.name, update.new, update.old) for update in status.last.updates)
             if order.back
-            else _why(status)
+            else _explain_patch(status)
         )
         return Patch(
             host, replace(order, run=run_id, pinned=pinned), description, reason, "; ".join(interruptions[host])
@@ -67,7 +69,7 @@ def steps(
     return tuple(map(step, sorted(hosts, key=sort_key)))
 
 
-def to_roll_back(pending: Mapping[str, Pending]) -> list[str]:
+def find_hosts_to_roll_back(pending: Mapping[str, Pending]) -> list[str]:
     """Return the hosts that still have the versions installed by the latest run."""
     last_patches = {host: status.last for host, status in pending.items()}
     latest = max(last_patches.values(), key=lambda last_patch: last_patch.begun_s)
@@ -85,21 +87,21 @@ def to_roll_back(pending: Mapping[str, Pending]) -> list[str]:
     ]
 
 
-def _changes(updates: Iterable[Update]) -> str:
+def _format_updates(updates: Iterable[Update]) -> str:
     return ", ".join(f"{update.name} {update.old or '(new)'} → {update.new or '(removed)'}" for update in updates)
 
 
-def _why(status: Pending) -> str:
+def _explain_patch(status: Pending) -> str:
     reasons = (
         "its last patch run failed and is retried" if status.last.unfinished else "",
-        _changes(status.updates),
+        _format_updates(status.updates),
         f"old files are in use by {', '.join(status.outdated)}" if status.outdated else "",
         f"it reboots: {status.reboot}" if status.reboot else "it reboots if an update needs that",
     )
     return "; ".join(filter(None, reasons))
 
 
-def _interruptions(design: Design, host: str, readings: Mapping[Member, Reading]) -> list[str]:
+def _list_interruptions(design: Design, host: str, readings: Mapping[Member, Reading]) -> list[str]:
     interruptions = []
     for member in design.on(host):
         engine, role = design.components[member.component], readings[member].role
@@ -122,16 +124,16 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
         ctx.tell(replace(event, text=without_secrets(ctx, event.text)))
 
     try:
-        await ask(ctx.fleet.wires[step.host], "begin", asdict(step.order))
-    except AskError as error:
+        await call_patcher(ctx.fleet.wires[step.host], "begin", asdict(step.order))
+    except HelperError as error:
         raise RunError(f"{step.host}: {error}") from error
     if failure := await follow(ctx.fleet, step.host, connect, report):
         raise RunError(without_secrets(ctx, failure))
 
 
-async def at_work(fleet: Fleet) -> list[str]:
+async def find_patching_hosts(fleet: Fleet) -> list[str]:
     """Return the hosts that still have an order, from an interrupted run or from the schedule."""
-    orders, _ = await each_host(fleet, lambda _host, wire: ask(wire, "order", {}))
+    orders, _ = await run_on_hosts(fleet, lambda _host, wire: call_patcher(wire, "order", {}))
     return [host for host, order in orders.items() if object_in(order)]
 
 
@@ -143,8 +145,8 @@ async def follow(fleet: Fleet, host: str, connect: Connect, report: Callable[[Ev
     message_count, last_event_s = 0, time.monotonic()
     while True:
         with suppress(WireError):
-            async for line in fleet.wires[host].lines((PROGRAM, "follow", str(message_count)), once(b"")):
-                event, last_event_s = agent.event_of(line), time.monotonic()
+            async for line in fleet.wires[host].lines((PROGRAM, "follow", str(message_count)), single_chunk(b"")):
+                event, last_event_s = agent.parse_event(line), time.monotonic()
                 if "text" in event:
                     message_count += 1
                     report(Event(f"{host}: {event['text']}"))

@@ -8,14 +8,14 @@ from hashlib import sha256
 from typing import Any
 
 from holdfast.design.design import Design
-from holdfast.design.render import sentence
+from holdfast.design.render import describe_part
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Effect, File, Link, Part, Step, Unit, key_of, readable, value, values_in
 from holdfast.model.probes import Reading
 from holdfast.runner.manifest import is_on_servers
 
 # The key prefix of a change that stops a service which Holdfast does not manage.
-FOREIGN = "foreign:"
+FOREIGN_KEY_PREFIX = "foreign:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,16 +121,16 @@ def make_plan(
     changes: list[Change] = []
     notes: list[str] = []
     for host in (host.name for host in design.spec.hosts if host.name in host_states):
-        removals, removal_notes = _removals(host, host_states[host])
+        removals, removal_notes = _plan_removals(host, host_states[host])
         notes += removal_notes
-        changes += (*removals, *map(_takeover, host_states[host].foreign))
+        changes += (*removals, *map(_plan_takeover, host_states[host].foreign))
         for member in design.on(host):
             parts = design.parts[member]
             own_changes = member_changes(member, parts, host_states[host], secret_names)
             part_order = {key_of(part): number for number, part in enumerate(parts)}
-            own_changes += _followers(member, parts, host_states[host], own_changes)
+            own_changes += _dependent_step_changes(member, parts, host_states[host], own_changes)
             changes += sorted(own_changes, key=lambda change: part_order[change.key])
-    ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage(design, change)))
+    ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage_index(design, change)))
     new_hosts = tuple(
         sorted(
             host
@@ -150,7 +150,7 @@ def make_plan(
     )
 
 
-def _stage(design: Design, change: Change) -> int:
+def _stage_index(design: Design, change: Change) -> int:
     for index, stage in enumerate(design.stages):
         if change.member.component in stage:
             return index
@@ -163,7 +163,7 @@ def member_changes(
     """Return the changes of one member, including reloads and restarts left pending by an interrupted apply."""
     server_parts = tuple(part for part in parts if is_on_servers(part))
     differing = tuple(
-        _change(member, part, host_state, secret_names)
+        _make_change(member, part, host_state, secret_names)
         for part in server_parts
         if host_state.states[key_of(part)]["state"] != "same"
     )
@@ -190,23 +190,23 @@ def member_changes(
     return differing + outdated + owed
 
 
-def _change(member: Member, part: Part, host_state: HostState, secret_names: Mapping[str, str]) -> Change:
+def _make_change(member: Member, part: Part, host_state: HostState, secret_names: Mapping[str, str]) -> Change:
     state = host_state.states[key_of(part)]
     absent = state["state"] == "absent"
-    description = sentence(part) + (f" ({state['why']})" if state.get("why") else "")
-    diff = _diff(part, state, secret_names) if isinstance(part, File) else ""
+    description = describe_part(part) + (f" ({state['why']})" if state.get("why") else "")
+    diff = _diff_file(part, state, secret_names) if isinstance(part, File) else ""
     return Change(
         member,
         key_of(part),
         "+" if absent else "~",
-        _effect(member, part, host_state),
+        _effect_of_change(member, part, host_state),
         description,
         diff,
-        _drifted(part, host_state),
+        _has_drifted(part, host_state),
     )
 
 
-def _effect(member: Member, part: Part, host_state: HostState) -> Effect:
+def _effect_of_change(member: Member, part: Part, host_state: HostState) -> Effect:
     if isinstance(part, (File, Link, Archive)) and part.unit:
         unit = host_state.states.get(f"unit:{part.unit}", {"state": "same"})
         # A unit that does not run cannot be interrupted.
@@ -215,10 +215,10 @@ def _effect(member: Member, part: Part, host_state: HostState) -> Effect:
         if isinstance(part, Archive):
             return Effect.RESTART if host_state.states[key_of(part)].get("live") else Effect.NONE
         return part.effect
-    return part.effect if isinstance(part, Step) and _runs(member, host_state) else Effect.NONE
+    return part.effect if isinstance(part, Step) and _is_running(member, host_state) else Effect.NONE
 
 
-def _followers(
+def _dependent_step_changes(
     member: Member, parts: Iterable[Part], host_state: HostState, direct_changes: tuple[Change, ...]
 ) -> tuple[Change, ...]:
     """Return changes for steps that are up to date now, but must run because a file they read will change."""
@@ -229,20 +229,20 @@ def _followers(
             member,
             key_of(step),
             "~",
-            _effect(member, step, host_state),
-            f"{sentence(step)} (its input {changed_inputs[0]} changes)",
+            _effect_of_change(member, step, host_state),
+            f"{describe_part(step)} (its input {changed_inputs[0]} changes)",
         )
         for step in steps
         if (changed_inputs := [argument for argument in step.argv[1:] if f"file:{argument}" in changed])
     )
 
 
-def _runs(member: Member, host_state: HostState) -> bool:
+def _is_running(member: Member, host_state: HostState) -> bool:
     units = (name for name, entry in host_state.ledger["units"].items() if entry["member"] == member.name)
     return any(host_state.states.get(f"unit:{name}", {}).get("state") == "same" for name in units)
 
 
-def _drifted(part: Part, host_state: HostState) -> bool:
+def _has_drifted(part: Part, host_state: HostState) -> bool:
     """Return whether a differing part was changed since Holdfast last wrote it."""
     if not host_state.ledger["design"]:
         return False
@@ -252,33 +252,33 @@ def _drifted(part: Part, host_state: HostState) -> bool:
     return isinstance(part, Unit) and part.name in host_state.ledger["units"]
 
 
-def _diff(part: File, state: Mapping[str, Any], secret_names: Mapping[str, str]) -> str:
+def _diff_file(part: File, state: Mapping[str, Any], secret_names: Mapping[str, str]) -> str:
     if part.sensitive or "text" not in state:
         return ""
-    before = redacted(state["text"], secret_names).splitlines(keepends=True)
+    before = redact_secrets(state["text"], secret_names).splitlines(keepends=True)
     after = readable(part.content).splitlines(keepends=True)
     lines = list(unified_diff(before, after, f"{part.path} (now)", f"{part.path} (wanted)", n=2))
     # In a file with secrets, a removed line may hold an old secret that can no longer be recognised.
-    return "".join(_without_secret(line) if values_in(part.content) else line for line in lines)
+    return "".join(_hide_removed_line(line) if values_in(part.content) else line for line in lines)
 
 
-def _without_secret(line: str) -> str:
+def _hide_removed_line(line: str) -> str:
     return "-(a line that may hold a secret)\n" if line.startswith("-") and not line.startswith("---") else line
 
 
-def redacted(text: str, secret_names: Mapping[str, str]) -> str:
+def redact_secrets(text: str, secret_names: Mapping[str, str]) -> str:
     """Return a text with every secret value replaced by its mark."""
     for secret, name in sorted(secret_names.items(), key=lambda item: -len(item[0])):
         text = text.replace(secret, value(name))
     return text
 
 
-def _removals(host: str, host_state: HostState) -> tuple[list[Change], list[str]]:
+def _plan_removals(host: str, host_state: HostState) -> tuple[list[Change], list[str]]:
     changes: list[Change] = []
     notes: list[str] = []
     for path, current_sha256 in host_state.extra.items():
         entry = host_state.ledger["files"][path]
-        member = _member(entry["member"])
+        member = _parse_member(entry["member"])
         if current_sha256 in ("", entry["sha256"]):
             changes.append(Change(member, f"file:{path}", "-", Effect.NONE, f"file {path}, no longer in the design"))
         else:
@@ -286,32 +286,32 @@ def _removals(host: str, host_state: HostState) -> tuple[list[Change], list[str]
     for name, entry in host_state.ledger["units"].items():
         if f"unit:{name}" not in host_state.states:
             description = f"unit {name} stopped and disabled, no longer in the design (its data stays)"
-            changes.append(Change(_member(entry["member"]), f"unit:{name}", "-", Effect.RESTART, description))
+            changes.append(Change(_parse_member(entry["member"]), f"unit:{name}", "-", Effect.RESTART, description))
     return changes, notes
 
 
-def _takeover(service: Mapping[str, Any]) -> Change:
+def _plan_takeover(service: Mapping[str, Any]) -> Change:
     """Return the change that stops an unmanaged service which conflicts with the design."""
-    member = _member(service["member"])
+    member = _parse_member(service["member"])
     name = f"{service['unit']} ({service['words']})" if service["words"] else service["unit"]
     ports = f" on port {' and '.join(service['ports'])}" if service["ports"] else ""
     data_note = f"its data stays in {service['folder']}" if service["folder"] else "its files stay"
     description = (
         f"{name} runs{ports} and is not Holdfast's: it is stopped; {data_note}, but {member.name} uses none of it"
     )
-    return Change(member, f"{FOREIGN}{service['unit']}", "-", Effect.TAKEOVER, description)
+    return Change(member, f"{FOREIGN_KEY_PREFIX}{service['unit']}", "-", Effect.TAKEOVER, description)
 
 
-def _member(name: str) -> Member:
+def _parse_member(name: str) -> Member:
     component, _, host = name.partition("@")
     return Member(component, host)
 
 
-def saved_plan(data: Mapping[str, Any]) -> Plan:
+def parse_saved_plan(data: Mapping[str, Any]) -> Plan:
     """Rebuild a plan from its saved form. Raises KeyError or ValueError if ``data`` is not a plan."""
     changes = tuple(
         Change(
-            _member(entry["member"]),
+            _parse_member(entry["member"]),
             entry["key"],
             entry["action"],
             Effect[entry["effect"].upper()],
@@ -344,16 +344,16 @@ def _with_role(change: Change, plan: Plan, design: Design, readings: Mapping[Mem
     return change
 
 
-def what_changed(planned: Plan, fresh: Plan) -> str:
+def describe_stale_plan(planned: Plan, fresh: Plan) -> str:
     """Describe how a fresh plan differs from the earlier one."""
     old, new = set(planned.changes), set(fresh.changes)
-    lines = [f"no longer needed: {_words(change)}" for change in planned.changes if change not in new]
-    lines += [f"new: {_words(change)}" for change in fresh.changes if change not in old]
+    lines = [f"no longer needed: {_format_change(change)}" for change in planned.changes if change not in new]
+    lines += [f"new: {_format_change(change)}" for change in fresh.changes if change not in old]
     lines += [f"new: {move}" for move in fresh.moves if move not in planned.moves]
     if planned.digest != fresh.digest:
         lines.insert(0, f"the design is now {fresh.digest[:12]}, the plan was made for {planned.digest[:12]}")
     return "the plan is stale:\n" + "\n".join(f"  {line}" for line in lines)
 
 
-def _words(change: Change) -> str:
+def _format_change(change: Change) -> str:
     return f"{change.action} {change.member.name} {change.what}"

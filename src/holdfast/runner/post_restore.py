@@ -18,7 +18,7 @@ from holdfast.wire.base import WireError
 TIMEOUT_S, PAUSE_S = 60.0, 1.0
 
 
-async def prepared(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:
+async def fetch_migration_times(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:
     """Return, by release, when an application's data was migrated for it; None if no member can report that."""
     make_query = design.components[component].releases.prepared
     for member in design.of(component):
@@ -36,7 +36,7 @@ async def prepared(design: Design, fleet: Fleet, component: str) -> Mapping[str,
 async def match_release(ctx: RunContext, step: MatchRelease) -> None:
     """Match an application's release to its restored data. Raises RunError."""
     deadline = time.monotonic() + TIMEOUT_S
-    while (migration_times := await prepared(ctx.design, ctx.fleet, step.component)) is None:
+    while (migration_times := await fetch_migration_times(ctx.design, ctx.fleet, step.component)) is None:
         if time.monotonic() > deadline:
             hint = "run holdfast apply once the database answers"
             raise RunError(f"{step.component}: cannot tell which release its data was migrated for; {hint}")

@@ -11,7 +11,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.task import Task
 from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import leads, refuse_doubt
+from holdfast.runner.gate import is_leader, refuse_unknown_leader
 from holdfast.runner.operation import Operation
 
 
@@ -46,20 +46,20 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
     assert engine.membership.rebuild is not None
     site = design.at(context.host.site)
     others = {other: readings[other] for other in site.of(member.component) if other != member}
-    refuse_doubt({member: readings[member], **others}, engine.leading.roles)
+    refuse_unknown_leader({member: readings[member], **others}, engine.leading.roles)
 
     donors = [other for other in members_with_data(site, member.component) if other != member]
-    if not any(_is_sound(readings[donor]) for donor in donors):
-        raise _refusal(member, "no other member has a healthy copy of the data")
+    if not any(_has_healthy_copy(readings[donor]) for donor in donors):
+        raise _make_refusal(member, "no other member has a healthy copy of the data")
     for donor in donors:
         # Some engines can copy only from their leader.
-        if leads(design, donor, readings) and Code.DATA_CORRUPT in readings[donor].warnings:
-            raise _refusal(member, f"the leader {donor.name} is corrupt, and must be rebuilt first")
+        if is_leader(design, donor, readings) and Code.DATA_CORRUPT in readings[donor].warnings:
+            raise _make_refusal(member, f"the leader {donor.name} is corrupt, and must be rebuilt first")
     steps = []
-    if leads(design, member, readings) and engine.leading.switchover:
+    if is_leader(design, member, readings) and engine.leading.switchover:
         steps.append(engine.leading.switchover(context, ""))
     elif reason := engine.leading.irreplaceable(others):
-        raise _refusal(member, reason)
+        raise _make_refusal(member, reason)
 
     copy_task = Task(
         member,
@@ -67,7 +67,7 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
         what=f"rebuild {member.name} from the other members",
         why="its present data is moved to a quarantine on that host, if the disk can hold both copies",
         interrupts="nothing, but there is one copy fewer until it is done",
-        pending=lambda current: [] if _is_sound(current[member]) else [member],
+        pending=lambda current: [] if _has_healthy_copy(current[member]) else [member],
         timeout_s=DATA_TIMEOUT_S,
         forced=True,
     )
@@ -77,11 +77,11 @@ def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Readi
     return Operation(f"replace {member.host} --layer {context.layer.name}", (*steps, copy_task))
 
 
-def _is_sound(reading: Reading) -> bool:
+def _has_healthy_copy(reading: Reading) -> bool:
     return reading.state is State.OK and Code.DATA_CORRUPT not in reading.warnings
 
 
-def _refusal(member: Member, reason: str) -> RunError:
+def _make_refusal(member: Member, reason: str) -> RunError:
     return RunError(
         f"{member.name} cannot be rebuilt now: {reason}. Nothing was changed.\n"
         "Repair the other members first (see holdfast status), or use holdfast restore"

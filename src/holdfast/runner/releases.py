@@ -16,28 +16,28 @@ from typing import Any, BinaryIO
 from holdfast.design.load import TRIED, release_file
 from holdfast.host.errors import Failed
 from holdfast.host.files import move, remove, replace, scratch
-from holdfast.model.recipe import contents
+from holdfast.model.recipe import split_release_name
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.archives import extract_here
-from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE, PIECES, bundles, piece_name
-from holdfast.runner.vault import FOLDER, private_folder
+from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE_NAME_PATTERN, PIECES, group_into_bundles, piece_name
+from holdfast.runner.vault import FOLDER, make_private_folder
 
 File = tuple[str, Path, int]
 Tree = Iterable[File]
 # The number of releases kept per application, both beside the cluster file and on each server.
 RELEASES_KEPT = 5
 # Followed by a layer's name: the file that holds the layer's release history from before an unfinished rollback.
-ROLLBACK = "rollback-"
+ROLLBACK_PREFIX = "rollback-"
 _BLOCK_BYTES = 2**20
 # A source of at least this size is transferred in pieces, so that later releases send only the changed ones.
-_SHARED_FROM_BYTES = 32 * 2**20
+_SPLIT_THRESHOLD_BYTES = 32 * 2**20
 # Twice as fast as the default level, for archives a few per cent larger.
-_LEVEL = 4
+_GZIP_LEVEL = 4
 _SUFFIX = ".tar.gz"
 
 
 @dataclass(frozen=True, slots=True)
-class Split:
+class SplitTree:
     """A directory split into pieces. ``names`` maps large files and bundles to pieces; ``rest`` has other files."""
 
     names: Mapping[str, str]
@@ -58,7 +58,7 @@ class Releases:
 
     def missing(self, release: str) -> tuple[str, ...]:
         """Return the digests of a release whose contents are not in the store."""
-        return tuple(digest for digest in contents(release) if digest and not self._path(digest).exists())
+        return tuple(digest for digest in split_release_name(release) if digest and not self._path(digest).exists())
 
     def there(self) -> frozenset[str]:
         """Return the digests of all archives in the store."""
@@ -72,12 +72,12 @@ class Releases:
         with TemporaryDirectory() as temp_dir, self.receiving(digest) as file:
             sizes = (path.lstat().st_size for _, path, _ in files)
             # A tree that already has a piece index was a release before, and is not split again.
-            use_pieces = sum(sizes) >= _SHARED_FROM_BYTES and all(entry[0] != PIECES for entry in files)
+            use_pieces = sum(sizes) >= _SPLIT_THRESHOLD_BYTES and all(entry[0] != PIECES for entry in files)
             pack(self._apart(files, Path(temp_dir)) if use_pieces else files, file)
 
     def _apart(self, files: Tree, folder: Path) -> Tree:
         """Store the new pieces of a tree; return the remaining files, preceded by the piece index."""
-        parts = split(files, folder)
+        parts = split_tree(files, folder)
         for piece, file in parts.pieces.items():
             if not self._path(piece).exists():
                 with self.receiving(piece) as destination:
@@ -89,7 +89,7 @@ class Releases:
     def receiving(self, digest: str) -> Iterator[BinaryIO]:
         """Yield a file to write an archive into; it is stored under ``digest`` if the block succeeds."""
         path = self._path(digest)
-        private_folder(path.parent)
+        make_private_folder(path.parent)
         with scratch(path.parent.resolve()) as folder:
             temp_path = folder / path.name
             temp_path.touch(0o600)
@@ -104,7 +104,7 @@ class Releases:
         checksum_file = self._checksum_file(digest)
         # Earlier versions recorded no checksum.
         if not checksum_file.exists() or not checksum_file.stat().st_size:
-            private_folder(checksum_file.parent)
+            make_private_folder(checksum_file.parent)
             replace(checksum_file.resolve(), _sha256(self._path(digest)), 0o600)
         return checksum_file.read_text()
 
@@ -120,7 +120,7 @@ class Releases:
     def unpack(self, release: str, folder: Path) -> None:
         """Extract a release's source archive into a folder. Raises RunError if it is not in the store."""
         try:
-            with tarfile.open(self._path(contents(release)[0])) as tar:
+            with tarfile.open(self._path(split_release_name(release)[0])) as tar:
                 extract_here(tar, folder)
         except Failed as error:
             raise RunError(f"release {release[:12]}: {error}") from None
@@ -129,13 +129,13 @@ class Releases:
 
     def line(self, layer: str) -> tuple[str, ...]:
         """Return the digests of a layer's releases that went live, oldest first; the last one is live now."""
-        record = _read(release_file(self.folder, layer))
-        return () if record.get(TRIED) else _line(record)
+        record = _read_record(release_file(self.folder, layer))
+        return () if record.get(TRIED) else _line_of(record)
 
     def pieces(self, layer: str) -> frozenset[str]:
         """Return the pieces in the store that belong to the releases of a layer."""
         stored = self.there()
-        source_digests = {contents(release)[0] for release in self.line(layer)} & stored
+        source_digests = {split_release_name(release)[0] for release in self.line(layer)} & stored
         return frozenset(piece for digest in source_digests for piece in pieces_of(self._path(digest))) & stored
 
     def pin(self, chosen: Mapping[str, str]) -> None:
@@ -160,34 +160,36 @@ class Releases:
 
     def before_rollback(self, layer: str) -> tuple[str, ...]:
         """Return a layer's release history, including the last release if an unfinished rollback has removed it."""
-        line, recorded_line = self.line(layer), _line(_read(self.folder / f"{ROLLBACK}{layer}"))
+        line, recorded_line = self.line(layer), _line_of(_read_record(self.folder / f"{ROLLBACK_PREFIX}{layer}"))
         return recorded_line if recorded_line[:-1] == line else line
 
     def begin_rollback(self, layer: str) -> None:
         """Record where a rollback starts, so that repeating the command does not go back further."""
-        self._write(self.folder / f"{ROLLBACK}{layer}", {"line": self.before_rollback(layer)})
+        self._write(self.folder / f"{ROLLBACK_PREFIX}{layer}", {"line": self.before_rollback(layer)})
 
     def end_rollback(self, layer: str) -> None:
         """Remove the record of a rollback's start, if there is one."""
-        remove(self.folder.resolve() / f"{ROLLBACK}{layer}")
+        remove(self.folder.resolve() / f"{ROLLBACK_PREFIX}{layer}")
 
     def settle(self) -> None:
         """Mark provisional releases as live, once every host runs the selected releases."""
         for path in self._files():
-            if (record := _read(path)).pop(TRIED, False):
+            if (record := _read_record(path)).pop(TRIED, False):
                 self._write(path, record)
 
     def _files(self) -> tuple[Path, ...]:
         return (self.folder / "release", *self.folder.glob("release-*"))
 
     def _write(self, path: Path, record: dict[str, Any]) -> None:
-        private_folder(self.folder)
+        make_private_folder(self.folder)
         replace(path.resolve(), json.dumps(record) + "\n", 0o600)
 
     def drop_others(self) -> None:
         """Remove the archives that neither a layer's release history nor an unfinished rollback needs."""
-        lines = [_line(_read(path)) for path in (*self._files(), *self.folder.glob(f"{ROLLBACK}*"))]
-        needed = {digest for line in lines for release in line for digest in contents(release)} & self.there()
+        lines = [_line_of(_read_record(path)) for path in (*self._files(), *self.folder.glob(f"{ROLLBACK_PREFIX}*"))]
+        needed = {
+            digest for line in lines for release in line for digest in split_release_name(release)
+        } & self.there()
         needed |= {piece for digest in needed for piece in pieces_of(self._path(digest))}
         for unused in self.there() - needed:
             self._checksum_file(unused).unlink(missing_ok=True)
@@ -200,7 +202,7 @@ class Releases:
         return self.folder / "releases" / f"{digest}{_SUFFIX}"
 
 
-def _read(path: Path) -> dict[str, Any]:
+def _read_record(path: Path) -> dict[str, Any]:
     try:
         record: dict[str, Any] = json.loads(path.read_text())
     except FileNotFoundError:
@@ -208,7 +210,7 @@ def _read(path: Path) -> dict[str, Any]:
     return record
 
 
-def _line(record: dict[str, Any]) -> tuple[str, ...]:
+def _line_of(record: dict[str, Any]) -> tuple[str, ...]:
     return tuple(record.get("line", ()))
 
 
@@ -219,7 +221,7 @@ def pieces_of(packed: Path) -> frozenset[str]:
         file = tar.extractfile(first) if first and PurePath(first.name) == PurePath(PIECES) else None
         names = frozenset(json.load(file).values()) if file else frozenset()
     # The index was written by a server, so its entries must not become local paths unchecked.
-    if invalid := next((name for name in names if not PIECE.fullmatch(str(name))), ""):
+    if invalid := next((name for name in names if not PIECE_NAME_PATTERN.fullmatch(str(name))), ""):
         raise RunError(f"{packed.name} names {invalid!r} as one of its parts: build the release again")
     return names
 
@@ -236,19 +238,19 @@ def is_piece(name: str, packed: Path) -> bool:
     return piece_name(content_hash.hexdigest(), members[0].mode) == name
 
 
-def split(tree: Tree, folder: Path) -> Split:
+def split_tree(tree: Tree, folder: Path) -> SplitTree:
     """Split a tree into pieces and remaining files; the bundles are written into ``folder``."""
     rest = {entry[0]: entry for entry in tree}
     sizes = {name: path.stat().st_size for name, path, _ in rest.values() if not path.is_symlink()}
     separate_files = [rest.pop(name) for name, size in sizes.items() if size >= LARGE_BYTES]
-    for name, members in bundles(sizes).items():
+    for name, members in group_into_bundles(sizes).items():
         bundle_path = folder / PurePath(name).name
         # Uncompressed: most bundles are written only to find out that they have not changed.
         with tarfile.open(bundle_path, "w") as tar:
-            _add([rest.pop(member) for member in members], tar)
+            _add_to_tar([rest.pop(member) for member in members], tar)
         separate_files.append((name, bundle_path, 0o644))
     names = {name: piece_name(_sha256(path), mode) for name, path, mode in separate_files}
-    return Split(
+    return SplitTree(
         names, {names[name]: (names[name], path, mode) for name, path, mode in separate_files}, tuple(rest.values())
     )
 
@@ -258,7 +260,7 @@ def _sha256(path: Path) -> str:
         return file_digest(file, "sha256").hexdigest()
 
 
-def packed(tree: Tree) -> bytes:
+def pack_to_bytes(tree: Tree) -> bytes:
     """Return a reproducible gzipped tar of files, given as (name, path, mode)."""
     buffer = io.BytesIO()
     pack(tree, buffer)
@@ -267,12 +269,12 @@ def packed(tree: Tree) -> bytes:
 
 def pack(tree: Tree, file: BinaryIO) -> None:
     """Write a reproducible gzipped tar of files, given as (name, path, mode)."""
-    zipped = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_LEVEL, mtime=0)
+    zipped = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_GZIP_LEVEL, mtime=0)
     with zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
-        _add(sorted(tree, key=lambda entry: entry[0] != PIECES), tar)
+        _add_to_tar(sorted(tree, key=lambda entry: entry[0] != PIECES), tar)
 
 
-def _add(tree: Tree, tar: tarfile.TarFile) -> None:
+def _add_to_tar(tree: Tree, tar: tarfile.TarFile) -> None:
     for name, path, mode in tree:
         info = tarfile.TarInfo(name)
         info.mode = 0o755 if mode & 0o100 else 0o644

@@ -8,12 +8,12 @@ from holdfast.model.parts import Once
 from holdfast.model.progress import Meter, Progress
 from holdfast.model.task import Task
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError, Data
+from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import observe_only, wait_for
-from holdfast.runner.onhost.task import FORGET
-from holdfast.runner.plan import redacted
+from holdfast.runner.onhost.task import RESET_FAILED_ARGV
+from holdfast.runner.plan import redact_secrets
 from holdfast.wire.base import WireError
 
 
@@ -24,7 +24,7 @@ async def carry_out(ctx: RunContext, task: Task) -> bool:
         return False
     ctx.say(task.what)
     request = {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s, "aside": task.aside}
-    await _run(ctx, task.member.host, request)
+    await _run_task(ctx, task.member.host, request)
     await wait_for(ctx, members, task.pending)
     return True
 
@@ -34,16 +34,16 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
     ctx.say(f"{member.host}: {part.argv[-1]}")
     description = f"{part.argv[-1]} (once for all hosts, on {member.host})"
     request = {"argv": part.argv, "what": description, "timeout_s": part.timeout_s, "aside": False, "aloud": True}
-    await _run(ctx, member.host, request)
+    await _run_task(ctx, member.host, request)
 
 
 async def follow(ctx: RunContext, host: str, task: Data) -> None:
     """Follow a task to its end that an interrupted run of the same operation left on a host. Raises RunError."""
     ctx.say(f"{host}: an interrupted run started this at {task['since']}, and it is still running: {task['what']}")
-    await _run(ctx, host, {"argv": (), "what": task["what"], "timeout_s": 0})
+    await _run_task(ctx, host, {"argv": (), "what": task["what"], "timeout_s": 0})
 
 
-async def _run(ctx: RunContext, host: str, request: Data) -> None:
+async def _run_task(ctx: RunContext, host: str, request: Data) -> None:
     answer: Data = {}
     meter = Meter()
     try:
@@ -55,7 +55,7 @@ async def _run(ctx: RunContext, host: str, request: Data) -> None:
                 rate = f"  ({pace} on disk)" if is_working and (pace := meter.pace()) else ""
                 ctx.tell(Event(f"{host}: {without_secrets(ctx, event['text'])}{rate}", waiting=event["again"]))
             answer = event.get("answer", answer)
-    except AskError as error:
+    except HelperError as error:
         raise RunError(f"{host}: {error}") from error
     except WireError as error:
         hint = f"still running there. Run the same command to follow it, or add --without {host} for a dead server"
@@ -64,10 +64,10 @@ async def _run(ctx: RunContext, host: str, request: Data) -> None:
         for line in answer["last"] if not request.get("aloud") else ():
             ctx.say(f"{host}: {without_secrets(ctx, line)}")
     else:
-        await ctx.fleet.wires[host].run(FORGET)
+        await ctx.fleet.wires[host].run(RESET_FAILED_ARGV)
         raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['words'])}")
 
 
 def without_secrets(ctx: RunContext, text: str) -> str:
     """Redact secrets from a program's output, which is shown to the operator and kept in the journal."""
-    return redacted(text, ctx.hidden)
+    return redact_secrets(text, ctx.hidden)

@@ -7,7 +7,7 @@ from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.parts import Unit
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError, Data
+from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import in_roles, observe_only
@@ -29,46 +29,50 @@ async def remove_cluster(ctx: RunContext) -> None:
         for member in sorted(members, key=leaders.__contains__):
             suffix = ", which has the newest data" if member in leaders and engine.leading.switchover else ""
             ctx.say(f"stopping {member.name}{suffix}")
-            await stop(ctx, member)
+            await stop_member(ctx, member)
     for host in ctx.fleet.wires:
-        await clear(ctx, host)
+        await clear_host(ctx, host)
 
 
 async def remove_site(ctx: RunContext) -> None:
     """Stop the members of a standby site, and clear those of its hosts that are alive. Raises RunError."""
     for name in stop_order(ctx.design):
-        await asyncio.gather(*(stop(ctx, member) for member in ctx.design.of(name) if member.host in ctx.fleet.wires))
+        await asyncio.gather(
+            *(stop_member(ctx, member) for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
+        )
     for host in ctx.fleet.wires:
-        await release(ctx, host)
+        await release_host(ctx, host)
 
 
-async def stop(ctx: RunContext, member: Member, keep: Iterable[str] = (), discard: Iterable[str] = ()) -> None:
+async def stop_member(ctx: RunContext, member: Member, keep: Iterable[str] = (), discard: Iterable[str] = ()) -> None:
     """Stop and disable a member's units except ``keep``, then delete the folders in ``discard``. Raises RunError."""
-    await _ask(ctx, member.host, {"member": member.name, "keep": list(keep), "discard": list(discard)})
+    await _request_retire(ctx, member.host, {"member": member.name, "keep": list(keep), "discard": list(discard)})
 
 
-async def release(ctx: RunContext, host: str) -> None:
+async def release_host(ctx: RunContext, host: str) -> None:
     """Clear a host whose members have left, while the cluster keeps running. Raises RunError."""
     for member in ctx.design.on(host):
         engine = ctx.design.components[member.component]
         if engine.system and (discard := engine.membership.disposable(ctx.design.contexts[member])):
-            await stop(ctx, member, discard=discard)
-    await clear(ctx, host)
+            await stop_member(ctx, member, discard=discard)
+    await clear_host(ctx, host)
 
 
-async def clear(ctx: RunContext, host: str) -> None:
+async def clear_host(ctx: RunContext, host: str) -> None:
     """Remove Holdfast completely from a host, and restore the files that it had replaced. Raises RunError."""
     ctx.say(f"clearing {host}")
     system_members = [member for member in ctx.design.on(host) if ctx.design.components[member.component].system]
     units = [part for member in system_members for part in ctx.design.parts[member] if isinstance(part, Unit)]
     masked = [unit.name for unit in units if not unit.running]
-    answer = await _ask(ctx, host, {"system": [member.name for member in system_members], "unmask": masked})
+    answer = await _request_retire(
+        ctx, host, {"system": [member.name for member in system_members], "unmask": masked}
+    )
     for path in answer["left"]:
         ctx.say(f"{host}: {path} was changed by hand; it is left alone")
 
 
-async def _ask(ctx: RunContext, host: str, request: Data) -> Data:
+async def _request_retire(ctx: RunContext, host: str, request: Data) -> Data:
     try:
         return await agent.ask(ctx.fleet.wires[host], "retire", request | {"vault": ctx.vault})
-    except (AskError, WireError) as error:
+    except (HelperError, WireError) as error:
         raise RunError(f"{host}: {error}") from error

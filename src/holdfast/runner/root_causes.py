@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
-from holdfast.design.cluster_status import warned
+from holdfast.design.cluster_status import with_warning
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
@@ -13,22 +13,22 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
-from holdfast.runner.fleet import Fleet, each_host, probes_of
+from holdfast.runner.fleet import Fleet, probes_of, run_on_hosts
 from holdfast.runner.log_excerpts import RECENT_S, JournalLine, failure_reason, was_stopped
-from holdfast.runner.manifest import to_look
+from holdfast.runner.manifest import serialize_for_look
 from holdfast.wire.base import Wire
 
-SICK = (State.DEGRADED, State.DOWN, State.UNKNOWN)
-_MOST = 3
+UNHEALTHY_STATES = (State.DEGRADED, State.DOWN, State.UNKNOWN)
+_MAX_CAUSES = 3
 _APPLY = "holdfast apply"
-_RESULTS = {
+_RESULT_TEXTS = {
     "oom-kill": "was killed by the OOM killer",
     "signal": "was killed",
     "core-dump": "crashed",
     "timeout": "does not start in time",
     "watchdog": "hung",
 }
-_FULL = "holdfast apply shows what fills the disk, and frees a reserve to give you time to clean up"
+_DISK_FULL_REMEDY = "holdfast apply shows what fills the disk, and frees a reserve to give you time to clean up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,9 @@ async def with_root_causes(
 ) -> dict[Member, Reading]:
     """Return the readings with their causes added. If all are healthy, no server is queried unless ``thorough``."""
     unhealthy = {
-        member for member, reading in readings.items() if reading.state in SICK and member.host in fleet.wires
+        member
+        for member, reading in readings.items()
+        if reading.state in UNHEALTHY_STATES and member.host in fleet.wires
     }
     if not unhealthy and not thorough:
         return dict(readings)
@@ -66,13 +68,17 @@ async def with_root_causes(
 
     async def inspect_host(host: str, wire: Wire) -> tuple[Data, Data]:
         host_members = [member for member in design.on(host) if member in unhealthy]
-        parts = [to_look(part, secret_values) for member in host_members for part in _telling(design, member)]
+        parts = [
+            serialize_for_look(part, secret_values)
+            for member in host_members
+            for part in _diagnostic_parts(design, member)
+        ]
         observed = await agent.ask(wire, "look", {"parts": parts, "partial": True}) if parts else {}
         return observed, await agent.ask(
-            wire, "evidence", request(design, host_members, host, frozenset(fleet.wires))
+            wire, "evidence", build_evidence_request(design, host_members, host, frozenset(fleet.wires))
         )
 
-    answers, _ = await each_host(fleet, inspect_host)
+    answers, _ = await run_on_hosts(fleet, inspect_host)
     names = {host.address: host.name for host in design.spec.hosts}
     closed = frozenset(
         BlockedConnection(host, names[address], port, failure == "refused")
@@ -87,11 +93,13 @@ async def with_root_causes(
                 *causes_of(design, member, observed, evidence),
                 *blocked_connections(design, member, closed, readings),
             )
-            explained[member] = put_first(reading, causes, own_words(design, member, evidence, reading.state))
-    return _warned_of(design, explained, closed, readings)
+            explained[member] = prepend_causes(
+                reading, causes, find_logged_reason(design, member, evidence, reading.state)
+            )
+    return _add_port_warnings(design, explained, closed, readings)
 
 
-def request(design: Design, members: Iterable[Member], host: str, reachable: frozenset[str]) -> Data:
+def build_evidence_request(design: Design, members: Iterable[Member], host: str, reachable: frozenset[str]) -> Data:
     """Return the request for evidence about a host's members and its connections to services on other hosts."""
     host_members = tuple(members)
     folders = {
@@ -125,17 +133,17 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
     folders = [part.path for part in design.parts[member] if isinstance(part, Directory)]
     folders += [path for name in units_of(design, member) for path in evidence["homes"].get(name, ())]
     problem_folders = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
-    log_reason = own_words(design, member, evidence).lower()
+    log_reason = find_logged_reason(design, member, evidence).lower()
     # Folders with the same free space are on the same disk.
     full = {problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems}
     causes = [
-        *(Cause(f"the disk of {path} is full", _FULL) for path in full.values()),
+        *(Cause(f"the disk of {path} is full", _DISK_FULL_REMEDY) for path in full.values()),
         *(
             Cause(f"the disk of {path} is read-only", "check that disk")
             for path in problem_folders
             if "read_only" in problem_folders[path]
         ),
-        *_changed(design, member, observed),
+        *_find_drift_causes(design, member, observed),
     ]
     # A service may have files owned by root on purpose; ownership matters only after a permission error.
     if any(keyword in log_reason for keyword in ("denied", "owner", "permi")):
@@ -148,7 +156,7 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
     causes += [
         cause
         for name in units_of(design, member)
-        if (cause := unit_cause(member.host, name, evidence["units"].get(name, {}), _words(evidence, name)))
+        if (cause := unit_cause(member.host, name, evidence["units"].get(name, {}), _journal_of(evidence, name)))
     ]
     return tuple(dict.fromkeys(causes))
 
@@ -181,18 +189,18 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[Jo
             else "is not started"
         )
         return Cause(f"{name} {outcome}", f"{_APPLY} starts it")
-    outcome = _RESULTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
+    outcome = _RESULT_TEXTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
     return Cause(f"{name} {outcome}")
 
 
-def _words(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
+def _journal_of(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
     return tuple(JournalLine(**entry) for entry in evidence["words"].get(unit, ()))
 
 
-def own_words(design: Design, member: Member, evidence: Data, state: State = State.DOWN) -> str:
+def find_logged_reason(design: Design, member: Member, evidence: Data, state: State = State.DOWN) -> str:
     """Return the latest failure reason from a member's own journal."""
     names = units_of(design, member)
-    journal = [line for name in names for line in _words(evidence, name)]
+    journal = [line for name in names for line in _journal_of(evidence, name)]
     is_running = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
     # A running service has recovered from its old errors. A degraded one also logs errors that concern its peers.
     return failure_reason(
@@ -200,18 +208,18 @@ def own_words(design: Design, member: Member, evidence: Data, state: State = Sta
     )
 
 
-def _telling(design: Design, member: Member) -> list[Directory | File | Package | User]:
+def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File | Package | User]:
     """Return the parts of a member whose modification outside Holdfast could explain a failure."""
     return [part for part in design.parts[member] if isinstance(part, (Directory, File, Package, User))]
 
 
-def _changed(design: Design, member: Member, observed: Data) -> Iterable[Cause]:
+def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterable[Cause]:
     """Yield the changes made to a member outside Holdfast since the last apply."""
     if not observed:
         return
     ledger, states = observed["ledger"], observed["states"]
     applied = ledger["design"] == design.digest
-    for part in _telling(design, member):
+    for part in _diagnostic_parts(design, member):
         state = states[key_of(part)]
         if state["state"] == "same":
             continue
@@ -236,52 +244,54 @@ def blocked_connections(
     relevant = [
         connection
         for connection in sorted(closed)
-        for owner in owners(design, connection)
+        for owner in find_listening_members(design, connection)
         if owner == member
         or (connection.source == member.host and (owner in servers or owner.component == member.component))
         # A service that is down refuses connections too; that is not a blocked port.
         if not connection.refused or readings[owner].state is State.OK
     ]
-    return tuple(Cause(sentence, _way(relevant)) for sentence in in_words(relevant))
+    return tuple(
+        Cause(sentence, _format_firewall_remedy(relevant)) for sentence in describe_blocked_connections(relevant)
+    )
 
 
-def owners(design: Design, closed: BlockedConnection) -> tuple[Member, ...]:
+def find_listening_members(design: Design, closed: BlockedConnection) -> tuple[Member, ...]:
     """Return the members that listen on the target port of a blocked connection."""
     return tuple(member for member in design.on(closed.target) if closed.port in design.declarations[member].listens)
 
 
-def _way(closed: Iterable[BlockedConnection]) -> str:
-    hosts = _listed(sorted({connection.target for connection in closed}))
+def _format_firewall_remedy(closed: Iterable[BlockedConnection]) -> str:
+    hosts = _format_list(sorted({connection.target for connection in closed}))
     return f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
 
 
-def in_words(closed: Iterable[BlockedConnection]) -> tuple[str, ...]:
+def describe_blocked_connections(closed: Iterable[BlockedConnection]) -> tuple[str, ...]:
     """Describe which hosts cannot reach which others, in as few sentences as possible."""
     connections = tuple(closed)
     sources, targets = ({getattr(connection, end) for connection in connections} for end in ("source", "target"))
     if len(sources) == 1 and len(targets) > 1:
-        ports = _listed(sorted({connection.port for connection in connections}))
-        return (f"{_listed(sources)} cannot reach {_listed(sorted(targets))} at {ports}",)
+        ports = _format_list(sorted({connection.port for connection in connections}))
+        return (f"{_format_list(sources)} cannot reach {_format_list(sorted(targets))} at {ports}",)
     sentences = []
     for target in sorted(targets):
         to_target = [connection for connection in connections if connection.target == target]
         ports, source_names = (
-            _listed(sorted({getattr(connection, end) for connection in to_target})) for end in ("port", "source")
+            _format_list(sorted({getattr(connection, end) for connection in to_target})) for end in ("port", "source")
         )
         sentences.append(f"{target} cannot be reached at {ports} by {source_names}")
     return tuple(sentences)
 
 
-def _listed(items: Iterable[object]) -> str:
+def _format_list(items: Iterable[object]) -> str:
     names = [str(item) for item in items]
     if len(names) > 5:
         names = [*names[:4], f"{len(names) - 4} more"]
     return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
-def put_first(reading: Reading, causes: tuple[Cause, ...], log_reason: str) -> Reading:
+def prepend_causes(reading: Reading, causes: tuple[Cause, ...], log_reason: str) -> Reading:
     """Return the reading with its causes first, and the observed symptom after them in brackets."""
-    summary = "; ".join(cause.what for cause in causes[:_MOST])
+    summary = "; ".join(cause.what for cause in causes[:_MAX_CAUSES])
     if log_reason and log_reason not in reading.reason and not reading.lasting:
         summary = f"{summary or reading.reason}; its log says: {log_reason}"
     if not summary:
@@ -291,7 +301,7 @@ def put_first(reading: Reading, causes: tuple[Cause, ...], log_reason: str) -> R
     return replace(reading, reason=f"{summary}{symptom}", remedy=remedy)
 
 
-def _warned_of(
+def _add_port_warnings(
     design: Design,
     explained: dict[Member, Reading],
     closed: Iterable[BlockedConnection],
@@ -301,8 +311,12 @@ def _warned_of(
     for member, reading in explained.items():
         if reading.state is State.OK:
             blocked = [
-                connection for connection in closed if not connection.refused and member in owners(design, connection)
+                connection
+                for connection in closed
+                if not connection.refused and member in find_listening_members(design, connection)
             ]
             if blocked and before[member].state is State.OK:
-                explained[member] = warned(reading, Code.PORT_UNREACHABLE, "; ".join(in_words(blocked)))
+                explained[member] = with_warning(
+                    reading, Code.PORT_UNREACHABLE, "; ".join(describe_blocked_connections(blocked))
+                )
     return explained

@@ -16,7 +16,7 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 
 COMMAND = "rotate"
-AIMS = {
+PHASE_DESCRIPTIONS = {
     Phase.ACCEPT: "phase 1 of 3: servers accept the new passwords and CAs beside the old ones",
     Phase.SWITCH: "phase 2 of 3: everything uses the new passwords and certificates",
     Phase.REVOKE: "phase 3 of 3: servers refuse the old passwords and certificates",
@@ -33,14 +33,14 @@ async def rotate(cluster: Cluster, remaining_plan: Plan, cluster_for: Callable[[
     """
     vault = cluster.vault
     if not remaining_plan.empty:
-        cluster.tell(Event(AIMS[vault.phase]))
+        cluster.tell(Event(PHASE_DESCRIPTIONS[vault.phase]))
         await cluster.apply(remaining_plan, COMMAND)
     while vault.phase is not Phase.REVOKE:
         # The next phase restarts members, and a quorum cannot spare a second one.
         await _wait_until_healthy(cluster)
         vault.advance(cluster.design, authority.now())
         cluster = cluster_for(in_phase(cluster.design, vault.phase))
-        cluster.tell(Event(AIMS[vault.phase]))
+        cluster.tell(Event(PHASE_DESCRIPTIONS[vault.phase]))
         await cluster.apply(await cluster.plan(), COMMAND)
     await _wait_until_healthy(cluster)
     vault.advance(cluster.design, authority.now())
@@ -59,25 +59,27 @@ def in_phase(design: Design, phase: Phase) -> Design:
     return make_design(replace(design.spec, rotation=phase))
 
 
-def restarts(design: Design) -> dict[Phase, tuple[str, ...]]:
+def list_restarts_by_phase(design: Design) -> dict[Phase, tuple[str, ...]]:
     """Return the components whose members restart, for each remaining phase."""
     designs = {phase: in_phase(design, phase) for phase in Phase}
     ca_names = {f"{certificate.authority}.crt" for certificate in design.certificates()}
     credential_names = {f"{certificate.name}.key" for certificate in design.certificates()}
     credential_names |= {secret.name for secret in design.secrets() if secret.rotates}
     restarts_by_phase = {
-        phase.following: _restarted(
+        phase.following: _find_restarted_components(
             before, designs[phase.following], credential_names if phase is Phase.ACCEPT else ca_names
         )
         for phase, before in designs.items()
     }
     phases = list(Phase)
     return {
-        phase: restarts_by_phase[phase] for phase in phases[phases.index(design.spec.rotation) :] if phase in AIMS
+        phase: restarts_by_phase[phase]
+        for phase in phases[phases.index(design.spec.rotation) :]
+        if phase in PHASE_DESCRIPTIONS
     }
 
 
-def _restarted(before: Design, after: Design, changed_values: set[str]) -> tuple[str, ...]:
+def _find_restarted_components(before: Design, after: Design, changed_values: set[str]) -> tuple[str, ...]:
     components = {
         member.component
         for member, parts in after.parts.items()
@@ -88,7 +90,7 @@ def _restarted(before: Design, after: Design, changed_values: set[str]) -> tuple
     return tuple(sorted(components))
 
 
-def left_alone(cluster: Cluster) -> Iterator[tuple[str, str]]:
+def list_unrotated_secrets(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield each secret that a rotation does not replace, with the reason and what to do instead."""
     for secret in cluster.design.secrets():
         if secret.kept:

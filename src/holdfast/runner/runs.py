@@ -15,12 +15,12 @@ from typing import Any
 
 from holdfast.host import files
 from holdfast.model.event import Event
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, make_private_folder
 
 # The files that the history reads, and the other files that every run has; drills add reports.
 SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
 # The file in which each verb stores its measurements.
-RESULTS = {
+RESULT_FILES = {
     "audit": "audit.json",
     "drill": "proof.json",
     "import": "import.json",
@@ -49,7 +49,7 @@ class RunSummary:
     lab: bool | None = None
 
 
-def operator() -> str:
+def get_operator_name() -> str:
     """Return the operator's name. CI jobs set HOLDFAST_OPERATOR, as their user and host names are meaningless."""
     return os.environ.get("HOLDFAST_OPERATOR") or f"{getpass.getuser()} on {socket.gethostname()}"
 
@@ -61,10 +61,12 @@ class Run:
         begun, verb = datetime.now(UTC), command.partition(" ")[0]
         folder_name = f"{begun:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
         self.folder = runs_folder(cluster_file) / folder_name
-        private_folder(self.folder)
+        make_private_folder(self.folder)
         lab = (cluster_file.resolve().parent / FOLDER / LAB_KEY_FILE).exists()
         details = {"verb": verb, "command": command, "digest": digest, "lab": lab}
-        self.write("run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": operator()} | details)
+        self.write(
+            "run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": get_operator_name()} | details
+        )
 
     def note(self, event: Event) -> None:
         """Append an event to the journal."""
@@ -88,7 +90,7 @@ class Run:
 
 
 @contextmanager
-def recorded(cluster_file: Path, command: str, digest: str) -> Iterator[Run]:
+def record_run(cluster_file: Path, command: str, digest: str) -> Iterator[Run]:
     """Create a run's folder, and record the block's outcome: done, interrupted, or failed with the reason."""
     run = Run(cluster_file, command, digest)
     try:

@@ -17,7 +17,7 @@ from typing import Any
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from holdfast.runner.onhost.pieces import PIECE
+from holdfast.runner.onhost.pieces import PIECE_NAME_PATTERN
 from holdfast.runner.vault import RECOVERY
 
 # The one file that names all others.
@@ -63,10 +63,10 @@ def seal(key: str, name: str, data: bytes) -> bytes:
 def open_current(key: str, sealed: bytes) -> Current | None:
     """Open a ``current`` file; return None for a wrong key, or for any other file that was given that name."""
     if archive := unseal(key, CURRENT, sealed):
-        return Current(archive, Stamp(**_json_in(archive, STAMP)), _json_in(archive, MANIFEST))
+        return Current(archive, Stamp(**_read_json_member(archive, STAMP)), _read_json_member(archive, MANIFEST))
     # An unbound file may be a release, into which a build server could have put a forged vault and stamp.
     if (archive := unseal(key, "", sealed)) and _has_vault(key, archive):
-        return Current(archive, Stamp(**_json_in(archive, STAMP)), None)
+        return Current(archive, Stamp(**_read_json_member(archive, STAMP)), None)
     return None
 
 
@@ -75,7 +75,7 @@ def sealed_name(key: str, checksum: str) -> str:
 
     Copies compare only names, so different content or a new key must give a different name.
     """
-    return sha256(f"holdfast names {_plain(key)} {checksum}".encode()).hexdigest()
+    return sha256(f"holdfast names {_normalise_key(key)} {checksum}".encode()).hexdigest()
 
 
 def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
@@ -86,9 +86,9 @@ def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
 
 def unbound_names(key: str, names: Iterable[str]) -> dict[str, str]:
     """Return those names that earlier versions gave to sealed releases, by digest."""
-    suffix = ".tar.gz." + sha256(f"holdfast names {_plain(key)}".encode()).hexdigest()[:8]
+    suffix = ".tar.gz." + sha256(f"holdfast names {_normalise_key(key)}".encode()).hexdigest()[:8]
     names_by_digest = {name.removesuffix(suffix): name for name in names if name.endswith(suffix)}
-    return {digest: name for digest, name in names_by_digest.items() if PIECE.fullmatch(digest)}
+    return {digest: name for digest, name in names_by_digest.items() if PIECE_NAME_PATTERN.fullmatch(digest)}
 
 
 def open_unbound_release(key: str, sealed: bytes) -> bytes | None:
@@ -100,13 +100,13 @@ def open_unbound_release(key: str, sealed: bytes) -> bytes | None:
 def _has_vault(key: str, archive: bytes) -> bool:
     """Return whether an archive holds the key that sealed it. Every ``current`` does; no server can forge that."""
     try:
-        vault = _json_in(archive, VAULT)
+        vault = _read_json_member(archive, VAULT)
     except (tarfile.TarError, zlib.error, OSError, EOFError, ValueError, RecursionError):
         return False
-    return isinstance(vault, dict) and _plain(str(vault.get(RECOVERY))) == _plain(key)
+    return isinstance(vault, dict) and _normalise_key(str(vault.get(RECOVERY))) == _normalise_key(key)
 
 
-def _json_in(archive: bytes, name: str) -> Any:
+def _read_json_member(archive: bytes, name: str) -> Any:
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         file = next((tar.extractfile(member) for member in tar if member.name == name and member.isfile()), None)
         return json.load(file) if file else {}
@@ -124,9 +124,9 @@ def unseal(key: str, name: str, sealed: bytes) -> bytes | None:
 
 def _cipher(key: str) -> AESGCM:
     # The recovery key is random and long (see `Vault.recovery_key`), so no slow key derivation is needed.
-    return AESGCM(sha256(f"holdfast state {_plain(key)}".encode()).digest())
+    return AESGCM(sha256(f"holdfast state {_normalise_key(key)}".encode()).digest())
 
 
-def _plain(key: str) -> str:
+def _normalise_key(key: str) -> str:
     """Normalise a typed recovery key: drop separators and fix look-alike characters (Crockford's base32)."""
     return key.upper().translate(str.maketrans("OIL", "011", "- \t\r\n"))

@@ -25,13 +25,13 @@ async def send_pieces(
     to_send, sent_bytes = [piece for piece in piece_names if piece in missing], 0
     for number, piece in enumerate(to_send, 1):
         file = packed(piece)
-        await send(wire, file, path=path, piece=piece)
+        await send_for_unpacking(wire, file, path=path, piece=piece)
         sent_bytes += file.stat().st_size
         message = f"{host}: part {number} of {len(to_send)} of the release is there, {sent_bytes / 1e6:.0f} MB so far"
         tell(Event(message, waiting=True))
 
 
-async def send(wire: Wire, file: Path, **request: str) -> None:
+async def send_for_unpacking(wire: Wire, file: Path, **request: str) -> None:
     """Have a host unpack a file; see `onhost.unpack.answer`. Raises AskError, WireError."""
     options = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
-    await agent.ask(wire, "unpack", request | options, agent.from_file(file))
+    await agent.ask(wire, "unpack", request | options, agent.read_in_pieces(file))

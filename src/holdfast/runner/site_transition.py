@@ -8,25 +8,34 @@ from pathlib import Path
 from holdfast.design.design import Design
 from holdfast.design.layout import Layout, layout_of
 from holdfast.design.site_transition import (
-    during,
-    removal_of,
-    removal_sentences,
-    reused_numbers,
+    describe_removal,
+    layout_during_removal,
+    remaining_site_layout,
+    removal_phase,
+    reused_number_obstacles,
     site_obstacles,
-    survivor,
 )
-from holdfast.design.transition import Phase, phases_of
+from holdfast.design.transition import Phase, plan_phases
 from holdfast.model.spec import Host
 from holdfast.runner import remote_tasks, removal
 from holdfast.runner.context import RunContext
 from holdfast.runner.fleet import Fleet, observe
-from holdfast.runner.mail import stranded
+from holdfast.runner.mail import find_stranded_mail
 from holdfast.runner.membership import COMMAND_TIMEOUT_S
 from holdfast.runner.operation import backup_tasks
 from holdfast.runner.plan import HostState, Plan
-from holdfast.runner.site_switch import against_removal, keepers
+from holdfast.runner.site_switch import find_term_keepers, list_removal_obstacles
 from holdfast.runner.state import FORMER_LAYOUT
-from holdfast.runner.transition import Keep, Reach, Transition, fleet_of, read_layout, refuse, returning, write_layout
+from holdfast.runner.transition import (
+    PushState,
+    Reach,
+    Transition,
+    find_returning_hosts,
+    make_phase_fleet,
+    read_layout,
+    refuse_unsafe_change,
+    write_layout,
+)
 from holdfast.wire.base import Wire
 
 Values = Callable[[Design], Mapping[str, str]]
@@ -37,24 +46,24 @@ def transition_to(design: Design, folder: Path, without: frozenset[str], reach: 
     layout = read_layout(folder)
     if not layout:
         if former_layout := read_layout(folder, FORMER_LAYOUT):
-            refuse(reused_numbers(former_layout, design, str(folder / FORMER_LAYOUT)))
+            refuse_unsafe_change(reused_number_obstacles(former_layout, design, str(folder / FORMER_LAYOUT)))
         return Transition(folder, (), without, reach)
-    refuse(site_obstacles(layout, design, without))
+    refuse_unsafe_change(site_obstacles(layout, design, without))
     if layout.sites and not design.spec.sites:
-        phase = removal_of(layout, design)
-        return SiteRemoval(folder, phases_of(survivor(phase), design, without), without, reach, phase)
+        phase = removal_phase(layout, design)
+        return SiteRemoval(folder, plan_phases(remaining_site_layout(phase), design, without), without, reach, phase)
     if design.spec.sites and not layout.sites:
         return SiteAddition(folder, (), without, reach, layout, design)
-    phases = phases_of(layout, design, without)
+    phases = plan_phases(layout, design, without)
     return (
-        AtTwoSites(folder, phases, without, reach, layout)
+        TwoSiteTransition(folder, phases, without, reach, layout)
         if layout.sites
         else Transition(folder, phases, without, reach)
     )
 
 
 @dataclass(frozen=True, slots=True)
-class AtTwoSites(Transition):
+class TwoSiteTransition(Transition):
     """A transition in which both sites stay. ``now`` is the current layout."""
 
     now: Layout
@@ -79,10 +88,10 @@ class SiteAddition(Transition):
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Raise RunError for hosts of a removed site: their old term could put their old data in charge."""
-        refuse(returning(self.now.names, self.target, host_states))
+        refuse_unsafe_change(find_returning_hosts(self.now.names, self.target, host_states))
         return ()
 
-    async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: Keep) -> None:
+    async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: PushState) -> None:
         """Make the changes of a plan. Raises RunError."""
         first, second = (ctx.design.at(site.name) for site in ctx.design.spec.sites)
         if not self.now.unsettled:
@@ -105,25 +114,25 @@ class SiteRemoval(Transition):
 
     def record(self, layout: Layout) -> None:
         """Record the layout, marking the removal as unfinished."""
-        write_layout(self.folder, during(self.clearing, layout))
+        write_layout(self.folder, layout_during_removal(self.clearing, layout))
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the removal. Raises RunError if it is unsafe now, UnreachableError if an old host is silent."""
         phase = self.clearing
         if not phase.start.removed_site and not fleet.unreachable:
             async with self._whole._former(fleet) as former_wires:
-                whole_fleet = _with(fleet, former_wires)
+                whole_fleet = _extend_fleet(fleet, former_wires)
                 live_keepers = frozenset(
-                    member for member in keepers(phase.before) if member.host not in self.without
+                    member for member in find_term_keepers(phase.before) if member.host not in self.without
                 )
                 readings = await observe(phase.before, whole_fleet, live_keepers - phase.start.unsettled)
-                refuse(against_removal(phase.before, phase.released[0].site, readings))
-                refuse(await stranded(phase.before, phase.after, whole_fleet))
-        return (*removal_sentences(phase, self.without), *await Transition.checked(self, fleet, host_states))
+                refuse_unsafe_change(list_removal_obstacles(phase.before, phase.released[0].site, readings))
+                refuse_unsafe_change(await find_stranded_mail(phase.before, phase.after, whole_fleet))
+        return (*describe_removal(phase, self.without), *await Transition.checked(self, fleet, host_states))
 
     async def release(self, ctx: RunContext, host: str) -> None:
         """Clear a host, including its term: a design without sites has none, and it would overrule later sites."""
-        await removal.release(replace(ctx, design=self.clearing.before), host)
+        await removal.release_host(replace(ctx, design=self.clearing.before), host)
 
     @property
     def _whole(self) -> Transition:
@@ -131,19 +140,21 @@ class SiteRemoval(Transition):
         phase = replace(self.clearing, released=()) if self.clearing.start.removed_site else self.clearing
         return Transition(self.folder, (phase, *self.phases), self.without, self.reach)
 
-    async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: Keep) -> None:
+    async def carry_out(self, ctx: RunContext, plan: Plan, command: str, values: Values, keep: PushState) -> None:
         """Make the changes of a plan. Raises RunError."""
         phase, whole = self.clearing, self._whole
         remaining_site, removed_site = (site_spec.name for site_spec in phase.before.spec.sites)
         async with whole._former(ctx.fleet) as former_wires, whole._locked(ctx, former_wires, command):
             if not phase.start.removed_site:
                 site = phase.before.at(removed_site)
-                await removal.remove_site(replace(ctx, design=site, fleet=fleet_of(site, ctx.fleet, former_wires)))
-                self.record(survivor(phase))
+                await removal.remove_site(
+                    replace(ctx, design=site, fleet=make_phase_fleet(site, ctx.fleet, former_wires))
+                )
+                self.record(remaining_site_layout(phase))
                 await keep(ctx)
-            fleet = _with(ctx.fleet, former_wires)
+            fleet = _extend_fleet(ctx.fleet, former_wires)
             for member in (
-                member for member in keepers(phase.before.at(remaining_site)) if member.host in fleet.wires
+                member for member in find_term_keepers(phase.before.at(remaining_site)) if member.host in fleet.wires
             ):
                 # A host that has rebooted since an interrupted apply would wait for the other site for ever.
                 await fleet.run(
@@ -151,7 +162,8 @@ class SiteRemoval(Transition):
                 )
         await Transition.carry_out(self, ctx, plan, command, values, keep)
         await _forget_sites(
-            ctx, removal_of(during(phase, layout_of(ctx.design)), ctx.design).before.at(remaining_site)
+            ctx,
+            removal_phase(layout_during_removal(phase, layout_of(ctx.design)), ctx.design).before.at(remaining_site),
         )
         # The site's newest backup may predate the last switch, and no record of that switch remains.
         for task in backup_tasks(ctx.design, datetime.now(UTC), self.without):
@@ -159,7 +171,7 @@ class SiteRemoval(Transition):
         write_layout(self.folder, layout_of(ctx.design))
 
 
-def _with(fleet: Fleet, former_wires: Mapping[Host, Wire]) -> Fleet:
+def _extend_fleet(fleet: Fleet, former_wires: Mapping[Host, Wire]) -> Fleet:
     return Fleet({**fleet.wires, **{host.name: wire for host, wire in former_wires.items()}}, {})
 
 

@@ -24,23 +24,23 @@ from holdfast.model.backup import STATE, StateCopy
 from holdfast.model.parts import Directory, put_values
 from holdfast.runner import agent, sealing
 from holdfast.runner.errors import RunError
-from holdfast.runner.fleet import Fleet, each_host
+from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.lab_state import HOST_KEYS, LAYOUT, has_changed_real_servers, has_lab
 from holdfast.runner.onhost.archives import extract_here
-from holdfast.runner.releases import ROLLBACK, Releases, packed
-from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, operator
+from holdfast.runner.releases import ROLLBACK_PREFIX, Releases, pack_to_bytes
+from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, get_operator_name
 from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, Current, Stamp
-from holdfast.runner.vault import private_folder
-from holdfast.wire.base import Wire, WireError, once
+from holdfast.runner.vault import make_private_folder
+from holdfast.wire.base import Wire, WireError, single_chunk
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 # The last layout of a cluster that lost all its servers. It records which site numbers have off-site folders.
 FORMER_LAYOUT = "former-layout.json"
 # The number of recent runs whose plans and journals are included.
-RUNS = 200
-_TOP = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
+DETAILED_RUNS = 200
+_TOP_LEVEL_FILES = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
 # After a total loss all servers are new, and the old host keys would lock every operator out.
-_OF_LOST_SERVERS = (HOST_KEYS, LAYOUT)
+_SERVER_SPECIFIC_FILES = (HOST_KEYS, LAYOUT)
 
 
 class NoStateError(RunError):
@@ -52,7 +52,7 @@ class WrongKeyError(RunError):
 
 
 @dataclass(frozen=True, slots=True)
-class Joined:
+class JoinResult:
     """The stamp of the state that was installed in a folder, and warnings about its copies."""
 
     stamp: Stamp
@@ -81,7 +81,7 @@ def read_stamp(folder: Path) -> Stamp:
         return Stamp()
 
 
-def _claimed(raw_stamp: Mapping[str, Any]) -> Stamp:
+def _parse_claimed_stamp(raw_stamp: Mapping[str, Any]) -> Stamp:
     """Convert the untrusted stamp from a server's ledger into one that is safe to compare and print."""
     number = raw_stamp.get("number")
     fields = (
@@ -92,7 +92,7 @@ def _claimed(raw_stamp: Mapping[str, Any]) -> Stamp:
 
 def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     """Raise RunError if the servers' stamps show a change that is missing from the operator's folder."""
-    newest = max(map(_claimed, stamps), key=lambda stamp: stamp.number, default=Stamp())
+    newest = max(map(_parse_claimed_stamp, stamps), key=lambda stamp: stamp.number, default=Stamp())
     if newest.follows(read_stamp(folder)):
         raise RunError(
             f"{newest.by} changed the cluster at {newest.at} (holdfast {newest.command}), and this folder does not "
@@ -100,25 +100,25 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
         )
 
 
-async def listings(fleet: Fleet) -> dict[str, agent.Data]:
+async def list_server_states(fleet: Fleet) -> dict[str, agent.Data]:
     """Return the state's ``stamp`` and file ``names`` for each reachable host that has a copy."""
-    answers, _ = await each_host(fleet, lambda _host, wire: agent.ask(wire, "state", {"wanted": ""}))
+    answers, _ = await run_on_hosts(fleet, lambda _host, wire: agent.ask(wire, "state", {"wanted": ""}))
     return {host: answer for host, answer in answers.items() if answer["stamp"]}
 
 
-async def keep(design: Design, fleet: Fleet, folder: Path, key: str, command: str, interim: bool) -> dict[str, str]:
+async def push(design: Design, fleet: Fleet, folder: Path, key: str, command: str, interim: bool) -> dict[str, str]:
     """Update the state on all servers; return the reason for each host where that failed.
 
     ``interim`` means that the command has not succeeded yet. Raises RunError if a release in ``folder`` is damaged.
     """
     now = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
-    stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, operator(), command)
+    stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, get_operator_name(), command)
     replace(folder.resolve() / STAMP, json.dumps(asdict(stamp)) + "\n", 0o600)
     releases = Releases(folder)
     manifest = {digest: releases.checksum(digest) for digest in sorted(releases.there())}
     digests = {sealing.sealed_name(key, checksum): digest for digest, checksum in manifest.items()}
     inline_files = {
-        CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _packed(folder, manifest, interim))).decode()
+        CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _pack_current(folder, manifest, interim))).decode()
     }
     request = {"names": [CURRENT, *digests], "stamp": asdict(stamp) | {"interim": interim}, "files": inline_files}
 
@@ -130,11 +130,11 @@ async def keep(design: Design, fleet: Fleet, folder: Path, key: str, command: st
         missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
         for name in (candidate for candidate in digests if candidate in missing):
             upload = {"large": name, "size_bytes": len(seal_release(name))}
-            await agent.ask(wire, "state", upload, once(seal_release(name)))
+            await agent.ask(wire, "state", upload, single_chunk(seal_release(name)))
         if missing:
             await agent.ask(wire, "state", request)
 
-    return (await each_host(fleet, push_to_host))[1]
+    return (await run_on_hosts(fleet, push_to_host))[1]
 
 
 def _is_private(design: Design, host: str) -> bool:
@@ -143,62 +143,67 @@ def _is_private(design: Design, host: str) -> bool:
     return not any(isinstance(part, Directory) and part.path == STATE for part in parts)
 
 
-def _packed(folder: Path, manifest: Mapping[str, str], interim: bool) -> bytes:
+def _pack_current(folder: Path, manifest: Mapping[str, str], interim: bool) -> bytes:
     with TemporaryDirectory() as temp_dir:
         Path(temp_dir, MANIFEST).write_text(json.dumps(manifest))
-        return packed(((MANIFEST, Path(temp_dir, MANIFEST), 0o600), *_small_files(folder, interim)))
+        return pack_to_bytes(((MANIFEST, Path(temp_dir, MANIFEST), 0o600), *_list_small_files(folder, interim)))
 
 
-def _small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, int]]:
-    """Yield all state files except the contents of releases, in the form that `packed` expects."""
+def _list_small_files(folder: Path, interim: bool) -> Iterator[tuple[str, Path, int]]:
+    """Yield all state files except the contents of releases, in the form that `pack_to_bytes` expects."""
     runs = sorted((folder / "runs").glob("*"))
     journals = [run / name for run in runs for name in SUMMARY_FILES]
-    journals += [run / name for run in runs[-RUNS:] for name in DETAIL_FILES]
-    rollbacks = sorted(folder.glob(f"{ROLLBACK}*")) if interim else []
-    for path in (*(folder / name for name in _TOP), *sorted(folder.glob("release*")), *rollbacks, *journals):
+    journals += [run / name for run in runs[-DETAILED_RUNS:] for name in DETAIL_FILES]
+    rollbacks = sorted(folder.glob(f"{ROLLBACK_PREFIX}*")) if interim else []
+    for path in (
+        *(folder / name for name in _TOP_LEVEL_FILES),
+        *sorted(folder.glob("release*")),
+        *rollbacks,
+        *journals,
+    ):
         if path.is_file():
             yield str(path.relative_to(folder)), path, 0o600
 
 
-async def pull(fleet: Fleet, key: str, folder: Path) -> Joined:
+async def pull(fleet: Fleet, key: str, folder: Path) -> JoinResult:
     """Install the newest state from the servers in an operator's folder.
 
     Raises NoStateError if all servers report that they have none. Raises RunError if the key does not decrypt the
     state, or the folder has a newer one.
     """
-    return await _open(await _on_servers(fleet, key), key, folder)
+    return await _install_newest(await _fetch_server_copies(fleet, key), key, folder)
 
 
 async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
     """Add other operators' runs to a folder, without updating the rest of its state. Raises RunError."""
     if not fleet.wires:
         raise RunError("no host answered")
-    local_stamp, host_listings = read_stamp(folder), await listings(fleet)
+    local_stamp, host_listings = read_stamp(folder), await list_server_states(fleet)
     if host_listings and not any(
-        _claimed(listing["stamp"]).follows(local_stamp) for listing in host_listings.values()
+        _parse_claimed_stamp(listing["stamp"]).follows(local_stamp) for listing in host_listings.values()
     ):
         return
     try:
-        current = _newest(await _on_servers(fleet, key))
+        current = _select_newest(await _fetch_server_copies(fleet, key))
     except WrongKeyError:
         raise RunError("the cluster has a new recovery key: holdfast join asks for it") from None
     if current.stamp.follows(local_stamp):
-        with _unpacked(current.archive, folder) as temp_dir:
+        with _unpack_temporarily(current.archive, folder) as temp_dir:
             _move(temp_dir.glob("runs/*/*"), temp_dir, folder)
 
 
-async def _on_servers(fleet: Fleet, key: str) -> list[_Copy]:
+async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
     """Return the hosts' copies. If there are none, raise NoStateError if all hosts answered, else RunError."""
 
     async def fetch_copy(host: str, wire: Wire) -> _Copy | None:
         answer = await agent.ask(wire, "state", {"wanted": CURRENT})
         if not answer["data"]:
             return None
-        current = sealing.open_current(key, _decoded(answer["data"]))
+        current = sealing.open_current(key, _decode_base64(answer["data"]))
         names = frozenset(map(str, answer["names"]))
-        return _Copy(host, names, partial(_read, wire), current, _claimed(answer["stamp"]))
+        return _Copy(host, names, partial(_read_sealed_file, wire), current, _parse_claimed_stamp(answer["stamp"]))
 
-    answers, failures = await each_host(fleet, fetch_copy)
+    answers, failures = await run_on_hosts(fleet, fetch_copy)
     if copies := [copy for copy in answers.values() if copy]:
         return copies
     # `pull_from_storage` hands the storage's credentials to a server, so one server's answer must not trigger it.
@@ -209,11 +214,11 @@ async def _on_servers(fleet: Fleet, key: str) -> list[_Copy]:
     raise NoStateError("no server has the cluster's state: it was never applied, or only by an older version")
 
 
-async def _read(wire: Wire, name: str) -> bytes:
-    return _decoded((await agent.ask(wire, "state", {"wanted": name}))["data"])
+async def _read_sealed_file(wire: Wire, name: str) -> bytes:
+    return _decode_base64((await agent.ask(wire, "state", {"wanted": name}))["data"])
 
 
-def _decoded(data: object) -> bytes:
+def _decode_base64(data: object) -> bytes:
     """Decode base64 data from a server; return empty bytes if it is invalid."""
     try:
         return base64.b64decode(str(data))
@@ -223,7 +228,7 @@ def _decoded(data: object) -> bytes:
 
 async def pull_from_storage(
     wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path
-) -> Joined:
+) -> JoinResult:
     """Fetch the newest off-site state through a server, and install it in an operator's folder.
 
     ``values`` fills the placeholders in ``copies``. Raises RunError if no copy is available (with the reason for
@@ -235,19 +240,21 @@ async def pull_from_storage(
         request = {"package": copy.package, "files": files, "argv": list(copy.argv), "target": copy.target}
         try:
             stored_files = await agent.ask(wire, "storage", request)
-        except agent.AskError as error:
+        except agent.HelperError as error:
             reasons.append(f"{copy.place}: {error}")
             continue
         if CURRENT in stored_files:
-            fetched.append(_copy_of(copy.place, {name: _decoded(data) for name, data in stored_files.items()}, key))
+            fetched.append(
+                _make_copy(copy.place, {name: _decode_base64(data) for name, data in stored_files.items()}, key)
+            )
         else:
             reasons.append(f"{copy.place} has no state of this cluster")
     if not fetched:
         raise RunError("\n".join(("no server has the cluster's state, and no backup storage returns it:", *reasons)))
-    return await _open(fetched, key, folder, _OF_LOST_SERVERS)
+    return await _install_newest(fetched, key, folder, _SERVER_SPECIFIC_FILES)
 
 
-async def pull_from_folder(copy: Path, key: str, folder: Path) -> Joined:
+async def pull_from_folder(copy: Path, key: str, folder: Path) -> JoinResult:
     """Install the state from the folder ``copy``, such as one restored from backups after all servers were lost.
 
     Raises RunError if ``copy`` has no state, the key does not decrypt it, or the operator's folder has a newer one.
@@ -255,17 +262,17 @@ async def pull_from_folder(copy: Path, key: str, folder: Path) -> Joined:
     if not (copy / CURRENT).is_file():
         raise RunError(f"{copy} has no file {CURRENT}: it is not a copy of a cluster's state")
     files = {path.name: path.read_bytes() for path in copy.iterdir() if path.is_file()}
-    return await _open([_copy_of(str(copy), files, key)], key, folder, _OF_LOST_SERVERS)
+    return await _install_newest([_make_copy(str(copy), files, key)], key, folder, _SERVER_SPECIFIC_FILES)
 
 
-def _copy_of(place: str, files: Mapping[str, bytes], key: str) -> _Copy:
+def _make_copy(place: str, files: Mapping[str, bytes], key: str) -> _Copy:
     async def read(name: str) -> bytes:
         return files[name]
 
     return _Copy(place, frozenset(files), read, sealing.open_current(key, files[CURRENT]), Stamp())
 
 
-def _newest(copies: Sequence[_Copy]) -> Current:
+def _select_newest(copies: Sequence[_Copy]) -> Current:
     """Return the state with the highest sealed stamp. Raises WrongKeyError."""
     opened = [copy.current for copy in copies if copy.current]
     newest = max(opened, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
@@ -275,7 +282,7 @@ def _newest(copies: Sequence[_Copy]) -> Current:
     raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
 
 
-def _doubts(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
+def _warn_about_copies(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
     for copy in copies:
         if not copy.current:
             yield f"this recovery key does not open the state on {copy.place}: it has another key, or was changed"
@@ -283,32 +290,34 @@ def _doubts(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
             yield f"{copy.place} claims a newer state than it has: check that server for a compromise"
 
 
-async def _open(copies: Sequence[_Copy], key: str, folder: Path, excluded: tuple[str, ...] = ()) -> Joined:
+async def _install_newest(
+    copies: Sequence[_Copy], key: str, folder: Path, excluded: tuple[str, ...] = ()
+) -> JoinResult:
     """Install the newest state in a folder, except the ``excluded`` files. Raises RunError if the folder is newer."""
-    current = _newest(copies)
+    current = _select_newest(copies)
     if read_stamp(folder).number > current.stamp.number:
         raise RunError(f"{folder} is newer than the state of {current.stamp.at} that is kept: nothing was changed")
     _refuse_other_origin(current, folder)
-    releases, warnings = Releases(folder), list(_doubts(copies, current.stamp))
-    for digest, fetch in sorted(_lacking(copies, current, key, releases).items()):
+    releases, warnings = Releases(folder), list(_warn_about_copies(copies, current.stamp))
+    for digest, fetch in sorted(_find_missing_releases(copies, current, key, releases).items()):
         if archive := await fetch():
             with releases.receiving(digest) as file:
                 file.write(archive)
         else:
             # After a total loss, a missing release must not block recovery of the vault: releases can be rebuilt.
             warnings.append(f"release {digest[:12]} was left out: no copy of it can be trusted")
-    with _unpacked(current.archive, folder) as temp_dir:
+    with _unpack_temporarily(current.archive, folder) as temp_dir:
         if LAYOUT in excluded and (temp_dir / LAYOUT).is_file():
             (temp_dir / FORMER_LAYOUT).write_bytes((temp_dir / LAYOUT).read_bytes())
         # Move the stamp last, so that a partly updated folder still counts as stale.
         files = (path for path in temp_dir.rglob("*") if path.is_file() and path.name not in (MANIFEST, *excluded))
         _move(sorted(files, key=lambda path: path.name == STAMP), temp_dir, folder)
-    return Joined(current.stamp, tuple(warnings))
+    return JoinResult(current.stamp, tuple(warnings))
 
 
 def _refuse_other_origin(current: Current, folder: Path) -> None:
     """Raise RunError if the state of real servers would enter a lab's folder, or a lab's state would replace it."""
-    with _unpacked(current.archive, folder) as temp_dir:
+    with _unpack_temporarily(current.archive, folder) as temp_dir:
         is_real = has_changed_real_servers(temp_dir)
     if is_real and has_lab(folder):
         raise RunError(f"that is the state of real servers, and {folder} belongs to a lab: join in another folder")
@@ -316,7 +325,7 @@ def _refuse_other_origin(current: Current, folder: Path) -> None:
         raise RunError(f"that is the state of a lab, and {folder} belongs to real servers: nothing was changed")
 
 
-def _lacking(
+def _find_missing_releases(
     copies: Sequence[_Copy], current: Current, key: str, releases: Releases
 ) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
     """Map the digest of each release that is missing or differs locally to a function that fetches its archive."""
@@ -325,41 +334,41 @@ def _lacking(
         holders = [copy for copy in copies if copy.current == current]
         names = sealing.unbound_names(key, (name for copy in holders for name in copy.names))
         return {
-            digest: partial(_agreed, holders, key, name)
+            digest: partial(_fetch_majority_release, holders, key, name)
             for digest, name in names.items()
             if digest not in local_digests
         }
     return {
-        digest: partial(_verified, copies, key, checksum)
+        digest: partial(_fetch_verified_release, copies, key, checksum)
         for digest, checksum in current.manifest.items()
         if digest not in local_digests or releases.checksum(digest) != checksum
     }
 
 
-async def _verified(copies: Sequence[_Copy], key: str, checksum: str) -> bytes | None:
+async def _fetch_verified_release(copies: Sequence[_Copy], key: str, checksum: str) -> bytes | None:
     """Return the archive with this SHA-256 from any copy. Raises RunError if it is not found and a read failed."""
     name, reasons = sealing.sealed_name(key, checksum), []
     for copy in (candidate for candidate in copies if name in candidate.names):
         try:
             if archive := sealing.open_release(key, checksum, await copy.read(name)):
                 return archive
-        except (agent.AskError, WireError) as error:
+        except (agent.HelperError, WireError) as error:
             reasons.append(f"{copy.place}: {error}")
     if reasons:
         raise RunError("\n".join(("no server delivered a release; run this again:", *reasons)))
     return None
 
 
-async def _agreed(holders: Sequence[_Copy], key: str, name: str) -> bytes | None:
+async def _fetch_majority_release(holders: Sequence[_Copy], key: str, name: str) -> bytes | None:
     """Return the unbound release that a majority of copies has under ``name``; there is no other way to verify it."""
     archives = [sealing.open_unbound_release(key, await copy.read(name)) for copy in holders if name in copy.names]
     return next((archive for archive in archives if 2 * archives.count(archive) > len(holders)), None)
 
 
 @contextmanager
-def _unpacked(archive: bytes, folder: Path) -> Iterator[Path]:
+def _unpack_temporarily(archive: bytes, folder: Path) -> Iterator[Path]:
     """Unpack a state's small files into a temporary subfolder, so that an interruption leaves no partial vault."""
-    private_folder(folder)
+    make_private_folder(folder)
     with TemporaryDirectory(dir=folder) as temp_dir, tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         extract_here(tar, Path(temp_dir))
         yield Path(temp_dir)
@@ -368,6 +377,6 @@ def _unpacked(archive: bytes, folder: Path) -> Iterator[Path]:
 def _move(files: Iterable[Path], source: Path, target: Path) -> None:
     for path in tuple(files):
         destination = target / path.relative_to(source)
-        private_folder(destination.parent)
+        make_private_folder(destination.parent)
         path.chmod(0o600)
         move(path.resolve(), destination.parent.resolve() / destination.name)

@@ -13,7 +13,7 @@ from functools import partial
 
 from holdfast.design.design import Design
 from holdfast.design.layout import Layout, layout_of
-from holdfast.design.transition import Phase, phases_of
+from holdfast.design.transition import Phase, plan_phases
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File
@@ -28,28 +28,28 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.releases import Releases
-from holdfast.runner.runs import recorded
+from holdfast.runner.runs import record_run
 from holdfast.runner.transition import write_layout
 from holdfast.wire.base import WireError
 
 ASSESS_TIMEOUT_S = 3600.0
 # Takes an address and ports, and prints the ports that accept a connection.
-OPEN_PORTS = (
+OPEN_PORTS_SCRIPT = (
     'for port; do socat -u /dev/null "TCP:$0:$port,connect-timeout=5" 2>/dev/null && echo "$port" & done; wait'
 )
 
 
-def command_for(survivor: str) -> str:
+def format_command(survivor: str) -> str:
     """Return the command's arguments, which let a second run find the unfinished work of the first."""
     return f"restore --survivor {survivor}"
 
 
-def departure_of(layout: Layout, alone: Design) -> Phase:
+def make_departure_phase(layout: Layout, alone: Design) -> Phase:
     """Return the phase that shrinks a layout to the single host of ``alone``; its ``released`` hosts are lost."""
-    return phases_of(layout, alone, frozenset(layout.names - {alone.spec.hosts[0].name}))[0]
+    return plan_phases(layout, alone, frozenset(layout.names - {alone.spec.hosts[0].name}))[0]
 
 
-def survivals(design: Design) -> dict[Member, Survival]:
+def collect_survivals(design: Design) -> dict[Member, Survival]:
     """Return the `Survival` commands of every member whose engine defines them."""
     hooks = {member: design.components[member.component].membership.survive for member in design.members}
     return {member: hook(design.contexts[member]) for member, hook in hooks.items() if hook}
@@ -57,7 +57,7 @@ def survivals(design: Design) -> dict[Member, Survival]:
 
 def refuse_missing_copies(design: Design, phase: Phase) -> None:
     """Raise RunError if the survivor never had, or was still receiving, data that the cluster requires."""
-    for member, survival in survivals(phase.after).items():
+    for member, survival in collect_survivals(phase.after).items():
         # In the present ``design``, a member that offers nothing only votes.
         serves = member in design.declarations and design.declarations[member].offers
         if survival.assess and not (serves and member.host in phase.start.settled_copies(member.component)):
@@ -74,14 +74,14 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
     """
     refuse_missing_copies(cluster.design, phase)
     survivor = phase.after.spec.hosts[0].name
-    async with cluster.undisturbed(command_for(survivor)) as fleet:
+    async with cluster.undisturbed(format_command(survivor)) as fleet:
         fleet.require_any()
         vault, packed = cluster.vault, Releases.beside(cluster.file).packed
         state.refuse_stale(
-            [listing["stamp"] for listing in (await state.listings(fleet)).values()], vault.path.parent
+            [listing["stamp"] for listing in (await state.list_server_states(fleet)).values()], vault.path.parent
         )
         ctx = RunContext(cluster.design, fleet, {}, vault.id, packed, cluster.tell, 0, vault.hidden())
-        await _refuse_living(cluster, ctx, phase)
+        await _refuse_live_hosts(cluster, ctx, phase)
         await _update_programs(ctx, survivor)
 
         async def assess_member(member: Member, argv: tuple[str, ...]) -> list[str]:
@@ -92,12 +92,12 @@ async def assess(cluster: Cluster, phase: Phase) -> list[str]:
                 raise RunError(f"{survivor} cannot continue with layer {layer}: {reason}; nothing was changed")
             return [f"{layer}: {line}" for line in remote_tasks.without_secrets(ctx, output.stdout).splitlines()]
 
-        commands = {member: survival.assess for member, survival in survivals(phase.after).items()}
+        commands = {member: survival.assess for member, survival in collect_survivals(phase.after).items()}
         reports = await asyncio.gather(*(assess_member(member, argv) for member, argv in commands.items() if argv))
     return [line for lines in reports for line in lines]
 
 
-async def _refuse_living(cluster: Cluster, ctx: RunContext, phase: Phase) -> None:
+async def _refuse_live_hosts(cluster: Cluster, ctx: RunContext, phase: Phase) -> None:
     answers = await asyncio.gather(*map(partial(_is_alive, cluster, ctx, phase), phase.released))
     if alive := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
         raise RunError(
@@ -111,7 +111,9 @@ async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host)
     peers = (peer for member in phase.before.on(host.name) for peer in phase.before.declarations[member].peers)
     ports = sorted({str(peer.port) for peer in peers if peer.protocol == "tcp" and not peer.transient})
     (wire,) = ctx.fleet.wires.values()
-    output = await wire.run(("sh", "-c", OPEN_PORTS, host.address, *ports), timeout_s=membership.COMMAND_TIMEOUT_S)
+    output = await wire.run(
+        ("sh", "-c", OPEN_PORTS_SCRIPT, host.address, *ports), timeout_s=membership.COMMAND_TIMEOUT_S
+    )
     if output.exit_code:
         raise RunError(f"cannot tell whether {host.name} answers: {output.stderr.strip()}")
     with suppress(WireError):
@@ -143,10 +145,10 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
 
     Idempotent. Raises RunError, LockedError, UnreachableError.
     """
-    design, phase = cluster.design, departure_of(layout, cluster.design)
+    design, phase = cluster.design, make_departure_phase(layout, cluster.design)
     survivor = design.spec.hosts[0].name
-    command = command_for(survivor)
-    with recorded(cluster.file, command, design.digest) as run:
+    command = format_command(survivor)
+    with record_run(cluster.file, command, design.digest) as run:
         async with cluster.operating(run, command) as ctx:
             await cluster.keep_state(ctx, command)
             await _update_programs(ctx, survivor)
@@ -155,16 +157,16 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
             for name in dict.fromkeys(
                 (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
             ):
-                await removal.stop(ctx, Member(name, survivor))
+                await removal.stop_member(ctx, Member(name, survivor))
             # Not earlier: after a boot without a quorum, the host is unhealthy while its members are still starting.
             ctx.say(f"locking out {', '.join(host.name for host in phase.released)}")
             for stage in design.stages:
                 if system_components := [name for name in stage if design.components[name].system]:
                     await converge.apply_component(ctx, *system_components)
-            for host, argv in membership.forgetting(phase):
+            for host, argv in membership.forget_commands(phase):
                 if host == survivor:
                     await ctx.fleet.run(host, argv, membership.COMMAND_TIMEOUT_S)
-            for member, survival in survivals(design).items():
+            for member, survival in collect_survivals(design).items():
                 description = f"detaching {member.name} from the lost hosts"
                 task = Task(
                     member, survival.detach, description, "", "", lambda _readings: (), DATA_TIMEOUT_S, forced=True

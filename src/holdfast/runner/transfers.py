@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from holdfast.design.layout import Layout, layout_of
-from holdfast.design.transfers import keepers, layer_of
+from holdfast.design.transfers import history_hosts, layer_of
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.event import Event
 from holdfast.model.history import History, Transfer
@@ -18,18 +18,18 @@ from holdfast.model.member import Member
 from holdfast.model.parts import User
 from holdfast.runner import agent
 from holdfast.runner.acting import act, act_on_hosts
-from holdfast.runner.agent import AskError, Data
+from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.lock import heartbeats
 from holdfast.wire.base import Wire, WireError
 
 # Files are compacted or expire only every few hours, so one of these short passes will be undisturbed.
-PASSES = 5
+MAX_PASSES = 5
 # Releases the lock a minute after the operator's last heartbeat.
-HOLD = "echo locked; while read -r -t 60; do :; done"
-TELL_EVERY_BYTES = 100_000_000
-AFTER_A_GAP = "Its backups may have a gap: run holdfast backup run after this apply"
+HOLD_LOCK_SCRIPT = "echo locked; while read -r -t 60; do :; done"
+REPORT_EVERY_BYTES = 100_000_000
+GAP_ADVICE = "Its backups may have a gap: run holdfast backup run after this apply"
 # File name → [size in bytes, modification time in ns].
 Listing = dict[str, list[int]]
 
@@ -50,7 +50,7 @@ class Store:
         """Run a step on the host and return its answer."""
         try:
             return await agent.ask(self.wire, "transfer", self.request(step, **arguments), stdin)
-        except (AskError, WireError) as error:
+        except (HelperError, WireError) as error:
             raise RunError(f"{self.host}: {error}") from error
 
     async def listing(self, patterns: Sequence[str]) -> Listing:
@@ -65,7 +65,7 @@ class Store:
             return
         lock = ("runuser", "-u", self.history.user, "--", "flock", f"--timeout={DATA_TIMEOUT_S}", self.history.lock)
         try:
-            async with aclosing(self.wire.lines((*lock, "bash", "-c", HOLD), heartbeats())) as lines:
+            async with aclosing(self.wire.lines((*lock, "bash", "-c", HOLD_LOCK_SCRIPT), heartbeats())) as lines:
                 await anext(lines)
                 yield
         except WireError as error:
@@ -77,34 +77,34 @@ async def abandon(ctx: RunContext, start: Layout, transfers: Sequence[Transfer])
     end = layout_of(ctx.design)
     for component, places in start.archives.items():
         served = {*places, *(transfer.target for transfer in transfers if transfer.component == component)}
-        for host in sorted(set(keepers(end, component)).intersection(ctx.fleet.wires) - served):
-            for _, history in _histories(ctx, component, host):
+        for host in sorted(set(history_hosts(end, component)).intersection(ctx.fleet.wires) - served):
+            for _, history in _list_histories(ctx, component, host):
                 store = Store(host, ctx.fleet.wires[host], history)
                 if moved_to := (await store.ask("abandon", patterns=history.files)).get("aside"):
                     ctx.say(f"{host} starts without history. The part that had arrived is now in {moved_to}")
 
 
-def tell_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
+def warn_of_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
     """Warn about old keepers that cannot catch up when a move is reverted, because the new keeper has died."""
     for transfer in start.transfers:
-        if transfer not in transfers and transfer.source in keepers(layout_of(ctx.design), transfer.component):
-            for _, history in _histories(ctx, transfer.component, transfer.source):
-                _tell_gap(ctx, history, transfer.source, dead=transfer.target)
+        if transfer not in transfers and transfer.source in history_hosts(layout_of(ctx.design), transfer.component):
+            for _, history in _list_histories(ctx, transfer.component, transfer.source):
+                _warn_of_gap(ctx, history, transfer.source, dead=transfer.target)
 
 
-def _tell_gap(ctx: RunContext, history: History, keeper: str, dead: str) -> None:
+def _warn_of_gap(ctx: RunContext, history: History, keeper: str, dead: str) -> None:
     if history.immutable:
-        ctx.say(f"{history.folder} on {keeper} lacks what {dead} got last. {AFTER_A_GAP}")
+        ctx.say(f"{history.folder} on {keeper} lacks what {dead} got last. {GAP_ADVICE}")
 
 
 async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
     """Return whether a seeded host is empty again, as after a reinstall, and can be reseeded. Raises RunError."""
-    final_keepers = keepers(layout_of(ctx.design), transfer.component)
+    final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
     if transfer.target not in final_keepers or transfer.source not in ctx.fleet.wires:
         return False
     hosts_with_files = {
         host
-        for _, history in _histories(ctx, transfer.component, transfer.target)
+        for _, history in _list_histories(ctx, transfer.component, transfer.target)
         for host in (transfer.source, transfer.target)
         if await Store(host, ctx.fleet.wires[host], history).listing(history.files)
     }
@@ -115,7 +115,7 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
     """Give new hosts a copy of the history, before their engines start. Raises RunError."""
     pairs = []
     for transfer in transfers:
-        for member, history in _histories(ctx, transfer.component, transfer.target):
+        for member, history in _list_histories(ctx, transfer.component, transfer.target):
             users = [part for part in ctx.design.parts[member] if isinstance(part, User)]
             await act_on_hosts(ctx, {transfer.target: [(member, [*users])]})
             source, target = (
@@ -135,12 +135,12 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
     for source, target in sorted(pairs, key=lambda pair: not pair[0].history.immutable):
         ctx.say(f"copying what is new in {source.history.folder} on {source.host}, once its upkeep has ended")
         async with source.locked():
-            await _settle(ctx, source, target)
+            await _mirror_until_stable(ctx, source, target)
 
 
-async def _settle(ctx: RunContext, source: Store, target: Store) -> None:
+async def _mirror_until_stable(ctx: RunContext, source: Store, target: Store) -> None:
     """Mirror until no file vanishes during a pass: its data may have moved into a file that was not listed."""
-    for _ in range(PASSES):
+    for _ in range(MAX_PASSES):
         if (await mirror(ctx, source, target)).keys() <= (await source.listing(source.history.files)).keys():
             return
     raise RunError(f"{source.host}: files in {source.history.folder} vanish while they are copied. Apply again")
@@ -160,13 +160,13 @@ async def mirror(ctx: RunContext, source: Store, target: Store) -> Listing:
 async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
     """Copy the data that old hosts received after seeding, or the reverse for a reverted move. Raises RunError."""
     for transfer in transfers:
-        final_keepers = keepers(layout_of(ctx.design), transfer.component)
+        final_keepers = history_hosts(layout_of(ctx.design), transfer.component)
         forward = transfer.target in final_keepers
         twins = set(final_keepers) - {
             transfer.source,
             *(other.target for other in transfers if other.component == transfer.component),
         }
-        for _, history in _histories(
+        for _, history in _list_histories(
             ctx, transfer.component, transfer.target if forward else next(iter(final_keepers), "")
         ):
             target = Store(transfer.target, ctx.fleet.wires[transfer.target], history)
@@ -174,7 +174,7 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
             if transfer.source not in ctx.fleet.wires:
                 # Another old keeper cannot help: its files are encrypted with other keys.
                 if forward:
-                    _tell_gap(ctx, history, transfer.target, dead=transfer.source)
+                    _warn_of_gap(ctx, history, transfer.target, dead=transfer.source)
                 if forward and history.backfill and twins.isdisjoint(ctx.fleet.wires):
                     ctx.say(f"{transfer.component} on {transfer.target} has only what the hosts can send again")
                 continue
@@ -184,7 +184,7 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                 ctx.say(f"{history.folder} on {new.host} catches up with {old.host}, once their upkeep has ended")
                 async with old.locked(), new.locked():
                     for name in await add_missing(ctx, old, new):
-                        ctx.say(f"{name} on {new.host} has other keys and cannot catch up. {AFTER_A_GAP}")
+                        ctx.say(f"{name} on {new.host} has other keys and cannot catch up. {GAP_ADVICE}")
             if forward and history.backfill:
                 ctx.say(f"{transfer.component} on {old.host} sends its history to {new.host}")
                 async with new.locked():
@@ -222,7 +222,7 @@ async def _copy(ctx: RunContext, source: Store, target: Store, listing: Listing,
                 if event["event"] != "answer":
                     yield json.dumps(event).encode() + b"\n"
                 sent_bytes += len(event.get("data", "")) * 3 // 4
-                if sent_bytes - reported_bytes >= TELL_EVERY_BYTES:
+                if sent_bytes - reported_bytes >= REPORT_EVERY_BYTES:
                     reported_bytes = sent_bytes
                     message = f"{target.host} has {sent_bytes / 1e9:.1f} of {size_bytes / 1e9:.1f} GB"
                     ctx.tell(Event(message, waiting=True))
@@ -238,7 +238,7 @@ async def _copy(ctx: RunContext, source: Store, target: Store, listing: Listing,
             raise RunError(f"{source.host}: {failures[0]}") from failures[0]
 
 
-def _histories(ctx: RunContext, component: str, host: str) -> Iterator[tuple[Member, History]]:
+def _list_histories(ctx: RunContext, component: str, host: str) -> Iterator[tuple[Member, History]]:
     """Yield each member on a host that has a history in the component's layer, with that history."""
     for member in ctx.design.on(host):
         context, membership = ctx.design.contexts[member], ctx.design.components[member.component].membership

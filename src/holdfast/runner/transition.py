@@ -11,15 +11,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from holdfast.design.design import Design
-from holdfast.design.layout import Layout, layout_of, saved_layout
-from holdfast.design.transfers import under_way
+from holdfast.design.layout import Layout, layout_from_json, layout_of
+from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import (
     Phase,
     by_site,
-    displaced,
+    describe_transition,
+    displaced_hosts,
     lasting_archives,
-    obstacles,
-    sentences,
+    transition_obstacles,
 )
 from holdfast.host import files
 from holdfast.model.probes import State
@@ -27,27 +27,27 @@ from holdfast.model.spec import Host
 from holdfast.runner import converge, membership, removal, transfers
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import Fleet, list_backups, look, observe, unlisted
-from holdfast.runner.key_pairs import with_keys
+from holdfast.runner.fleet import Fleet, find_unlisted_backups, list_backups, look, observe
+from holdfast.runner.key_pairs import ensure_key_pairs
 from holdfast.runner.lab_state import HOST_KEYS, LAYOUT
 from holdfast.runner.lock import LockedError, locked
-from holdfast.runner.mail import stranded
+from holdfast.runner.mail import find_stranded_mail
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
-from holdfast.runner.site_switch import stands_by
+from holdfast.runner.site_switch import is_standby_site
 from holdfast.runner.state import FORMER_LAYOUT
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
 
 # Opens a wire to a host that is no longer in the cluster file.
 Reach = Callable[[Host], Awaitable[Wire]]
-Keep = Callable[[RunContext], Awaitable[None]]
+PushState = Callable[[RunContext], Awaitable[None]]
 
 
 def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
     """Return the layout in an operator's folder; None until the first apply has finished. Raises RunError."""
     try:
-        return saved_layout(json.loads((folder / name).read_text()))
+        return layout_from_json(json.loads((folder / name).read_text()))
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
@@ -108,16 +108,19 @@ class Transition:
         if not self.phases:
             return ()
         known = {identifier for host in self.phases[0].start.hosts for identifier in (host.name, host.address)}
-        reasons = [*obstacles(self.phases, self.without), *returning(known, self.phases[-1].after, host_states)]
+        reasons = [
+            *transition_obstacles(self.phases, self.without),
+            *find_returning_hosts(known, self.phases[-1].after, host_states),
+        ]
         if not reasons and not fleet.unreachable:
             async with self._former(fleet) as former:
-                old = fleet_of(self.phases[0].before, fleet, former)
+                old = make_phase_fleet(self.phases[0].before, fleet, former)
                 for phases in by_site(self.phases).values():
                     site = replace(self, phases=phases)
                     reasons += [*await site._sick(old), *await site._empty_archives(old)]
-                reasons += await stranded(self.phases[0].before, self.phases[-1].after, old)
-        refuse(reasons)
-        return sentences(self.phases, self.without)
+                reasons += await find_stranded_mail(self.phases[0].before, self.phases[-1].after, old)
+        refuse_unsafe_change(reasons)
+        return describe_transition(self.phases, self.without)
 
     async def _sick(self, fleet: Fleet) -> list[str]:
         first = self.phases[0]
@@ -143,7 +146,7 @@ class Transition:
         # During a transfer, hosts are configured with different repositories.
         if first.start.transfers or not set(places.values()) - lasting - self.without:
             return []
-        if await stands_by(first.before, fleet):
+        if await is_standby_site(first.before, fleet):
             # A standby site cannot make backups, and starts with a full one when it takes over.
             return []
         inventories = await list_backups(first.before, fleet, thorough=False)
@@ -154,7 +157,7 @@ class Transition:
             if places.get(inventory.number, inventory.place) in lasting and inventory.backups
         }
         # A failed listing names no database. Neither does that of a member left half changed by an interrupted apply.
-        unknown = () if first.start.unsettled else unlisted(first.before, self.without, inventories)
+        unknown = () if first.start.unsettled else find_unlisted_backups(first.before, self.without, inventories)
         return [
             f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
             + ("; if it is new, add it with another apply" if name in unknown else "")
@@ -164,7 +167,7 @@ class Transition:
     @asynccontextmanager
     async def _former(self, fleet: Fleet) -> AsyncIterator[dict[Host, Wire]]:
         """Yield wires to the live hosts whose name and address are no longer in the cluster file."""
-        changed = displaced(self.phases[0].start, self.phases[-1].after)
+        changed = displaced_hosts(self.phases[0].start, self.phases[-1].after)
         wires: dict[Host, Wire] = {}
         async with AsyncExitStack() as stack:
             for host in (host for phase in self.phases for host in phase.released if host.name not in self.without):
@@ -182,7 +185,12 @@ class Transition:
             yield wires
 
     async def carry_out(
-        self, ctx: RunContext, plan: Plan, command: str, values: Callable[[Design], Mapping[str, str]], keep: Keep
+        self,
+        ctx: RunContext,
+        plan: Plan,
+        command: str,
+        values: Callable[[Design], Mapping[str, str]],
+        keep: PushState,
     ) -> None:
         """Apply a plan. ``keep`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
@@ -192,15 +200,15 @@ class Transition:
         async with self._former(ctx.fleet) as former, self._locked(ctx, former, command):
             await converge.take_over(ctx, plan)
             for phase in self.phases:
-                old = replace(ctx, design=phase.before, fleet=fleet_of(phase.before, ctx.fleet, former))
+                old = replace(ctx, design=phase.before, fleet=make_phase_fleet(phase.before, ctx.fleet, former))
                 await self._shrink(old, phase, ctx, keep)
-                fleet, successors = fleet_of(phase.after, ctx.fleet, former), phase.successors(ctx.design)
+                fleet, successors = make_phase_fleet(phase.after, ctx.fleet, former), phase.successors(ctx.design)
                 new = replace(ctx, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors)
                 await self._grow(new, phase, keep)
 
     @asynccontextmanager
     async def _locked(self, ctx: RunContext, former: Mapping[Host, Wire], command: str) -> AsyncIterator[None]:
-        changed = displaced(self.phases[0].start, ctx.design)
+        changed = displaced_hosts(self.phases[0].start, ctx.design)
         async with AsyncExitStack() as stack:
             for host, wire in former.items():
                 fleet = Fleet({host.name: wire}, {})
@@ -210,7 +218,7 @@ class Transition:
                         await follow(replace(ctx, fleet=fleet), host.name, running_task)
             yield
 
-    async def _shrink(self, old: RunContext, phase: Phase, target: RunContext, keep: Keep) -> None:
+    async def _shrink(self, old: RunContext, phase: Phase, target: RunContext, keep: PushState) -> None:
         if not phase.leaving and not phase.released:
             return
         self.record(replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
@@ -223,27 +231,27 @@ class Transition:
 
     async def release(self, ctx: RunContext, host: str) -> None:
         """Clear a host whose members have left. Raises RunError."""
-        await removal.release(ctx, host)
+        await removal.release_host(ctx, host)
 
-    async def _grow(self, ctx: RunContext, phase: Phase, keep: Keep) -> None:
+    async def _grow(self, ctx: RunContext, phase: Phase, keep: PushState) -> None:
         end = layout_of(phase.after)
         gone = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
-        interim = replace(under_way(phase.start, end, phase.transfers), unsettled=phase.joining | gone)
+        interim = replace(layout_during_transfers(phase.start, end, phase.transfers), unsettled=phase.joining | gone)
         lost = []
         for (site,) in by_site((phase,)).values():
             site_ctx = replace(ctx, design=site.after)
             begun = (transfer for transfer in site.transfers if transfer in interim.transfers)
             lost += [transfer for transfer in begun if await transfers.is_lost(site_ctx, transfer)]
             await transfers.abandon(site_ctx, site.start, site.transfers)
-            transfers.tell_dead_targets(site_ctx, site.start, site.transfers)
+            transfers.warn_of_dead_targets(site_ctx, site.start, site.transfers)
         interim = replace(
             interim, transfers=tuple(transfer for transfer in interim.transfers if transfer not in lost)
         )
         self.record(interim)
         await keep(ctx)
         if phase.joining or phase.transfers:
-            await converge.prepare(ctx, await _plan(ctx))
-            ctx = await with_keys(ctx)
+            await converge.prepare(ctx, await _replan(ctx))
+            ctx = await ensure_key_pairs(ctx)
         if unseeded := [transfer for transfer in phase.transfers if transfer not in interim.transfers]:
             await transfers.seed(ctx, unseeded)
             self.record(replace(interim, transfers=phase.transfers))
@@ -252,7 +260,7 @@ class Transition:
             await membership.join(ctx, phase)
         if phase.transfers:
             # The old members run until the new ones have caught up.
-            plan = await _plan(ctx)
+            plan = await _replan(ctx)
             await converge.apply(
                 ctx, replace(plan, changes=tuple(change for change in plan.changes if change.action != "-"))
             )
@@ -260,17 +268,17 @@ class Transition:
                 await transfers.catch_up(replace(ctx, design=site.after), site.transfers)
             self.record(replace(end, unsettled=gone))
             await keep(ctx)
-        await converge.apply(ctx, await _plan(ctx))
+        await converge.apply(ctx, await _replan(ctx))
         self.record(end)
 
 
-def refuse(reasons: Iterable[str]) -> None:
+def refuse_unsafe_change(reasons: Iterable[str]) -> None:
     """Raise RunError if there are any reasons against a change of hosts."""
     if all_reasons := tuple(reasons):
         raise RunError("\n  ".join(("this change of hosts is not safe; nothing was changed:", *all_reasons)))
 
 
-def returning(known: set[str], target: Design, host_states: Mapping[str, HostState]) -> list[str]:
+def find_returning_hosts(known: set[str], target: Design, host_states: Mapping[str, HostState]) -> list[str]:
     """Return an error message for each new host that was once removed as dead and still runs its old members.
 
     ``known`` contains the names or addresses of hosts that are not new.
@@ -283,13 +291,13 @@ def returning(known: set[str], target: Design, host_states: Mapping[str, HostSta
     ]
 
 
-def fleet_of(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet:
+def make_phase_fleet(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet:
     """Return the fleet of an intermediate design, which may include hosts that are no longer in the cluster file."""
     wires = {host.name: former.get(host) or fleet.wires.get(host.name) for host in design.spec.hosts}
     return Fleet({name: wire for name, wire in wires.items() if wire}, {})
 
 
-async def _plan(ctx: RunContext) -> Plan:
+async def _replan(ctx: RunContext) -> Plan:
     host_states, failures = await look(ctx.design, ctx.fleet, ctx.values)
     plan = make_plan(ctx.design, host_states, failures, ctx.hidden)
     # The takeovers that the operator confirmed are already done.

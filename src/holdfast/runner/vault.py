@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from holdfast.design.design import Design
 from holdfast.design.errors import SourceError
-from holdfast.design.load import small_text
+from holdfast.design.load import read_small_text
 from holdfast.host import files, records
 from holdfast.model.errors import KnownError
 from holdfast.model.parts import (
@@ -27,19 +27,19 @@ from holdfast.model.parts import (
     value,
 )
 from holdfast.model.quoting import systemd_value
-from holdfast.model.rotation import PHASE, Phase, new, old
-from holdfast.model.staging import STAGED
+from holdfast.model.rotation import PHASE, Phase, new_value_name, old_value_name
+from holdfast.model.staging import STAGING_PREFIX
 from holdfast.model.survivor import LOST_HOSTS, TOKENS, LostHost
 from holdfast.runner.authority import (
-    Pair,
+    CertifiedKey,
     can_renew,
-    cross_signed,
-    delegate,
+    constrain_authority,
+    cross_sign,
     issue,
-    name_constrained,
     new_authority,
-    renewed_authority,
-    successor,
+    new_issuer,
+    new_successor_authority,
+    renew_authority,
 )
 
 FOLDER = ".holdfast"
@@ -47,17 +47,17 @@ FOLDER = ".holdfast"
 LAB_KEY_FILE = "ssh/id_ed25519"
 CA = "pki/ca"
 # The CA certificate that users import into browsers and clients.
-PEOPLE = "pki/people"
+BROWSER_CA = "pki/people"
 # Set once every server has a separate CA for each purpose. Earlier versions trusted one CA for all purposes.
-APART = "pki/apart"
+SEPARATE_CAS = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
 RECOVERY = "vault/recovery"
 # Shorter values (an operator may set a number) occur in many harmless texts, so they are not masked.
-SECRET_LENGTH = 6
+MIN_SECRET_LENGTH = 6
 _ALPHABET = string.ascii_letters + string.digits
 # Crockford's base32, which has no look-alike characters.
-_WRITTEN = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+_RECOVERY_KEY_ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
 
 class VaultError(KnownError):
@@ -91,7 +91,7 @@ class Vault:
     @property
     def recovery_key(self) -> str:
         """The key that decrypts the servers' copies of this vault: 140 random bits, to be written on paper."""
-        groups = ("".join(secrets.choice(_WRITTEN) for _ in range(4)) for _ in range(7))
+        groups = ("".join(secrets.choice(_RECOVERY_KEY_ALPHABET) for _ in range(4)) for _ in range(7))
         return self._values.setdefault(RECOVERY, "-".join(groups))
 
     def values_for(self, design: Design, now: datetime) -> dict[str, str]:
@@ -115,11 +115,13 @@ class Vault:
             secret.name: systemd_value(self._values[secret.name]) for secret in design.secrets() if secret.given
         }
         if design.spec.ssh.operators:
-            computed[LAB_KEY] = _lab_key(self.path.parent / LAB_KEY_FILE)
+            computed[LAB_KEY] = _read_lab_public_key(self.path.parent / LAB_KEY_FILE)
         # A secret that joins the design during a rotation has one value only.
         rotating = design.secrets() if self.phase.overlaps else ()
         rotation_defaults = {
-            form(secret.name): self._values[secret.name] for secret in rotating for form in (old, new)
+            form(secret.name): self._values[secret.name]
+            for secret in rotating
+            for form in (old_value_name, new_value_name)
         }
         empty_key_pairs = {key_pair.name: "" for key_pair in design.key_pairs()}
         plain = rotation_defaults | self._values
@@ -134,13 +136,13 @@ class Vault:
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return the certificates and issuers that servers need, and the CAs that they trust."""
         if self.is_new:
-            self._values[APART] = "yes"
+            self._values[SEPARATE_CAS] = "yes"
         certificates = design.certificates()
         names = {CA: "", **{certificate.authority: certificate.purpose for certificate in certificates}}
         authorities = {name: self._authority(name, design.spec.name, names[name], now) for name in names}
-        main_ca, browser_ca_name = authorities[CA], f"{PEOPLE}.crt"
+        main_ca, browser_ca_name = authorities[CA], f"{BROWSER_CA}.crt"
         general_certs = [certificate for certificate in certificates if not certificate.purpose]
-        self._values[browser_ca_name] = name_constrained(
+        self._values[browser_ca_name] = constrain_authority(
             main_ca, general_certs, self._values.get(browser_ca_name, ""), now
         )
         values: dict[str, str] = {}
@@ -148,11 +150,15 @@ class Vault:
         if not self.is_apart:
             # Cross-sign, so that updated servers and those not yet updated trust each other.
             purpose_cas = {name: pair for name, pair in authorities.items() if name != CA}
-            cross_signatures |= {name: cross_signed(pair, main_ca, now) for name, pair in purpose_cas.items()}
+            cross_signatures |= {name: cross_sign(pair, main_ca, now) for name, pair in purpose_cas.items()}
             values |= {f"{name}.crt": pair.certificate + main_ca.certificate for name, pair in purpose_cas.items()}
-        replaced = {name: pair for name in names if (pair := self._pair(old(name)))} if self.phase.overlaps else {}
+        replaced = (
+            {name: pair for name in names if (pair := self._pair(old_value_name(name)))}
+            if self.phase.overlaps
+            else {}
+        )
         for name, old_ca in replaced.items():
-            values[f"{name}.crt"] = old_ca.certificate + self._values[new(f"{name}.crt")]
+            values[f"{name}.crt"] = old_ca.certificate + self._values[new_value_name(f"{name}.crt")]
         for certificate in certificates:
             authority = authorities[certificate.authority]
             values[f"{certificate.issuer}.pem"] = self._issuer(certificate, authority, now).pem
@@ -161,7 +167,7 @@ class Vault:
                 issue(authority, certificate, now).pem + cross_signatures[certificate.authority]
             )
             if certificate.browsers and self.phase is Phase.SWITCH:
-                values[f"{certificate.name}.pem"] += cross_signed(authority, replaced[certificate.authority], now)
+                values[f"{certificate.name}.pem"] += cross_sign(authority, replaced[certificate.authority], now)
         return values
 
     @property
@@ -175,15 +181,15 @@ class Vault:
         values[PHASE] = phase.value
         if phase is Phase.ACCEPT:
             for name, text in self._successors(design, now).items():
-                values |= {old(name): values[name], new(name): text}
+                values |= {old_value_name(name): values[name], new_value_name(name): text}
         elif phase is Phase.SWITCH:
-            values[old(f"{PEOPLE}.crt")] = values[f"{PEOPLE}.crt"]
-            values |= {name: values[new(name)] for name in values if new(name) in values}
+            values[old_value_name(f"{BROWSER_CA}.crt")] = values[f"{BROWSER_CA}.crt"]
+            values |= {name: values[new_value_name(name)] for name in values if new_value_name(name) in values}
         elif phase is Phase.REVOKE:
             # Not earlier: until now a stolen host certificate could fetch the new keys.
             self.start_generation()
         elif phase is Phase.NONE:
-            rotation_prefixes = (PHASE, old(""), new(""))
+            rotation_prefixes = (PHASE, old_value_name(""), new_value_name(""))
             self._values = {name: text for name, text in values.items() if not name.startswith(rotation_prefixes)}
 
     def start_generation(self) -> None:
@@ -192,10 +198,10 @@ class Vault:
 
     def _successors(self, design: Design, now: datetime) -> dict[str, str]:
         """Return new passwords and a successor for every CA in the vault; an unused CA may return with its layer."""
-        successors = {secret.name: _password(secret.length) for secret in design.secrets() if secret.rotates}
+        successors = {secret.name: _generate_password(secret.length) for secret in design.secrets() if secret.rotates}
         for name in (key.removesuffix(".key") for key in self._values if key.startswith((f"{CA}.", f"{CA}/"))):
             if old_ca := self._pair(name):
-                new_ca = successor(old_ca, now)
+                new_ca = new_successor_authority(old_ca, now)
                 successors |= {f"{name}.crt": new_ca.certificate, f"{name}.key": new_ca.key}
         return successors
 
@@ -212,11 +218,11 @@ class Vault:
     @property
     def is_apart(self) -> bool:
         """Whether servers accept only certificates from the CA of the matching purpose."""
-        return APART in self._values
+        return SEPARATE_CAS in self._values
 
     def part(self) -> None:
         """Stop trusting one CA for all purposes. Every server must already have its new certificates."""
-        self._values[APART] = "yes"
+        self._values[SEPARATE_CAS] = "yes"
 
     def give(self, name: str, text: str) -> None:
         """Set an operator-supplied secret; an empty ``text`` removes it."""
@@ -231,7 +237,9 @@ class Vault:
     def give_up(self, host: str, address: str, now: float) -> None:
         """Publish a host's lock-out token, if it still has one; see `LostHost`. ``now``: a Unix time."""
         name = f"{TOKENS}{host}"
-        if tokens := tuple(self._values.pop(key) for key in (name, old(name), new(name)) if key in self._values):
+        if tokens := tuple(
+            self._values.pop(key) for key in (name, old_value_name(name), new_value_name(name)) if key in self._values
+        ):
             self._values[f"{LOST_HOSTS}{now:.0f}/{host}"] = records.text(LostHost(host, address, tokens, round(now)))
 
     def note_import(self, layer: str) -> None:
@@ -269,8 +277,8 @@ class Vault:
             for name, text in self._values.items()
             if not name.endswith(".crt")
             and name not in (ID, CLUSTER, PHASE, GENERATION)
-            and len(text) >= SECRET_LENGTH
-            if not name.startswith((f"{PUBLIC}/", STAGED))
+            and len(text) >= MIN_SECRET_LENGTH
+            if not name.startswith((f"{PUBLIC}/", STAGING_PREFIX))
         }
 
     @property
@@ -287,15 +295,15 @@ class Vault:
         """Write the vault atomically, readable by its owner only."""
         if not self.changed and self.path.exists():
             return
-        private_folder(self.path.parent)
+        make_private_folder(self.path.parent)
         files.replace(self.path.resolve(), json.dumps(self._values, indent=1, sort_keys=True), 0o600)
         self._saved = dict(self._values)
         self._export_ca()
 
     def _export_ca(self) -> None:
         # The CA certificate is public, for browsers and clients. The first apply creates it.
-        if browser_ca := self._values.get(f"{PEOPLE}.crt"):
-            bundle = browser_ca + self._values.get(old(f"{PEOPLE}.crt"), "")
+        if browser_ca := self._values.get(f"{BROWSER_CA}.crt"):
+            bundle = browser_ca + self._values.get(old_value_name(f"{BROWSER_CA}.crt"), "")
             files.replace(self.path.parent.resolve() / "ca.crt", bundle)
 
     def _provide_secret(self, secret: Secret) -> None:
@@ -304,49 +312,49 @@ class Vault:
         if secret.file:
             self._values[secret.name] = self._read(secret)
         elif len(self._values.get(secret.name, "")) != secret.length:
-            self._values[secret.name] = _password(secret.length)
+            self._values[secret.name] = _generate_password(secret.length)
 
     def _read(self, secret: Secret) -> str:
         path = self.path.parent.parent / secret.file
         try:
-            return small_text(path)
+            return read_small_text(path)
         except SourceError as error:
             raise VaultError(f"{path} {error.message}") from error
 
-    def _authority(self, name: str, cluster: str, purpose: str, now: datetime) -> Pair:
+    def _authority(self, name: str, cluster: str, purpose: str, now: datetime) -> CertifiedKey:
         pair = self._pair(name)
-        authority = renewed_authority(pair, now) if pair else new_authority(cluster, now, purpose)
+        authority = renew_authority(pair, now) if pair else new_authority(cluster, now, purpose)
         self._keep(name, authority)
         return authority
 
-    def _issuer(self, certificate: Certificate, authority: Pair, now: datetime) -> Pair:
+    def _issuer(self, certificate: Certificate, authority: CertifiedKey, now: datetime) -> CertifiedKey:
         pair = self._pair(certificate.issuer)
         if pair is None or not can_renew(pair, certificate, authority):
-            pair = delegate(authority, certificate, now)
+            pair = new_issuer(authority, certificate, now)
             self._keep(certificate.issuer, pair)
         return pair
 
-    def _pair(self, name: str) -> Pair | None:
+    def _pair(self, name: str) -> CertifiedKey | None:
         if f"{name}.crt" not in self._values:
             return None
-        return Pair(self._values[f"{name}.crt"], self._values[f"{name}.key"])
+        return CertifiedKey(self._values[f"{name}.crt"], self._values[f"{name}.key"])
 
-    def _keep(self, name: str, pair: Pair) -> None:
+    def _keep(self, name: str, pair: CertifiedKey) -> None:
         self._values |= {f"{name}.crt": pair.certificate, f"{name}.key": pair.key}
 
 
-def _password(length: int) -> str:
+def _generate_password(length: int) -> str:
     return "".join(secrets.choice(_ALPHABET) for _ in range(length))
 
 
-def _lab_key(path: Path) -> str:
+def _read_lab_public_key(path: Path) -> str:
     if not path.exists():
         return ""
     public = load_ssh_private_key(path.read_bytes(), None).public_key()
     return f"{public.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()} holdfast-lab\n"
 
 
-def private_folder(path: Path) -> None:
+def make_private_folder(path: Path) -> None:
     """Create a folder and any missing parents, accessible to their owner only."""
     for folder in (*reversed(path.parents), path):
         if not folder.exists():

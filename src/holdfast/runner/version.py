@@ -11,12 +11,12 @@ def refuse_newer(host: str, applied_by: str) -> None:
 
     An older version would reinstall older programs and remove parts that it does not recognize.
     """
-    if _numbers(applied_by) > _numbers(__version__):
+    if _parse_version(applied_by) > _parse_version(__version__):
         raise RunError(
             f"{host} was last applied by Holdfast {applied_by}, and this is {__version__}: "
             f"install {applied_by} or newer. Nothing was changed"
         )
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _parse_version(version: str) -> tuple[int, ...]:
     return tuple(int(number) for number in re.findall(r"\d+", version)[:3])

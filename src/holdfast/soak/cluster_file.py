@@ -9,16 +9,16 @@ from holdfast.soak.till_source import till_options, till_runtime
 
 Document = dict[str, Any]
 PREFIX = "soak-"
-SOURCE = f"{PREFIX}till"
-_GROWING = ("edge", "app", "database", "cache")
+TILL_SOURCE = f"{PREFIX}till"
+_GROWING_KINDS = ("edge", "app", "database", "cache")
 
 
-def tills(spec: Spec) -> dict[str, str]:
+def till_databases(spec: Spec) -> dict[str, str]:
     """Return the database of each till, by the name of the till's layer."""
     return {f"{PREFIX}{number}": layer.name for number, layer in enumerate(spec.of_kind("database"), 1)}
 
 
-def domain(layer: str) -> str:
+def domain_of(layer: str) -> str:
     """Return the domain under which the edge serves an application."""
     return f"{layer}.example.org"
 
@@ -36,9 +36,9 @@ def with_tills(document: Document, spec: Spec) -> Document:
     applications = {layer.name: document["layers"][layer.name] or {} for layer in spec.of_kind("app")}
     for name, options in applications.items():
         # An application may omit its domains only while it is the only one.
-        document = with_options(document, name, domains=options.get("domains") or [domain(name)])
+        document = with_options(document, name, domains=options.get("domains") or [domain_of(name)])
     first_app: Document = next(iter(applications.values()), {})
-    for name, database in tills(spec).items():
+    for name, database in till_databases(spec).items():
         if hasattr(spec.layers[database].options, "mutual_trust"):
             document = with_options(document, database, mutual_trust=True)
         document = with_options(
@@ -46,8 +46,8 @@ def with_tills(document: Document, spec: Spec) -> Document:
             name,
             kind="app",
             **({"hosts": list(first_app["hosts"])} if "hosts" in first_app else {}),
-            domains=[domain(name)],
-            source=SOURCE,
+            domains=[domain_of(name)],
+            source=TILL_SOURCE,
             database=database,
             cache="none",
             files=["uploads"] if spec.of_kind("files") else [],
@@ -75,16 +75,16 @@ def with_host(document: Document, spec: Spec, number: int) -> Document:
         if kind == "files":
             # A shared folder has three copies, however many hosts use it.
             document = with_options(document, layer, hosts=list(spec.layers[layer].hosts))
-        elif kind in _GROWING and template_host.name in layer_hosts:
+        elif kind in _GROWING_KINDS and template_host.name in layer_hosts:
             document = with_options(document, layer, hosts=[*layer_hosts, name])
     # Inside a tunnel, the address follows from the name.
-    host = {} if spec.wireguard else {"address": _free(spec, site.network, number)}
+    host = {} if spec.wireguard else {"address": _free_address(spec, site.network, number)}
     if template_host.public:
-        host["public"] = _free(spec, IPv4Network(f"{template_host.public}/24", strict=False), number)
+        host["public"] = _free_address(spec, IPv4Network(f"{template_host.public}/24", strict=False), number)
     return document | {"hosts": document["hosts"] | {name: host}}
 
 
-def _free(spec: Spec, network: IPv4Network, number: int) -> str:
+def _free_address(spec: Spec, network: IPv4Network, number: int) -> str:
     used_addresses = {site.entry.vip for site in spec.by_site}.union(
         *((host.address, host.public) for host in spec.hosts)
     )

@@ -36,7 +36,7 @@ def features_of(spec: Spec) -> Features:
         "application": sorted({runtime_of(layer).value for layer in spec.of_kind("app")}),
         "sites": ["two sites"] if spec.sites else [],
         "network": ["WireGuard" if spec.wireguard else network],
-        "backups": sorted(set(_storages(spec))),
+        "backups": sorted(set(_storage_kinds(spec))),
         "cache": sorted({layer.engine for layer in spec.of_kind("cache")}),
         "files": ["shared files"] if spec.of_kind("files") else [],
         "monitoring": [kind for kind in ("logs", "metrics") if spec.of_kind(kind)],
@@ -44,12 +44,12 @@ def features_of(spec: Spec) -> Features:
     }
 
 
-def _storages(spec: Spec) -> Iterator[str]:
+def _storage_kinds(spec: Spec) -> Iterator[str]:
     for layer in spec.of_kind("backup"):
         off_site = ["S3" if storage.s3 else "SFTP" for storage in BackupOptions.of(layer).to if storage.elsewhere]
         yield from off_site or ["backups on hosts"]
 
 
-def pairs_of(features: Features) -> list[Pair]:
+def feature_pairs(features: Features) -> list[Pair]:
     """Return all pairs of features that belong to different factors."""
     return [pair for first, second in combinations(features.values(), 2) for pair in product(first, second)]

@@ -15,8 +15,8 @@ DISK_PER_STEP_MIB = 100
 # Allows for caches filling up.
 MEMORY_FACTOR = 1.5
 # The slot of a host that has left stays for half an hour (member_slots_ttl), counted from the last failover.
-_RETAINED_SLOT = PREFIX.replace("-", "_")
-_MEASURE = r"""
+_RETAINED_SLOT_PREFIX = PREFIX.replace("-", "_")
+_MEASURE_SCRIPT = r"""
 df -BM --output=used /var/lib | tail -1 | tr -d M
 cat /proc/[0-9]*/status 2>/dev/null | awk '$1 == "RssAnon:" {kib += $2} END {print int(kib / 1024)}'
 find /etc/systemd/system -maxdepth 1 -type f -printf '%f\n'
@@ -39,9 +39,9 @@ class Usage:
         return f"hosts use up to {self.disk_mib} MiB of disk and {self.memory_mib} MiB of memory"
 
 
-def measure(operator: Operator, ledger: Ledger) -> Usage:
+def measure_usage(operator: Operator, ledger: Ledger) -> Usage:
     """Measure the resource usage of a healthy cluster. Raises SoakError."""
-    outputs = [operator.shell(host, _MEASURE).split() for host in operator.hosts]
+    outputs = [operator.shell(host, _MEASURE_SCRIPT).split() for host in operator.hosts]
     parts = [part for member_parts in make_design(operator.spec).parts.values() for part in member_parts]
     designed = {part.name for part in parts if isinstance(part, Unit)}
     designed |= {PurePosixPath(part.path).name for part in parts if isinstance(part, File)}
@@ -53,12 +53,12 @@ def measure(operator: Operator, ledger: Ledger) -> Usage:
     )
 
 
-def leaks(baseline: Usage, current: Usage, steps: int) -> Iterator[str]:
+def find_leaks(baseline: Usage, current: Usage, steps: int) -> Iterator[str]:
     """Yield a message for each resource that has grown by more than this number of ``steps`` explains."""
     if current.disk_mib > baseline.disk_mib + steps * DISK_PER_STEP_MIB:
         yield f"disk usage has grown from {baseline.disk_mib} to {current.disk_mib} MiB"
     if current.memory_mib > baseline.memory_mib * MEMORY_FACTOR:
         yield f"memory usage has grown from {baseline.memory_mib} to {current.memory_mib} MiB"
     yield from (f"the unit {name} is left over" for name in sorted(current.units - baseline.units))
-    slots = (name for name in sorted(current.slots - baseline.slots) if not name.startswith(_RETAINED_SLOT))
+    slots = (name for name in sorted(current.slots - baseline.slots) if not name.startswith(_RETAINED_SLOT_PREFIX))
     yield from (f"the replication slot {name} is left over" for name in slots)

@@ -13,19 +13,19 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.host.waiting import holds_within, retried
-from holdfast.soak.cluster_file import domain
+from holdfast.soak.cluster_file import domain_of
 from holdfast.soak.errors import SoakError, UnsafeError
 from holdfast.soak.receipts import (
+    CREATE_TABLES,
     NOT_ACKNOWLEDGED,
-    TABLES,
     Receipt,
     Request,
     Rewind,
-    few,
-    order,
-    post,
-    upload,
-    wrong_orders,
+    describe_order_errors,
+    place_order,
+    post_json,
+    summarize_names,
+    upload_file,
 )
 from holdfast.wire.http import HttpDoor
 
@@ -33,7 +33,7 @@ T = TypeVar("T")
 ORDER_EVERY_S, UPLOAD_EVERY_S = 0.5, 4.0
 READ_TIMEOUT_S, SERVED_TIMEOUT_S = 60.0, 120.0
 # OSError: the CA certificate is missing while the operator moves to another computer.
-_TROUBLE = (*NOT_ACKNOWLEDGED, OSError)
+_REQUEST_ERRORS = (*NOT_ACKNOWLEDGED, OSError)
 
 
 class Ledger:
@@ -57,10 +57,10 @@ class Ledger:
     def clients(self) -> Iterator[None]:
         """Order and upload while the block runs. Raises SoakError."""
         for till in self.orders:
-            self.sql(till, *TABLES)
+            self.sql(till, *CREATE_TABLES)
         workloads: list[tuple[str, Request, list[Receipt], float]] = [
-            *((till, order, receipts, ORDER_EVERY_S) for till, receipts in self.orders.items()),
-            *((till, upload, receipts, UPLOAD_EVERY_S) for till, receipts in self.uploads.items()),
+            *((till, place_order, receipts, ORDER_EVERY_S) for till, receipts in self.orders.items()),
+            *((till, upload_file, receipts, UPLOAD_EVERY_S) for till, receipts in self.uploads.items()),
         ]
         stop = threading.Event()
         with ThreadPoolExecutor(len(workloads)) as pool:
@@ -74,10 +74,10 @@ class Ledger:
 
     def ask(self, till: str, path: str, data: object = ()) -> list[str]:
         """Send an idempotent request to a till, with retries, and return the response. Raises SoakError."""
-        request = partial(post, path=path, data=data, timeout_s=READ_TIMEOUT_S)
+        request = partial(post_json, path=path, data=data, timeout_s=READ_TIMEOUT_S)
         try:
-            return retried(lambda: self._send(till, request), _TROUBLE, SERVED_TIMEOUT_S, 1.0)
-        except _TROUBLE as error:
+            return retried(lambda: self._send(till, request), _REQUEST_ERRORS, SERVED_TIMEOUT_S, 1.0)
+        except _REQUEST_ERRORS as error:
             raise SoakError(f"{till} does not answer {path}: {error}") from None
 
     def sql(self, till: str, *statements: str) -> list[str]:
@@ -103,11 +103,12 @@ class Ledger:
         """
         orders = self._due(self.orders[till])
         stored = set(self.sql(till, "SELECT name FROM orders"))
-        if problems := wrong_orders(stored, (), orders, rewind):
+        if problems := describe_order_errors(stored, (), orders, rewind):
             raise UnsafeError(f"orders of {till}: {problems}")
         if reappeared := stored & self._taken_back:
             raise UnsafeError(
-                f"orders of {till} that a restore had taken back are there again: {few(sorted(reappeared))}"
+                f"orders of {till} that a restore had taken back are there again: "
+                f"{summarize_names(sorted(reappeared))}"
             )
         names = {receipt.name for receipt in orders}
         self._taken_back |= names - stored
@@ -118,7 +119,7 @@ class Ledger:
         for till, receipts in self.uploads.items():
             acknowledged = {f"{receipt.name} {receipt.note}" for receipt in self._due(receipts)}
             if lost := acknowledged.difference(self.ask(till, "/digests")):
-                raise UnsafeError(f"uploads of {till} are lost or damaged: {few(sorted(lost))}")
+                raise UnsafeError(f"uploads of {till} are lost or damaged: {summarize_names(sorted(lost))}")
         for till in self.orders:
             if not holds_within(partial(self._are_shipped, till, self.check_orders(till)), SERVED_TIMEOUT_S, 1.0):
                 raise SoakError(f"the worker of {till} has not done its jobs within {SERVED_TIMEOUT_S:g} s")
@@ -146,14 +147,14 @@ class Ledger:
         while not stop.wait(interval_s):
             try:
                 receipts.append(self._send(till, next_request))
-            except _TROUBLE as error:
+            except _REQUEST_ERRORS as error:
                 self._last_refusal = f"{till}: {error}"
 
     def _send(self, till: str, request: Callable[[HttpDoor], Awaitable[T]]) -> T:
         """Send a request on a new connection. The CA is read each time, because a rotation replaces it."""
 
         async def send() -> T:
-            client = HttpDoor(f"https://{secrets.choice(self._addresses)}", self._authority, name=domain(till))
+            client = HttpDoor(f"https://{secrets.choice(self._addresses)}", self._authority, name=domain_of(till))
             try:
                 return await request(client)
             finally:

@@ -29,7 +29,7 @@ from holdfast.soak.errors import SoakError, UnsafeError
 COMMAND_TIMEOUT_S, HEALTHY_TIMEOUT_S = 1800.0, 300.0
 # The lock of a killed command expires after 30 s without a heartbeat.
 LOCK_TIMEOUT_S = 90.0
-Done = subprocess.CompletedProcess[str]
+CommandResult = subprocess.CompletedProcess[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ class Operator:
         """Run a command, retrying while the cluster is locked. Raises SoakError unless it succeeds."""
         for _ in polls(LOCK_TIMEOUT_S, 5.0):
             with self.started(*args, env=env) as process:
-                exit_code = ends_within(process, COMMAND_TIMEOUT_S)
+                exit_code = wait_for_exit(process, COMMAND_TIMEOUT_S)
             if exit_code != Exit.LOCKED:
                 break
         if exit_code != Exit.OK:
@@ -98,13 +98,13 @@ class Operator:
             "\n".join((f"holdfast {' '.join(args)} {outcome}:", *self.last_output.splitlines()[1:][-15:]))
         )
 
-    def ask(self, *args: str) -> Done:
+    def ask(self, *args: str) -> CommandResult:
         """Run a read-only command and return its result. Raises SoakError on timeout."""
-        return _captured(self._argv(*args))
+        return _run_captured(self._argv(*args))
 
     def shell(self, host: str, script: str, *args: str) -> str:
         """Run a script in a machine, without SSH, and return its output. Raises SoakError."""
-        result = _captured(self.lab().shell_argv(host, ("sh", "-ec", script, "sh", *args)))
+        result = _run_captured(self.lab().shell_argv(host, ("sh", "-ec", script, "sh", *args)))
         if result.returncode:
             raise SoakError(f"a script of the soak test failed on {host}: {result.stderr.strip()}")
         return result.stdout
@@ -125,7 +125,7 @@ class Operator:
                 return []
             if status.get("health") == UNSAFE:
                 raise UnsafeError("; ".join(status["violations"]))
-        return [*_ailments(status)] or [result.stderr]
+        return [*_member_problems(status)] or [result.stderr]
 
     def leaders(self, layer: str) -> list[str]:
         """Return the hosts that lead a layer."""
@@ -139,7 +139,7 @@ class Operator:
         return ["env", f"PYTHONPATH={path}", sys.executable, "-m", "holdfast", *args, "--file", str(self.file)]
 
 
-def ends_within(process: "subprocess.Popen[bytes]", timeout_s: float) -> int | None:
+def wait_for_exit(process: "subprocess.Popen[bytes]", timeout_s: float) -> int | None:
     """Return the exit code of a process, or None if it is still running after ``timeout_s``."""
     try:
         return process.wait(timeout_s)
@@ -152,7 +152,7 @@ def _environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if name != KEY_VARIABLE}
 
 
-def _captured(argv: list[str]) -> Done:
+def _run_captured(argv: list[str]) -> CommandResult:
     try:
         return subprocess.run(
             argv, input="", capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, env=_environment(), check=False
@@ -161,7 +161,7 @@ def _captured(argv: list[str]) -> Done:
         raise SoakError(str(error)) from None
 
 
-def _ailments(status: Mapping[str, Any]) -> Iterator[str]:
+def _member_problems(status: Mapping[str, Any]) -> Iterator[str]:
     for member in status.get("members", ()):
         if member["state"] not in ("ok", "unavailable") or member["warning"]:
             yield (

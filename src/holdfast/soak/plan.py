@@ -70,7 +70,7 @@ class Step:
         return f"{self.number:3}  {self.kind}" + (f", and {self.disturbance}" if self.disturbance else "")
 
 
-def obstacle(kind: Kind, spec: Spec) -> str:
+def unsupported_reason(kind: Kind, spec: Spec) -> str:
     """Return the reason why a cluster cannot run a kind of step, or "" if it can."""
     if kind is Kind.STAGING and till_runtime(spec) is Runtime.CONTAINER:
         return "a container has no staging copy"
@@ -85,7 +85,9 @@ def obstacle(kind: Kind, spec: Spec) -> str:
     return ""
 
 
-def plan(seed: int, kinds: Sequence[Kind], count: int, tried: Collection[tuple[str, str]] = ()) -> tuple[Step, ...]:
+def plan_steps(
+    seed: int, kinds: Sequence[Kind], count: int, tried: Collection[tuple[str, str]] = ()
+) -> tuple[Step, ...]:
     """Return ``count`` steps, with each kind about equally often. A shorter plan is a prefix of a longer one.
 
     ``tried`` has the pairs of consecutive kinds from earlier runs. They are repeated only if no new pair is possible.
@@ -103,7 +105,7 @@ def plan(seed: int, kinds: Sequence[Kind], count: int, tried: Collection[tuple[s
         starts_new_pair = [
             option
             for option in candidates
-            if any((option, next_kind) not in seen_pairs for next_kind in _after(option, candidates))
+            if any((option, next_kind) not in seen_pairs for next_kind in _possible_successors(option, candidates))
         ]
         candidates = (
             [option for option in ends_new_pair if option in starts_new_pair]
@@ -121,6 +123,6 @@ def plan(seed: int, kinds: Sequence[Kind], count: int, tried: Collection[tuple[s
     return tuple(steps)
 
 
-def _after(kind: Kind, candidates: Collection[Kind]) -> set[Kind]:
+def _possible_successors(kind: Kind, candidates: Collection[Kind]) -> set[Kind]:
     alternating = {Kind.ADD_HOST, Kind.REMOVE_HOST}
     return set(candidates) ^ alternating if kind in alternating else set(candidates)

@@ -12,7 +12,7 @@ from holdfast.wire.http import HttpDoor
 ANSWER_TIMEOUT_S = 5.0
 # Within one page, some pages, and more than Gluster sends at once.
 UPLOAD_BYTES = (300, 20_000, 200_000)
-TABLES = (
+CREATE_TABLES = (
     "CREATE TABLE IF NOT EXISTS orders (name VARCHAR(64) PRIMARY KEY)",
     "CREATE TABLE IF NOT EXISTS shipments (name VARCHAR(64) PRIMARY KEY)",
     "CREATE TABLE IF NOT EXISTS mistakes (id INT PRIMARY KEY)",
@@ -56,7 +56,7 @@ class Rewind:
         return order.acknowledged_s < self.to_s or (order.sent_s > self.to_s and not self.takes_back(order))
 
 
-async def post(client: HttpDoor, path: str, data: object, timeout_s: float = ANSWER_TIMEOUT_S) -> list[str]:
+async def post_json(client: HttpDoor, path: str, data: object, timeout_s: float = ANSWER_TIMEOUT_S) -> list[str]:
     """Send ``data`` to a till and return the response. Raises one of `NOT_ACKNOWLEDGED`."""
     response = await client.ask("POST", path, timeout_s=timeout_s, data=data)
     if response.status != 200:
@@ -64,9 +64,9 @@ async def post(client: HttpDoor, path: str, data: object, timeout_s: float = ANS
     return list(json.loads(response.body))
 
 
-async def order(client: HttpDoor, name: str, _number: int) -> tuple[str, str]:
+async def place_order(client: HttpDoor, name: str, _number: int) -> tuple[str, str]:
     """Place an order; return the name and the note of its receipt."""
-    (mistakes,) = await post(
+    (mistakes,) = await post_json(
         client,
         "/sql",
         (f"INSERT INTO orders VALUES ('{name}')", "SELECT count(*) FROM mistakes"),  # noqa: S608
@@ -74,26 +74,26 @@ async def order(client: HttpDoor, name: str, _number: int) -> tuple[str, str]:
     return name, mistakes
 
 
-async def upload(client: HttpDoor, name: str, number: int) -> tuple[str, str]:
+async def upload_file(client: HttpDoor, name: str, number: int) -> tuple[str, str]:
     """Upload a file; return the name and the note of its receipt."""
     text = secrets.token_hex(UPLOAD_BYTES[number % len(UPLOAD_BYTES)] // 2)
-    await post(client, f"/{'rename' if number % 2 else 'write'}/{name}", text)
+    await post_json(client, f"/{'rename' if number % 2 else 'write'}/{name}", text)
     return name, sha256(json.dumps(text).encode()).hexdigest()
 
 
 Request = Callable[[HttpDoor, str, int], Awaitable[tuple[str, str]]]
 
 
-def wrong_orders(
+def describe_order_errors(
     stored: set[str], earlier_orders: Iterable[str], orders: Sequence[Receipt], rewind: Rewind | None
 ) -> str:
     """Describe the orders that are lost, and those that a restore failed to undo. Returns "" if there are none."""
     must_exist = {*earlier_orders, *(receipt.name for receipt in orders if rewind is None or rewind.keeps(receipt))}
     must_be_gone = {receipt.name for receipt in orders if rewind and rewind.takes_back(receipt)}
     problems = {"lost": must_exist - stored, "not taken back": must_be_gone & stored}
-    return "; ".join(f"{label}: {few(sorted(names))}" for label, names in problems.items() if names)
+    return "; ".join(f"{label}: {summarize_names(sorted(names))}" for label, names in problems.items() if names)
 
 
-def few(names: Sequence[str], limit: int = 8) -> str:
+def summarize_names(names: Sequence[str], limit: int = 8) -> str:
     """Return the number of names, followed by the first ``limit`` of them."""
     return f"{len(names)} × {', '.join(names[:limit])}" + (", …" if len(names) > limit else "")

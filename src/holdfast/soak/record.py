@@ -7,10 +7,10 @@ from pathlib import Path
 
 from holdfast.host import records
 from holdfast.model.spec import Spec
-from holdfast.soak.features import Pair, features_of, pairs_of
+from holdfast.soak.features import Pair, feature_pairs, features_of
 
-RECORD = Path(__file__).with_name("record.toml")
-PAGE = "docs/soak-matrix.md"
+RECORD_FILE = Path(__file__).with_name("record.toml")
+MATRIX_PAGE = "docs/soak-matrix.md"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +49,12 @@ class Record:
         """Return the pairs of a file's features that no run has passed with."""
         tried = [set(run.features) for run in self.runs if not run.failed]
         return [
-            pair for pair in pairs_of(features_of(spec)) if not any(features.issuperset(pair) for features in tried)
+            pair
+            for pair in feature_pairs(features_of(spec))
+            if not any(features.issuperset(pair) for features in tried)
         ]
 
 
 def read_record() -> Record:
     """Return the record that is shipped with this version of Holdfast."""
-    return records.load(Record, tomllib.loads(RECORD.read_text(encoding="utf-8")))
+    return records.load(Record, tomllib.loads(RECORD_FILE.read_text(encoding="utf-8")))

@@ -8,7 +8,7 @@ from holdfast.model.errors import Exit
 from holdfast.soak import cluster_file
 from holdfast.soak.errors import SoakError
 from holdfast.soak.ledger import Ledger
-from holdfast.soak.operator import COMMAND_TIMEOUT_S, Operator, ends_within
+from holdfast.soak.operator import COMMAND_TIMEOUT_S, Operator, wait_for_exit
 from holdfast.soak.plan import Disturbance, Kind, Step
 
 # The wait for a server to boot before a command is repeated; doubled if members are down.
@@ -36,7 +36,7 @@ class Scene:
     @property
     def database(self) -> str:
         """The database of that till."""
-        return cluster_file.tills(self.operator.spec)[self.till]
+        return cluster_file.till_databases(self.operator.spec)[self.till]
 
     @property
     def host(self) -> str:
@@ -67,7 +67,7 @@ class Scene:
     def _survives(self, args: tuple[str, ...], delay_s: float, env: Mapping[str, str] | None) -> bool:
         operator, lab, host = self.operator, self.operator.lab(), self.host
         with operator.started(*args, env=env) as process:
-            if (exit_code := ends_within(process, delay_s)) == Exit.LOCKED:
+            if (exit_code := wait_for_exit(process, delay_s)) == Exit.LOCKED:
                 self.notes.append("it met the lock of the step before, and was not disturbed")
                 return False
             if exit_code:
@@ -81,7 +81,7 @@ class Scene:
             self.notes.append(f"{host} lost power after {delay_s:.0f} s")
             lab.power_off(host)
             lab.power_on(host)
-            if (exit_code := ends_within(process, COMMAND_TIMEOUT_S)) is None:
+            if (exit_code := wait_for_exit(process, COMMAND_TIMEOUT_S)) is None:
                 raise operator.failure(args, exit_code)
         if self.lost:
             time.sleep(BOOT_S)

@@ -15,28 +15,30 @@ from holdfast.host import files
 from holdfast.host.waiting import holds_within, polls
 from holdfast.lab import disk
 from holdfast.lab.lab import Lab
-from holdfast.lab.processes import directory
+from holdfast.lab.processes import machine_directory
 from holdfast.model.errors import Exit
 from holdfast.model.site_state import UNTIL
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, make_private_folder
 from holdfast.soak import cluster_file
 from holdfast.soak.errors import SoakError
 from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Kind
 from holdfast.soak.receipts import Rewind
 from holdfast.soak.scene import SETTLE_S, Scene
-from holdfast.soak.updates import PUBLISH
+from holdfast.soak.updates import PUBLISH_UPDATE_SCRIPT
 
 # Faults last between zero and this time, which exceeds a leader's lease.
 LONGEST_FAULT_S = 40.0
 # A site that has taken over must make its first automatic backup within this time.
-FIRST_BACKUP_S = 180.0
+FIRST_BACKUP_TIMEOUT_S = 180.0
 # Small, on every host, and updated without a reboot.
 PACKAGE = "hostname"
-_BALLAST = "/var/lib/soak-ballast"
-_FILL = 'fallocate --length "$(df -B1 --output=avail /var/lib | tail -1)" "$1" || true; ! cat /dev/zero >> "$1"'
+_BALLAST_FILE = "/var/lib/soak-ballast"
+_FILL_SCRIPT = (
+    'fallocate --length "$(df -B1 --output=avail /var/lib | tail -1)" "$1" || true; ! cat /dev/zero >> "$1"'
+)
 
 
 def _expect(subject: str, actual: object, expected: object) -> None:
@@ -44,27 +46,27 @@ def _expect(subject: str, actual: object, expected: object) -> None:
         raise SoakError(f"the command succeeded, but {subject} is {actual} and should be {expected}")
 
 
-def _new_edition(scene: Scene) -> str:
+def _write_new_edition(scene: Scene) -> str:
     edition = secrets.token_hex(4)
-    (scene.operator.file.parent / cluster_file.SOURCE / "edition").write_text(edition)
+    (scene.operator.file.parent / cluster_file.TILL_SOURCE / "edition").write_text(edition)
     return edition
 
 
 def _release(scene: Scene) -> None:
-    edition = _new_edition(scene)
+    edition = _write_new_edition(scene)
     scene.command("release", scene.till, "-y", usual_s=12)
     _expect("the live edition", scene.ledger.ask(scene.till, "/edition"), [edition])
 
 
 def _rollback(scene: Scene) -> None:
     before = scene.ledger.ask(scene.till, "/edition")
-    _new_edition(scene)
+    _write_new_edition(scene)
     scene.operator.run("release", scene.till, "-y")
     scene.command("release", "rollback", scene.till, "-y", usual_s=12)
     _expect("the live edition", scene.ledger.ask(scene.till, "/edition"), before)
 
 
-def _setting(scene: Scene) -> None:
+def _change_setting(scene: Scene) -> None:
     database, (before,) = scene.database, scene.ledger.ask(scene.till, "/connections")
     count = int(before) + int(scene.step.pick(("-1", "1")))
     scene.operator.edit(lambda document: cluster_file.with_connections(document, database, count))
@@ -75,7 +77,7 @@ def _setting(scene: Scene) -> None:
 def _patch(scene: Scene) -> None:
     operator, suffix = scene.operator, f"+soak{time.time():.0f}"
     # Sync the test archive: Debian's real one would not lose power together with the server.
-    operator.shell(scene.host, f"{PUBLISH}sync --file-system .", PACKAGE, suffix, "")
+    operator.shell(scene.host, f"{PUBLISH_UPDATE_SCRIPT}sync --file-system .", PACKAGE, suffix, "")
     scene.command("patch", PACKAGE, "-y", "--lists", str(operator.log.parent), usual_s=40)
     version = operator.shell(scene.host, "dpkg-query -W -f '${Version}' \"$1\"", PACKAGE)
     _expect(f"the end of {PACKAGE}'s version", version[-len(suffix) :], suffix)
@@ -123,13 +125,13 @@ def _remove_host(scene: Scene) -> None:
     operator.edit(cluster_file.without_added_hosts)
     scene.command("apply", "-y", usual_s=140)
     for host in set(before) - set(operator.hosts):
-        _scrap(lab, host)
+        _destroy_machine(lab, host)
 
 
 def _replace_host(scene: Scene) -> None:
     operator, host = scene.operator, scene.host
-    _lead_with_quorum(scene)
-    _scrap(operator.lab(), host)
+    _switch_to_site_with_quorum(scene)
+    _destroy_machine(operator.lab(), host)
     operator.run("lab", "up")
     key = operator.shell(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
     # The command is rightly refused until the other hosts have failed over. Without the key it changes nothing.
@@ -137,13 +139,13 @@ def _replace_host(scene: Scene) -> None:
     scene.command("replace", host, "-y", "--host-key", key, usual_s=45)
 
 
-def _scrap(lab: Lab, host: str) -> None:
+def _destroy_machine(lab: Lab, host: str) -> None:
     lab.power_off(host)
-    shutil.rmtree(directory(lab.plan.name, host))
+    shutil.rmtree(machine_directory(lab.plan.name, host))
 
 
 def _switchover(scene: Scene) -> None:
-    _lead_with_quorum(scene)
+    _switch_to_site_with_quorum(scene)
     before = scene.operator.leaders(scene.database)
     scene.command("switchover", "--layer", scene.database, "-y", usual_s=6)
     # A repeated command or a power cut may move the leadership back.
@@ -151,7 +153,7 @@ def _switchover(scene: Scene) -> None:
         raise SoakError(f"the command succeeded, but {', '.join(before)} still leads")
 
 
-def _sites(operator: Operator) -> tuple[str, str]:
+def _site_roles(operator: Operator) -> tuple[str, str]:
     """Return the site in charge and the standby site."""
     in_charge = operator.status()["sites"]["in_charge"]
     return in_charge, next(site.name for site in operator.spec.sites if site.name != in_charge)
@@ -163,15 +165,15 @@ def _wait_for_backups(scene: Scene, since_s: float) -> None:
     if not spec.of_kind("backup"):
         return
     databases = {layer.name for layer in spec.of_kind("database")}
-    for waited_s in polls(FIRST_BACKUP_S, 3.0):
+    for waited_s in polls(FIRST_BACKUP_TIMEOUT_S, 3.0):
         listing = scene.operator.ask("backup", "list", "-o", "json").stdout
-        if not (missing := not_backed_up(listing, databases, since_s)):
+        if not (missing := find_missing_backups(listing, databases, since_s)):
             scene.notes.append(f"waited {waited_s:.0f} s for the first backup")
             return
-    raise SoakError(f"{FIRST_BACKUP_S:.0f} s after the switch there is no new backup of {', '.join(missing)}")
+    raise SoakError(f"{FIRST_BACKUP_TIMEOUT_S:.0f} s after the switch there is no new backup of {', '.join(missing)}")
 
 
-def not_backed_up(listing: str, databases: set[str], since_s: float) -> list[str]:
+def find_missing_backups(listing: str, databases: set[str], since_s: float) -> list[str]:
     """Return the databases and repositories without a backup since ``since_s``, from the JSON of ``backup list``."""
     entries = [entry for entry in json.loads(listing or "{}").get("backups", ()) if entry["database"] in databases]
     return sorted(databases - {entry["database"] for entry in entries}) + [
@@ -181,11 +183,11 @@ def not_backed_up(listing: str, databases: set[str], since_s: float) -> list[str
     ]
 
 
-def _lead_with_quorum(scene: Scene) -> None:
+def _switch_to_site_with_quorum(scene: Scene) -> None:
     """Switch sites if the site in charge has fewer than three hosts, and therefore none to spare."""
     operator = scene.operator
     if operator.spec.sites:
-        in_charge, standby = _sites(operator)
+        in_charge, standby = _site_roles(operator)
         if len(operator.spec.at(in_charge).hosts) < 3:
             scene.notes.append(f"after a switch to {standby}")
             started_s = time.time()
@@ -194,20 +196,20 @@ def _lead_with_quorum(scene: Scene) -> None:
             _wait_for_backups(scene, started_s)
 
 
-def _site_switch(scene: Scene) -> None:
-    (_, standby), started_s = _sites(scene.operator), time.time()
+def _switch_site(scene: Scene) -> None:
+    (_, standby), started_s = _site_roles(scene.operator), time.time()
     scene.command("site", "switch", standby, "-y", usual_s=8)
-    _expect("the site in charge", _sites(scene.operator)[0], standby)
+    _expect("the site in charge", _site_roles(scene.operator)[0], standby)
     _wait_for_backups(scene, started_s)
 
 
-def _site_loss(scene: Scene) -> None:
+def _lose_site(scene: Scene) -> None:
     operator, ledger, spec = scene.operator, scene.ledger, scene.operator.spec
-    lost_site, standby = _sites(operator)
+    lost_site, standby = _site_roles(operator)
     hosts = [host.name for host in spec.at(lost_site).hosts]
     operator.lab().power_off(*hosts)
     power_off_s, facts = time.time(), [member["facts"] for member in operator.status()["members"]]
-    streams = [(layer, ledger.orders[till]) for till, layer in cluster_file.tills(spec).items()]
+    streams = [(layer, ledger.orders[till]) for till, layer in cluster_file.till_databases(spec).items()]
     streams += [(layer.name, uploads) for layer in spec.of_kind("files") for uploads in ledger.uploads.values()]
     for layer, receipts in streams:
         # All data must survive up to the time that the command reports.
@@ -224,7 +226,7 @@ def _site_loss(scene: Scene) -> None:
     _wait_for_backups(scene, power_off_s)
 
 
-def _staging(scene: Scene) -> None:
+def _cycle_staging(scene: Scene) -> None:
     scene.command("staging", "create", "--app", scene.till, "-y", usual_s=40)
     scene.operator.run("staging", "remove", "--app", scene.till, "-y")
 
@@ -235,7 +237,7 @@ def _join(scene: Scene) -> None:
     key, state_folder = Vault.beside(file).recovery_key, file.parent / FOLDER
     old_folder = scene.operator.log.parent / f"before-step-{scene.step.number}"
     files.move(state_folder, old_folder)
-    private_folder(state_folder)
+    make_private_folder(state_folder)
     shutil.copytree((old_folder / LAB_KEY_FILE).parent, (state_folder / LAB_KEY_FILE).parent)
     scene.command("join", usual_s=3, env={KEY_VARIABLE: key})
 
@@ -253,25 +255,25 @@ def _upgrade(scene: Scene) -> None:
     scene.command("apply", "-y", usual_s=30)
 
 
-def _full_disk(scene: Scene) -> None:
-    if not disk.is_own(directory(scene.operator.lab().plan.name, scene.host)):
+def _fill_disk(scene: Scene) -> None:
+    if not disk.has_image(machine_directory(scene.operator.lab().plan.name, scene.host)):
         raise SoakError(
             f"{scene.host} has no disk of its own, so this computer's would fill up: choose steps with --only"
         )
     try:
-        scene.operator.shell(scene.host, _FILL, _BALLAST)
-        _last(scene)
+        scene.operator.shell(scene.host, _FILL_SCRIPT, _BALLAST_FILE)
+        _hold_fault(scene)
     finally:
-        scene.operator.shell(scene.host, 'rm -f "$1"', _BALLAST)
+        scene.operator.shell(scene.host, 'rm -f "$1"', _BALLAST_FILE)
 
 
-def _power_cut(scene: Scene) -> None:
+def _cut_power(scene: Scene) -> None:
     scene.operator.lab().power_off(scene.host)
-    _last(scene)
+    _hold_fault(scene)
     scene.operator.lab().power_on(scene.host)
 
 
-def _last(scene: Scene) -> None:
+def _hold_fault(scene: Scene) -> None:
     duration_s = LONGEST_FAULT_S * scene.step.share
     scene.notes.append(f"on {scene.host} for {duration_s:.0f} s")
     time.sleep(duration_s)
@@ -287,10 +289,10 @@ def _is_redundant(spec: Spec, host: str) -> bool:
     return all(len(layer.hosts) >= count for kind, count in min_hosts.items() for layer in site.of_kind(kind))
 
 
-ACTS: Mapping[Kind, Callable[[Scene], None]] = {
+STEP_ACTIONS: Mapping[Kind, Callable[[Scene], None]] = {
     Kind.RELEASE: _release,
     Kind.ROLLBACK: _rollback,
-    Kind.SETTING: _setting,
+    Kind.SETTING: _change_setting,
     Kind.PATCH: _patch,
     Kind.ROTATE: _rotate,
     Kind.BACKUP: _backup,
@@ -299,11 +301,11 @@ ACTS: Mapping[Kind, Callable[[Scene], None]] = {
     Kind.REMOVE_HOST: _remove_host,
     Kind.REPLACE_HOST: _replace_host,
     Kind.SWITCHOVER: _switchover,
-    Kind.SITE_SWITCH: _site_switch,
-    Kind.SITE_LOSS: _site_loss,
-    Kind.STAGING: _staging,
+    Kind.SITE_SWITCH: _switch_site,
+    Kind.SITE_LOSS: _lose_site,
+    Kind.STAGING: _cycle_staging,
     Kind.JOIN: _join,
     Kind.UPGRADE: _upgrade,
-    Kind.FULL_DISK: _full_disk,
-    Kind.POWER_CUT: _power_cut,
+    Kind.FULL_DISK: _fill_disk,
+    Kind.POWER_CUT: _cut_power,
 }

@@ -10,11 +10,11 @@ from holdfast.lab.image import SUITE
 from holdfast.model.spec import Spec
 from holdfast.soak.features import Runtime, runtime_of
 
-_CODE = Path(__file__).with_name("till")
+_CODE_FOLDER = Path(__file__).with_name("till")
 _DRIVERS = ("python3-psycopg", "python3-pymysql")
 # The base image is part of the source, so no registry is needed and a replaced host can build it.
-_BASE = "debian.tar"
-_CONTAINERFILE = f"FROM scratch\nADD {_BASE} /\nWORKDIR /srv\nCOPY till.py edition ./\n"
+_BASE_ARCHIVE = "debian.tar"
+_CONTAINERFILE = f"FROM scratch\nADD {_BASE_ARCHIVE} /\nWORKDIR /srv\nCOPY till.py edition ./\n"
 _MMDEBSTRAP = (
     # Only unpacked, to keep it small.
     *("mmdebstrap", "--variant=extract", "--skip=output/dev"),
@@ -49,9 +49,9 @@ def write_code(source: Path, runtime: Runtime) -> None:
     (source / "edition").touch()
     if runtime is Runtime.PHP:
         (source / "public").mkdir(exist_ok=True)
-        shutil.copy(_CODE / "till.php", source / "public/index.php")
+        shutil.copy(_CODE_FOLDER / "till.php", source / "public/index.php")
     else:
-        shutil.copy(_CODE / "till.py", source)
+        shutil.copy(_CODE_FOLDER / "till.py", source)
     if runtime is Runtime.CONTAINER:
         (source / "Containerfile").write_text(_CONTAINERFILE)
 
@@ -59,7 +59,7 @@ def write_code(source: Path, runtime: Runtime) -> None:
 def write_source(source: Path, runtime: Runtime) -> None:
     """Write the whole source folder of a till. Raises LabError."""
     write_code(source, runtime)
-    if runtime is Runtime.CONTAINER and not (source / _BASE).exists():
-        partial_file = source / f"draft-{_BASE}"
+    if runtime is Runtime.CONTAINER and not (source / _BASE_ARCHIVE).exists():
+        partial_file = source / f"draft-{_BASE_ARCHIVE}"
         run([*_MMDEBSTRAP, str(partial_file)])
-        files.move(partial_file, source / _BASE)
+        files.move(partial_file, source / _BASE_ARCHIVE)

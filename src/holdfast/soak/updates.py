@@ -1,7 +1,7 @@
 """Simulate updates in an up-to-date lab: Debian's packages are repacked and served as a security archive."""
 
 # Arguments: the package, a suffix for its version, and commands that modify its contents.
-PUBLISH = r"""
+PUBLISH_UPDATE_SCRIPT = r"""
 mkdir -p /srv/updates /srv/originals && cd /srv/originals
 ls "$1"_*.deb || (apt-get update -q && apt-get download "$1")
 rm -rf tree && dpkg-deb --raw-extract "$1"_*.deb tree

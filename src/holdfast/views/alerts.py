@@ -6,7 +6,7 @@ from datetime import UTC
 from rich.console import RenderableType
 
 from holdfast.model.alert import ActiveAlert
-from holdfast.views.page import Page, say
+from holdfast.views.page import Page, make_line
 from holdfast.views.text import clean
 
 
@@ -17,8 +17,10 @@ def alerts_lines(alerts: Iterable[ActiveAlert]) -> RenderableType:
         sign, colour = ("✖", "red") if alert.urgent else ("▲", "yellow")
         since = f"since {alert.since.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
         lines += [
-            say((f"{sign} {clean(alert.what)}", colour), f" ({since})"),
-            say(f"→ {clean(alert.remedy)}", indent=2, hang=2),
+            make_line((f"{sign} {clean(alert.what)}", colour), f" ({since})"),
+            make_line(f"→ {clean(alert.remedy)}", indent=2, hang=2),
         ]
-        lines += [say(f"→ {clean(link)}", indent=2, hang=2) for link in (alert.runbook, alert.runbook_url) if link]
-    return Page(tuple(lines) or (say("no alert is firing"),))
+        lines += [
+            make_line(f"→ {clean(link)}", indent=2, hang=2) for link in (alert.runbook, alert.runbook_url) if link
+        ]
+    return Page(tuple(lines) or (make_line("no alert is firing"),))

@@ -7,11 +7,11 @@ from rich.console import RenderableType
 
 from holdfast.audit.result import Audit, AuditFinding, Severity
 from holdfast.drills.record import Verdict
-from holdfast.views.page import BLANK, Line, Page, say
-from holdfast.views.report.document import banner, document, rendered
-from holdfast.views.report.markdown import bullets, plain, table
+from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.views.report.document import banner, html_document, markdown_to_html
+from holdfast.views.report.markdown import bullets, escape_markdown, table
 from holdfast.views.symbols import REMARK, SEVERITIES, Look
-from holdfast.views.text import capital, clean, counted, listed
+from holdfast.views.text import capitalize_first, clean, counted, format_list
 
 _WORST = SEVERITIES["error"]
 LOOKS = {
@@ -22,8 +22,13 @@ LOOKS = {
 }
 CLEAN, UNKNOWN = Look("●", "bold green"), Look("?", "magenta")
 # The HTML page reuses the symbols and colours of the drill report.
-_SIGNS = {"critical": Verdict.BROKEN, "high": Verdict.BROKEN, "medium": Verdict.UNKNOWN, "low": Verdict.KEPT}
-MEANINGS = (
+_SEVERITY_VERDICTS = {
+    "critical": Verdict.BROKEN,
+    "high": Verdict.BROKEN,
+    "medium": Verdict.UNKNOWN,
+    "low": Verdict.KEPT,
+}
+SEVERITY_MEANINGS = (
     ("critical", "it is known to be exploited: fix it today"),
     ("high", "an outsider, or any compromised service on a server, can exploit it: fix it this week"),
     ("medium", "it makes an attack easier"),
@@ -43,91 +48,106 @@ def audit_lines(audit: Audit) -> RenderableType:
     """Render an audit for the terminal, with the most severe findings first."""
     look = LOOKS[audit.findings[0].severity] if audit.findings else UNKNOWN if audit.unknown else CLEAN
     new_findings = set(audit.new)
-    lines = [say((f"{look.symbol} {audit.cluster}", look.style), f": {headline(audit)}"), BLANK]
-    lines += [line for finding in audit.findings for line in _finding(finding, finding in new_findings)]
+    lines = [make_line((f"{look.symbol} {audit.cluster}", look.style), f": {headline(audit)}"), BLANK]
+    lines += [line for finding in audit.findings for line in _finding_lines(finding, finding in new_findings)]
     for unknown in audit.unknown:
-        prefix = f"{listed(unknown.hosts)}: " if unknown.hosts else ""
-        lines.append(say((UNKNOWN.symbol, UNKNOWN.style), f" {prefix}{clean(unknown.why)}", hang=2))
+        prefix = f"{format_list(unknown.hosts)}: " if unknown.hosts else ""
+        lines.append(make_line((UNKNOWN.symbol, UNKNOWN.style), f" {prefix}{clean(unknown.why)}", hang=2))
     if audit.former:
-        lines += [BLANK, say(_changes(audit))]
-        lines += [say(("gone: ", "green"), f"{listed(old.hosts)}: {clean(old.what)}", indent=2) for old in audit.gone]
-    lines += [BLANK, *(say((f"{check.name}: ", "dim"), (clean(check.looked_at), "dim")) for check in audit.checks)]
+        lines += [BLANK, make_line(_describe_changes(audit))]
+        lines += [
+            make_line(("gone: ", "green"), f"{format_list(old.hosts)}: {clean(old.what)}", indent=2)
+            for old in audit.gone
+        ]
+    lines += [
+        BLANK,
+        *(make_line((f"{check.name}: ", "dim"), (clean(check.looked_at), "dim")) for check in audit.checks),
+    ]
     return Page(tuple(lines))
 
 
-def _finding(finding: AuditFinding, is_new: bool) -> Iterator[Line]:
+def _finding_lines(finding: AuditFinding, is_new: bool) -> Iterator[Line]:
     look = LOOKS[finding.severity]
     mark = ("new ", "bold") if is_new else ""
-    hosts = (listed(finding.hosts), "bold")
-    yield say(
+    hosts = (format_list(finding.hosts), "bold")
+    yield make_line(
         (f"{look.symbol} {finding.severity.word} ", look.style), mark, hosts, f": {clean(finding.what)}", hang=2
     )
-    yield say((clean(finding.evidence), "dim"), indent=2)
-    yield say((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)
+    yield make_line((clean(finding.evidence), "dim"), indent=2)
+    yield make_line((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)
 
 
-def _changes(audit: Audit) -> str:
-    return f"since the audit of {day(audit.former)}: {len(audit.new)} new, {len(audit.gone)} gone"
+def _describe_changes(audit: Audit) -> str:
+    return f"since the audit of {format_minute(audit.former)}: {len(audit.new)} new, {len(audit.gone)} gone"
 
 
-def day(iso: str) -> str:
+def format_minute(iso: str) -> str:
     """Format an ISO timestamp as date, hour and minute."""
     return clean(iso)[:16].replace("T", " ")
 
 
 def audit_markdown(audit: Audit) -> str:
     """Return the report as Markdown. Text that came from servers is escaped."""
-    return "\n\n".join(_blocks(audit)) + "\n"
+    return "\n\n".join(_report_blocks(audit)) + "\n"
 
 
 def audit_page(audit: Audit) -> str:
     """Return the report as a self-contained HTML page."""
-    worst = _SIGNS[audit.findings[0].severity.word] if audit.findings else Verdict.KEPT
+    worst = _SEVERITY_VERDICTS[audit.findings[0].severity.word] if audit.findings else Verdict.KEPT
     verdict = Verdict.UNKNOWN if audit.unknown and worst is Verdict.KEPT else worst
-    title, outcome, *rest = _blocks(audit)
-    return document(f"{audit.cluster}: {headline(audit)}", banner(verdict, (title, outcome)) + rendered(rest, _SIGNS))
+    title, outcome, *rest = _report_blocks(audit)
+    return html_document(
+        f"{audit.cluster}: {headline(audit)}",
+        banner(verdict, (title, outcome)) + markdown_to_html(rest, _SEVERITY_VERDICTS),
+    )
 
 
-def _blocks(audit: Audit) -> list[str]:
+def _report_blocks(audit: Audit) -> list[str]:
     return [
-        f"# {plain(audit.cluster)}: security audit of {day(audit.at)} UTC",
-        f"**{capital(headline(audit))}.**",
+        f"# {escape_markdown(audit.cluster)}: security audit of {format_minute(audit.at)} UTC",
+        f"**{capitalize_first(headline(audit))}.**",
         f"Made by Holdfast {audit.holdfast}, against the design {audit.digest[:12]}.",
         "## Findings",
-        _findings(audit.findings) or "None.",
-        *_since(audit),
+        _findings_table(audit.findings) or "None.",
+        *_changes_section(audit),
         "## What could not be checked",
         table(
             ("what", "where", "why"),
-            ((unknown.check, where(unknown.hosts), unknown.why) for unknown in audit.unknown),
+            ((unknown.check, format_hosts(unknown.hosts), unknown.why) for unknown in audit.unknown),
         )
         or "Nothing: all checks ran.",
         "## What was checked",
         table(("what", "how much"), ((check.name, check.looked_at) for check in audit.checks)),
         "## Who may log in",
-        table(("user", "by", "where"), ((login.user, login.by, where(login.hosts)) for login in audit.logins))
+        table(("user", "by", "where"), ((login.user, login.by, format_hosts(login.hosts)) for login in audit.logins))
         or "Nobody.",
         "## What the severities mean",
-        table(("severity", "meaning"), MEANINGS),
+        table(("severity", "meaning"), SEVERITY_MEANINGS),
     ]
 
 
-def _findings(findings: Iterable[AuditFinding]) -> str:
+def _findings_table(findings: Iterable[AuditFinding]) -> str:
     rows = (
-        (finding.severity.word, where(finding.hosts), finding.what, finding.evidence, finding.remedy)
+        (finding.severity.word, format_hosts(finding.hosts), finding.what, finding.evidence, finding.remedy)
         for finding in findings
     )
     return table(("severity", "where", "what", "evidence", "what to do"), rows)
 
 
-def _since(audit: Audit) -> Sequence[str]:
+def _changes_section(audit: Audit) -> Sequence[str]:
     if not audit.former:
         return ()
-    lines = [f"new: {plain(finding.what)} ({plain(where(finding.hosts))})" for finding in audit.new]
-    lines += [f"gone: {plain(finding.what)} ({plain(where(finding.hosts))})" for finding in audit.gone]
-    return f"## What changed since {day(audit.former)} UTC", bullets(lines) or "Nothing."
+    lines = [
+        f"new: {escape_markdown(finding.what)} ({escape_markdown(format_hosts(finding.hosts))})"
+        for finding in audit.new
+    ]
+    lines += [
+        f"gone: {escape_markdown(finding.what)} ({escape_markdown(format_hosts(finding.hosts))})"
+        for finding in audit.gone
+    ]
+    return f"## What changed since {format_minute(audit.former)} UTC", bullets(lines) or "Nothing."
 
 
-def where(hosts: Sequence[str]) -> str:
+def format_hosts(hosts: Sequence[str]) -> str:
     """Format a list of hosts; an empty list means "everywhere"."""
-    return listed(hosts) if hosts else "everywhere"
+    return format_list(hosts) if hosts else "everywhere"

@@ -10,7 +10,7 @@ from rich.text import Text
 from holdfast.model.backup import Backups
 from holdfast.model.canary import Canary, Verdict
 from holdfast.model.progress import size_words
-from holdfast.views.page import BLANK, Line, Page, columns, say
+from holdfast.views.page import BLANK, Line, Page, columns, make_line
 from holdfast.views.text import clean, unique
 
 _TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
@@ -26,14 +26,16 @@ def backups_lines(backups: Iterable[Backups], canaries: Iterable[Canary] = ()) -
     """Render each database's repositories and their problems, followed by the results of the deletion tests."""
     repositories = tuple(backups)
     if not repositories:
-        return Page((say(("✖ there are no backups", "bold red"), ": add backup: {} under layers"),))
+        return Page((make_line(("✖ there are no backups", "bold red"), ": add backup: {} under layers"),))
     lines: list[Line] = []
     for database in unique(repo.database for repo in repositories):
         selected = [repo for repo in repositories if repo.database == database]
-        rows = [[Text(title, "dim") for title in _TITLES], *map(_row, selected)]
-        lines += [say((database, "bold")), *columns(rows, indent=2)]
+        rows = [[Text(title, "dim") for title in _TITLES], *map(_repository_row, selected)]
+        lines += [make_line((database, "bold")), *columns(rows, indent=2)]
         lines += [
-            say(("✖ " + problem, "red"), indent=2, hang=2) for repo in selected for problem in _complaints(repo)
+            make_line(("✖ " + problem, "red"), indent=2, hang=2)
+            for repo in selected
+            for problem in _list_problems(repo)
         ]
         lines.append(BLANK)
     canary_lines = [_canary_line(canary) for canary in canaries]
@@ -43,30 +45,33 @@ def backups_lines(backups: Iterable[Backups], canaries: Iterable[Canary] = ()) -
 def _canary_line(canary: Canary) -> Line:
     message = f"{canary.place}: {_VERDICTS[canary.verdict].format(canary.host)}: {clean(canary.why)}"
     if canary.verdict is Verdict.PROTECTED:
-        return say((f"✔ {message}", "green"), hang=2)
-    return say((f"▲ {message}", "yellow"), '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)
+        return make_line((f"✔ {message}", "green"), hang=2)
+    return make_line((f"▲ {message}", "yellow"), '. See "Out of reach of a thief" in docs/how-to/backups.md', hang=2)
 
 
-def _complaints(repo: Backups) -> Iterable[str]:
+def _list_problems(repo: Backups) -> Iterable[str]:
     if repo.shortfall:
         yield f"{repo.place}: {clean(repo.shortfall)}" + ("" if repo.problem else ": run holdfast backup run")
     if repo.fault:
         yield f"{repo.place}: {clean(repo.fault)}"
     for begin, end in repo.gaps:
-        yield f"{repo.place}: the archive has a gap: nothing from {_moment(begin)} to {_moment(end)} can be restored"
+        yield (
+            f"{repo.place}: the archive has a gap: "
+            f"nothing from {_format_time(begin)} to {_format_time(end)} can be restored"
+        )
 
 
-def _row(repo: Backups) -> list[Text]:
+def _repository_row(repo: Backups) -> list[Text]:
     counts = Counter(backup.kind for backup in repo.backups)
     return [
         Text(repo.place, "bold"),
-        Text(_moment(repo.oldest)),
-        Text(_moment(repo.newest)),
+        Text(_format_time(repo.oldest)),
+        Text(_format_time(repo.newest)),
         Text(", ".join(f"{count} {kind}" for kind, count in counts.items()) or "none"),
         Text(size_words(sum(backup.stored_bytes for backup in repo.backups))),
-        Text(_moment(repo.proven, "never"), "" if repo.proven else "yellow"),
+        Text(_format_time(repo.proven, "never"), "" if repo.proven else "yellow"),
     ]
 
 
-def _moment(timestamp: datetime | None, placeholder: str = "-") -> str:
+def _format_time(timestamp: datetime | None, placeholder: str = "-") -> str:
     return f"{timestamp.astimezone(UTC):%Y-%m-%d %H:%M:%S}" if timestamp else placeholder

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from holdfast.capacity.fixed_rate import Tally
 from holdfast.capacity.measure import Capacity
-from holdfast.views.page import BLANK, Line, Page, say
+from holdfast.views.page import BLANK, Line, Page, make_line
 
 
 def capacity_lines(capacities: Iterable[Capacity], workload: str, limit_s: float) -> Page:
@@ -12,7 +12,7 @@ def capacity_lines(capacities: Iterable[Capacity], workload: str, limit_s: float
 
     ``workload`` describes the requests, and ``limit_s`` is the latency limit.
     """
-    return Page(tuple(_lines(tuple(capacities), f"{workload}; 95 of 100 within {limit_s * 1000:g} ms")))
+    return Page(tuple(_result_lines(tuple(capacities), f"{workload}; 95 of 100 within {limit_s * 1000:g} ms")))
 
 
 def tally_lines(tally: Tally, workload: str, limit_s: float) -> Page:
@@ -21,28 +21,28 @@ def tally_lines(tally: Tally, workload: str, limit_s: float) -> Page:
     times = f"half were answered within {tally.median_s * 1000:.0f} ms, the slowest after {tally.slowest_s:.1f} s"
     return Page(
         (
-            say((f"{tally.failed:,} of {tally.requests:,} requests failed", "bold"), f" ({workload})"),
-            *(say(f"{count:,}: {reason}", indent=4, hang=2) for reason, count in tally.reasons.items()),
-            *(say(detail, indent=2) for detail in (late, times) if tally.failed < tally.requests),
+            make_line((f"{tally.failed:,} of {tally.requests:,} requests failed", "bold"), f" ({workload})"),
+            *(make_line(f"{count:,}: {reason}", indent=4, hang=2) for reason, count in tally.reasons.items()),
+            *(make_line(detail, indent=2) for detail in (late, times) if tally.failed < tally.requests),
         )
     )
 
 
-def _lines(capacities: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
+def _result_lines(capacities: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
     baseline, *degraded = capacities
-    yield say((f"{baseline.per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
-    yield say(f"each takes {baseline.request_ms:.1f} ms of processor time, over all servers", indent=2)
-    yield from _limit(baseline)
+    yield make_line((f"{baseline.per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
+    yield make_line(f"each takes {baseline.request_ms:.1f} ms of processor time, over all servers", indent=2)
+    yield from _bottleneck_lines(baseline)
     for capacity in degraded:
         yield BLANK
         share = f", {capacity.per_s / baseline.per_s:.0%} of that," if baseline.per_s else ""
-        yield say((f"without {capacity.without}: {capacity.per_s:.0f} a second", "bold"), f"{share} are left")
-        yield from _limit(capacity)
+        yield make_line((f"without {capacity.without}: {capacity.per_s:.0f} a second", "bold"), f"{share} are left")
+        yield from _bottleneck_lines(capacity)
 
 
-def _limit(capacity: Capacity) -> Iterator[Line]:
-    yield say("bottleneck: ", (capacity.limit.what, "yellow"), indent=2, hang=2)
+def _bottleneck_lines(capacity: Capacity) -> Iterator[Line]:
+    yield make_line("bottleneck: ", (capacity.limit.what, "yellow"), indent=2, hang=2)
     for evidence in capacity.limit.evidence:
-        yield say(evidence, indent=4, hang=2)
+        yield make_line(evidence, indent=4, hang=2)
     if capacity.limit.remedy:
-        yield say(f"→ {capacity.limit.remedy}", indent=4, hang=2)
+        yield make_line(f"→ {capacity.limit.remedy}", indent=4, hang=2)

@@ -7,37 +7,44 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.design.design import Design
-from holdfast.design.layout import data_of
-from holdfast.model.grouping import grouped
+from holdfast.design.layout import data_folders_of
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.task import Task
 from holdfast.runner.operation import MatchRelease, Patch, Restart
 from holdfast.runner.plan import Change, Plan
-from holdfast.views.page import BLANK, Line, Page, columns, say
+from holdfast.views.page import BLANK, Line, Page, columns, make_line
 from holdfast.views.symbols import ACTIONS, EFFECTS
-from holdfast.views.text import clean, counted, listed
+from holdfast.views.text import clean, counted, format_list
 
 # Up to this many additions to a member are listed; more are only counted.
 _LISTED_MAX = 2
-_TWICE = "Remaining members may restart one at a time, leaders after a switchover, each time their peers change."
+_RESTART_NOTICE = (
+    "Remaining members may restart one at a time, leaders after a switchover, each time their peers change."
+)
 _KINDS = ("package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
 def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType:
     """Render a plan. ``diffs`` adds the changed lines of each file; ``verbose`` lists every change separately."""
-    blocks = grouped((change.member, change) for change in plan.changes if change.effect is not Effect.TAKEOVER)
-    lines: list[Line] = [_takeover(change) for change in plan.takeovers]
+    blocks = group_by_key((change.member, change) for change in plan.changes if change.effect is not Effect.TAKEOVER)
+    lines: list[Line] = [_takeover_line(change) for change in plan.takeovers]
     lines += [BLANK] if lines else []
     if blocks:
-        title = say((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
-        lines += [title, BLANK, *_bodies(blocks, plan.new_hosts, diffs, verbose), BLANK]
+        title = make_line((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
+        lines += [title, BLANK, *_member_lines(blocks, plan.new_hosts, diffs, verbose), BLANK]
     if plan.moves:
-        moves = (say(f"{number}. {clean(move)}", indent=2, hang=3) for number, move in enumerate(plan.moves, 1))
-        lines += [say(("Hosts change in this order:", "bold")), *moves, say((_TWICE, "dim"), indent=2), BLANK]
-    lines += [say((f"note: {clean(note)}", "cyan"), hang=6) for note in plan.notes]
-    lines += [_unreachable(host, reason) for host, reason in sorted(plan.unreachable.items())]
-    return Page((*lines, Line(summary(plan))))
+        moves = (make_line(f"{number}. {clean(move)}", indent=2, hang=3) for number, move in enumerate(plan.moves, 1))
+        lines += [
+            make_line(("Hosts change in this order:", "bold")),
+            *moves,
+            make_line((_RESTART_NOTICE, "dim"), indent=2),
+            BLANK,
+        ]
+    lines += [make_line((f"note: {clean(note)}", "cyan"), hang=6) for note in plan.notes]
+    lines += [_unreachable_line(host, reason) for host, reason in sorted(plan.unreachable.items())]
+    return Page((*lines, Line(summarize_plan(plan))))
 
 
 def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> RenderableType:
@@ -47,29 +54,29 @@ def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> Renderable
     cost = ("interrupts nothing", "green")
     if step.interrupts:
         cost = (f"interrupts: {step.interrupts}", EFFECTS[Effect.RESTART])
-    return Page((say((step.what, "bold"), hang=2), say(step.why, indent=2), say(cost, indent=2)))
+    return Page((make_line((step.what, "bold"), hang=2), make_line(step.why, indent=2), make_line(cost, indent=2)))
 
 
 def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
     """Render the consequences of removing a cluster from all hosts except ``without``, and the data that stays."""
     hosts = [host.name for host in design.spec.hosts if host.name not in without]
-    data_folders = ((member, folder) for member in design.members for folder in data_of(design, member))
-    places = grouped(((member.component, folder), member.host) for member, folder in data_folders)
+    data_folders = ((member, folder) for member in design.members for folder in data_folders_of(design, member))
+    places = group_by_key(((member.component, folder), member.host) for member, folder in data_folders)
     rows = [
-        (Text(name, "bold"), Text(folder), Text(f"on {listed(data_hosts)}"))
+        (Text(name, "bold"), Text(folder), Text(f"on {format_list(data_hosts)}"))
         for (name, folder), data_hosts in places.items()
     ]
     return Page(
         (
-            say((f"{design.spec.name} stops serving, and is removed from {listed(hosts)}.", "bold red")),
-            say("Its firewall, configuration, releases and keys go. Files that it had replaced come back."),
-            say("Packages, users and backups outside the cluster stay, and so does this data:"),
+            make_line((f"{design.spec.name} stops serving, and is removed from {format_list(hosts)}.", "bold red")),
+            make_line("Its firewall, configuration, releases and keys go. Files that it had replaced come back."),
+            make_line("Packages, users and backups outside the cluster stay, and so does this data:"),
             *columns(rows, indent=2),
         )
     )
 
 
-def _foldable(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
+def _select_foldable(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
     """Return the changes of a member to count rather than list: additions, and on a new host also steps and units."""
     if on_new_host:
         return [change for change in changes if change.action == "+" or change.key.startswith(("step:", "unit:"))]
@@ -77,62 +84,65 @@ def _foldable(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
     return changes if is_new else ()
 
 
-def _bodies(
+def _member_lines(
     blocks: Mapping[Member, Sequence[Change]], new_hosts: Sequence[str], diffs: bool, verbose: bool
 ) -> Iterable[Line]:
     """Yield the changes of each member, starting with the changes that are only counted."""
     folded = {
-        member: () if verbose else _foldable(changes, member.host in new_hosts) for member, changes in blocks.items()
+        member: () if verbose else _select_foldable(changes, member.host in new_hosts)
+        for member, changes in blocks.items()
     }
-    yield from columns(_folded({member: changes for member, changes in folded.items() if changes}), indent=2)
+    yield from columns(_summary_rows({member: changes for member, changes in folded.items() if changes}), indent=2)
     for member, changes in blocks.items():
         if rest := [change for change in changes if change not in folded[member]]:
-            yield from _block(member, rest, diffs)
+            yield from _member_block(member, rest, diffs)
 
 
-def _folded(blocks: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
+def _summary_rows(blocks: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
     """Yield one row for all members of a component that get the same kinds of parts."""
-    rows = grouped(
-        ((member.component, kinds(changes), max(change.effect for change in changes)), member.host)
+    rows = group_by_key(
+        ((member.component, count_part_kinds(changes), max(change.effect for change in changes)), member.host)
         for member, changes in blocks.items()
     )
     for (component, part_counts, effect), hosts in rows.items():
         name = Text.assemble(("+", ACTIONS["+"]), " ", (component, "bold"))
-        yield name, Text(f"on {listed(hosts)}"), Text(f"{part_counts}  ").append_text(_effect(effect))
+        yield name, Text(f"on {format_list(hosts)}"), Text(f"{part_counts}  ").append_text(_effect_label(effect))
 
 
-def kinds(changes: Iterable[Change]) -> str:
+def count_part_kinds(changes: Iterable[Change]) -> str:
     """Count the changed parts by kind: ``3 packages, 1 user, 5 files``."""
     counts = Counter(change.key.partition(":")[0] for change in changes)
     return ", ".join(counted(counts[kind], kind) for kind in _KINDS if counts[kind])
 
 
-def _block(member: Member, changes: Sequence[Change], diffs: bool) -> Iterable[Line]:
+def _member_block(member: Member, changes: Sequence[Change], diffs: bool) -> Iterable[Line]:
     actions = {change.action for change in changes}
     action = actions.pop() if len(actions) == 1 else "~"
-    yield say((action, ACTIONS[action]), " ", (member.name, "bold"), indent=2)
+    yield make_line((action, ACTIONS[action]), " ", (member.name, "bold"), indent=2)
     for change in changes:
-        yield _change(change)
+        yield _change_line(change)
         if diffs:
             yield from diff_lines(change.diff, indent=10)
 
 
-def _change(change: Change) -> Line:
+def _change_line(change: Change) -> Line:
     text = Text.assemble((change.action, ACTIONS[change.action]), " ", clean(change.what))
     if change.effect is not Effect.NONE:
-        text.append("  ").append_text(_effect(change.effect))
+        text.append("  ").append_text(_effect_label(change.effect))
     if change.drift:
         text.append("  drift", "bold yellow")
-    return say(text, indent=6, hang=2)
+    return make_line(text, indent=6, hang=2)
 
 
-def _effect(effect: Effect) -> Text:
+def _effect_label(effect: Effect) -> Text:
     return Text("" if effect is Effect.NONE else f"[{effect.word}]", EFFECTS[effect])
 
 
 def diff_lines(diff: str, indent: int = 0) -> tuple[Line, ...]:
     """Return the coloured lines of a unified diff."""
-    return tuple(say((clean_line(line), _diff_style(line)), indent=indent, hang=1) for line in diff.splitlines())
+    return tuple(
+        make_line((clean_line(line), _diff_style(line)), indent=indent, hang=1) for line in diff.splitlines()
+    )
 
 
 def clean_line(line: str) -> str:
@@ -146,16 +156,16 @@ def _diff_style(line: str) -> str:
     return {"+": "green", "-": "red", "@": "cyan"}.get(line[:1], "")
 
 
-def _takeover(change: Change) -> Line:
-    return say((f"✖ {change.member.host}", EFFECTS[Effect.TAKEOVER]), f": {clean(change.what)}", hang=2)
+def _takeover_line(change: Change) -> Line:
+    return make_line((f"✖ {change.member.host}", EFFECTS[Effect.TAKEOVER]), f": {clean(change.what)}", hang=2)
 
 
-def _unreachable(host: str, reason: str) -> Line:
+def _unreachable_line(host: str, reason: str) -> Line:
     detail = f": {clean(reason)}; its changes are not in this plan"
-    return say((f"✖ {host} did not answer", "bold red"), detail, hang=2)
+    return make_line((f"✖ {host} did not answer", "bold red"), detail, hang=2)
 
 
-def summary(plan: Plan) -> Text:
+def summarize_plan(plan: Plan) -> Text:
     """Return a plan's last line: the number of changes and the interruptions they cause."""
     if plan.empty and plan.unreachable:
         return Text("Nothing to change on the hosts that answered.", "bold")
@@ -163,14 +173,14 @@ def summary(plan: Plan) -> Text:
         return Text(f"Nothing to change: {plan.cluster} matches design {plan.digest[:12]}.", "bold green")
     counts = Counter(change.action for change in plan.changes)
     totals = f"{counts['+']} to add, {counts['~']} to change, {counts['-']} to remove"
-    line = Text.assemble((totals, "bold"), "; ", _interruptions(plan))
+    line = Text.assemble((totals, "bold"), "; ", _describe_interruptions(plan))
     drifted = sum(change.drift for change in plan.changes)
     return line.append(f"; {drifted} drifted (not as the last apply left it)") if drifted else line
 
 
-def _interruptions(plan: Plan) -> Text:
+def _describe_interruptions(plan: Plan) -> Text:
     """Summarize the interruptions per member, not per change: three new files restart their unit only once."""
-    counts = Counter(map(max, grouped((change.member, change.effect) for change in plan.changes).values()))
+    counts = Counter(map(max, group_by_key((change.member, change.effect) for change in plan.changes).values()))
     phrases = [
         Text(phrase, EFFECTS[effect])
         for effect, phrase in (

@@ -3,13 +3,13 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.design.failures import Cost
-from holdfast.model.grouping import grouped
-from holdfast.model.outage import LASTING, Impact, Outage
-from holdfast.views.page import BLANK, Line, Page, say
-from holdfast.views.text import listed
+from holdfast.model.grouping import group_by_key
+from holdfast.model.outage import UNTIL_REPAIRED, Impact, Outage
+from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.views.text import format_list
 
 # The most failures to name in one group.
-NAMES = 8
+MAX_NAMES = 8
 IMPACTS = {
     Impact.CACHE: "requests that depend on the cache fail",
     Impact.UPLOADS: "uploaded files are unavailable",
@@ -17,25 +17,27 @@ IMPACTS = {
     Impact.DATABASE: "requests that use the database fail",
     Impact.EVERYBODY: "the service is unreachable",
 }
-READS = "While the database has no leader, reads fail too. Only those sent to DATABASE_REPLICA_URL may still succeed."
+READS_NOTICE = (
+    "While the database has no leader, reads fail too. Only those sent to DATABASE_REPLICA_URL may still succeed."
+)
 
 
 def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str) -> Page:
     """Render the cost of each single failure, and of the double failures that cost more than their two parts."""
     single_costs, double_costs = tuple(singles), tuple(doubles)
     lines = [
-        say(("When one thing fails", "bold")),
-        *_groups(single_costs),
+        make_line(("When one thing fails", "bold")),
+        *_group_lines(single_costs),
         BLANK,
-        say(("When two fail at once, besides what each costs alone", "bold")),
-        *_groups(worse(single_costs, double_costs)),
+        make_line(("When two fail at once, besides what each costs alone", "bold")),
+        *_group_lines(additional_costs(single_costs, double_costs)),
     ]
     if any(Impact.DATABASE in cost.noticed for cost in single_costs):
-        lines += [BLANK, say(READS)]
-    return Page((*lines, *([BLANK, say((f"→ {remedy}", "cyan"))] if remedy else [])))
+        lines += [BLANK, make_line(READS_NOTICE)]
+    return Page((*lines, *([BLANK, make_line((f"→ {remedy}", "cyan"))] if remedy else [])))
 
 
-def worse(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:
+def additional_costs(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:
     """Yield the cost of each double failure, reduced to the lasting outages that neither failure causes alone."""
     alone = {cost.failure.name: cost.outages for cost in singles}
     for cost in doubles:
@@ -49,36 +51,37 @@ def worse(singles: Iterable[Cost], doubles: Iterable[Cost]) -> Iterator[Cost]:
             yield Cost(cost.failure, extra_outages)
 
 
-def _groups(costs: Iterable[Cost]) -> Iterator[Line]:
-    groups = alike(costs)
+def _group_lines(costs: Iterable[Cost]) -> Iterator[Line]:
+    groups = group_by_outages(costs)
     if not groups:
-        yield say("  nothing more")
+        yield make_line("  nothing more")
     for outages, names in groups.items():
-        yield say("  ", (names, "bold"), hang=4)
+        yield make_line("  ", (names, "bold"), hang=4)
         for name, outage in outages:
-            yield say(f"{name}: {outage_words(outage)}", indent=4, hang=2)
+            yield make_line(f"{name}: {describe_outage(outage)}", indent=4, hang=2)
         if not outages:
-            yield say("nobody notices", indent=4)
+            yield make_line("nobody notices", indent=4)
 
 
-def alike(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage], ...], str]:
+def group_by_outages(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage], ...], str]:
     """Map each distinct set of outages to the formatted names of the failures that cause it."""
-    groups = grouped((tuple(cost.outages.items()), cost.failure.name) for cost in costs)
-    return {outages: listed(names, NAMES) for outages, names in groups.items()}
+    groups = group_by_key((tuple(cost.outages.items()), cost.failure.name) for cost in costs)
+    return {outages: format_list(names, MAX_NAMES) for outages, names in groups.items()}
 
 
-def outage_words(outage: Outage) -> str:
+def describe_outage(outage: Outage) -> str:
     """Describe an outage: its effect, its duration and any possible data loss."""
     how_long = "until repaired" if outage.lasts else f"up to {outage.seconds:g} s"
     lost = f"; {outage.lost} may be lost" if outage.lost else ""
     return f"{outage.what} ({how_long}){lost}"
 
 
-def noticed_words(cost: Cost) -> str:
+def describe_visitor_impact(cost: Cost) -> str:
     """Describe a failure's effects on visitors, the longest first. Short outages are omitted beside a lasting one."""
     phrases = (
-        f"{IMPACTS[impact]} {'until the failure is repaired' if seconds == LASTING else f'for up to {seconds:g} s'}"
+        f"{IMPACTS[impact]} "
+        f"{'until the failure is repaired' if seconds == UNTIL_REPAIRED else f'for up to {seconds:g} s'}"
         for impact, seconds in reversed(tuple(cost.noticed.items()))
-        if seconds == LASTING or cost.noticed_s < LASTING
+        if seconds == UNTIL_REPAIRED or cost.noticed_s < UNTIL_REPAIRED
     )
     return "; ".join(phrases) or "visitors notice nothing"

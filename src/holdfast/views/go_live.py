@@ -19,8 +19,8 @@ from holdfast.model.errors import KnownError
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.runner.plan import Plan
 from holdfast.views.description.subject import Record, Subject
-from holdfast.views.page import BLANK, Line, Page, say
-from holdfast.views.text import clean, counted, listed, unique
+from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.views.text import clean, counted, format_list, unique
 
 # Older test results no longer count as evidence.
 MAX_AGE = timedelta(days=30)
@@ -68,7 +68,7 @@ class Item:
     judge: Callable[[Facts], Outcome] | None = None
 
 
-def _outcome(faults: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
+def _make_outcome(faults: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
     """Return OPEN if there are faults, UNKNOWN if there are only doubts, and OK otherwise."""
     for result, reasons in ((Result.OPEN, unique(faults)), (Result.UNKNOWN, unique(doubts))):
         if reasons:
@@ -77,55 +77,55 @@ def _outcome(faults: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
 
 
 def _require(is_met: bool, reason: str) -> Outcome:
-    return _outcome(() if is_met else (reason,))
+    return _make_outcome(() if is_met else (reason,))
 
 
-def _design(facts: Facts) -> Outcome:
-    return _outcome(finding.what for finding in facts.subject.findings if finding.severity != "info")
+def _check_design(facts: Facts) -> Outcome:
+    return _make_outcome(finding.what for finding in facts.subject.findings if finding.severity != "info")
 
 
-def _patching(facts: Facts) -> Outcome:
+def _check_patching(facts: Facts) -> Outcome:
     return _require(bool(facts.subject.spec.patch_every), "the file has no schedule")
 
 
-def _operators(facts: Facts) -> Outcome:
-    count = len({key for key in facts.subject.spec.ssh.operators.values() if not ssh_keys.weakness(key)})
+def _check_operators(facts: Facts) -> Outcome:
+    count = len({key for key in facts.subject.spec.ssh.operators.values() if not ssh_keys.find_key_weakness(key)})
     return _require(count > 1, f"the file lists {counted(count, 'operator')} with a sound key of their own")
 
 
-def _heartbeat(facts: Facts) -> Outcome:
+def _check_heartbeat(facts: Facts) -> Outcome:
     layers = facts.subject.spec.layers.values()
     return _require(any(MonitoringOptions.of(layer).has_heartbeat for layer in layers), "the file has no heartbeat")
 
 
-def _applied(facts: Facts) -> Outcome:
+def _check_applied(facts: Facts) -> Outcome:
     plan = facts.plan()
     pending = [] if plan.empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
     unfinished = ["a command was interrupted"] if plan.unfinished else []
-    return _outcome(pending + unfinished, (f"{host} does not answer" for host in plan.unreachable))
+    return _make_outcome(pending + unfinished, (f"{host} does not answer" for host in plan.unreachable))
 
 
-def _health(facts: Facts) -> Outcome:
+def _check_health(facts: Facts) -> Outcome:
     status = facts.status()
     if status.health != cluster_status.HEALTHY:
         result = Result.UNKNOWN if status.health == cluster_status.UNKNOWN else Result.OPEN
-        return Outcome(result, cluster_status.what_is_wrong(status))
-    return _outcome(f"warning {code.name}" for _, reading in status.members for code in reading.warnings)
+        return Outcome(result, cluster_status.summarize_problems(status))
+    return _make_outcome(f"warning {code.name}" for _, reading in status.members for code in reading.warnings)
 
 
-def _certificate(facts: Facts) -> Outcome:
+def _check_certificate(facts: Facts) -> Outcome:
     if facts.subject.spec.entry.balanced:
         return Outcome(Result.MANUAL, "visitors come through a load balancer: open the site in a browser")
     if not (handshakes := facts.handshakes()):
         return Outcome(Result.SKIPPED, "the cluster has no edge")
     errors = (f"no handshake with {shake.endpoint.host}: {shake.error}" for shake in handshakes if shake.error)
-    return _outcome((finding.what for finding in tls.judge(handshakes, facts.now)), errors)
+    return _make_outcome((finding.what for finding in tls.judge_handshakes(handshakes, facts.now)), errors)
 
 
 _NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
 
 
-def _off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
+def _check_off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
     """Check each off-site storage's backups of every database and application. ``fault`` returns a problem or ""."""
     if not facts.subject.offsite:
         return _NO_STORAGE
@@ -136,85 +136,93 @@ def _off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
         repos = [repo for repo in facts.backups() if repo.place == place and repo.database in expected]
         faults += [f"{repo.database} on {place}: {reason}" for repo in repos if (reason := fault(repo))]
         if missing := sorted(expected - {repo.database for repo in repos}):
-            doubts.append(f"{place} lists no backup of {listed(missing)}")
-    return _outcome(faults, doubts)
+            doubts.append(f"{place} lists no backup of {format_list(missing)}")
+    return _make_outcome(faults, doubts)
 
 
-def _backup(facts: Facts) -> Outcome:
+def _check_backup(facts: Facts) -> Outcome:
     def fault(repo: Backups) -> str:
         if repo.shortfall or repo.fault:
             return repo.shortfall or repo.fault
         ended = repo.backups[-1].ended
         return f"the newest is from {ended:%Y-%m-%d}" if (facts.now - ended).total_seconds() > OVERDUE_AFTER_S else ""
 
-    return _off_site(facts, fault)
+    return _check_off_site(facts, fault)
 
 
-def _restore(facts: Facts) -> Outcome:
+def _check_restore(facts: Facts) -> Outcome:
     untested = f"no test has passed within {MAX_AGE.days} days"
-    return _off_site(
+    return _check_off_site(
         facts, lambda repo: repo.problem if repo.proven and facts.now - repo.proven < MAX_AGE else untested
     )
 
 
-def _ransomware(facts: Facts) -> Outcome:
+def _check_ransomware(facts: Facts) -> Outcome:
     if not facts.subject.offsite:
         return _NO_STORAGE
     answered = [probe for probe in facts.canaries() if probe.verdict is not canary.Verdict.UNKNOWN]
     untried = sorted(set(facts.subject.offsite) - {probe.place for probe in answered})
     exposed = (f"{probe.place}: {probe.why}" for probe in answered if probe.verdict is not canary.Verdict.PROTECTED)
-    return _outcome(exposed, (f"{place} could not be tested" for place in untried))
+    return _make_outcome(exposed, (f"{place} could not be tested" for place in untried))
 
 
-def _recent(facts: Facts) -> list[Record]:
+def _recent_records(facts: Facts) -> list[Record]:
     return [
         record for record in facts.subject.records if facts.now - datetime.fromisoformat(record.run.begun) < MAX_AGE
     ]
 
 
-def _tested(facts: Facts, command: str, judge: Callable[[Record], Outcome] = lambda _: Outcome(Result.OK)) -> Outcome:
+def _check_last_run(
+    facts: Facts, command: str, judge: Callable[[Record], Outcome] = lambda _: Outcome(Result.OK)
+) -> Outcome:
     """Judge the last run of a command. A later change to the cluster invalidates the run's result."""
-    last = next((record for record in reversed(_recent(facts)) if record.run.command == command), None)
+    last = next((record for record in reversed(_recent_records(facts)) if record.run.command == command), None)
     if last is None:
         return Outcome(Result.OPEN, f"holdfast {command} has not run within {MAX_AGE.days} days")
     if last.run.result != "done":
         return Outcome(Result.OPEN, f"holdfast {command} did not pass: see holdfast history {last.run.id}")
     # The digest covers only the file, which may not have been applied yet, and no passwords or webhooks.
-    applied_since = any(record.run.verb == "apply" and record.run.begun > last.run.begun for record in _recent(facts))
+    applied_since = any(
+        record.run.verb == "apply" and record.run.begun > last.run.begun for record in _recent_records(facts)
+    )
     if applied_since or last.run.digest != facts.subject.design.digest:
         return Outcome(Result.OPEN, f"the cluster has changed since holdfast {command} ran on {last.day}")
     return judge(last)
 
 
-def _alerts(facts: Facts) -> Outcome:
+def _check_alerts(facts: Facts) -> Outcome:
     if not facts.subject.alerts_somebody:
         return Outcome(Result.OPEN, "the file names no receiver")
-    return _tested(facts, "alert test")
+    return _check_last_run(facts, "alert test")
 
 
-def _mail(facts: Facts) -> Outcome:
+def _check_mail(facts: Facts) -> Outcome:
     if not facts.subject.spec.mail:
         return Outcome(Result.MANUAL, "the file names no mail service; that is fine if no application needs one")
-    return _tested(facts, "mail test")
+    return _check_last_run(facts, "mail test")
 
 
-def _audit(facts: Facts) -> Outcome:
+def _check_audit(facts: Facts) -> Outcome:
     def judge(last: Record) -> Outcome:
         if not last.results:
             return Outcome(Result.UNKNOWN, "this folder lacks the results of the last audit")
         serious = (entry for entry in last.results["findings"] if Severity[entry["severity"].upper()] > Severity.LOW)
-        return _outcome((entry["what"] for entry in serious), (entry["why"] for entry in last.results["unknown"]))
+        return _make_outcome(
+            (entry["what"] for entry in serious), (entry["why"] for entry in last.results["unknown"])
+        )
 
-    return _tested(facts, "audit", judge)
+    return _check_last_run(facts, "audit", judge)
 
 
-def _drills(facts: Facts) -> Outcome:
+def _check_drills(facts: Facts) -> Outcome:
     last = {
-        drill["name"]: drill["verdict"] for record in _recent(facts) for drill in record.results.get("drills", ())
+        drill["name"]: drill["verdict"]
+        for record in _recent_records(facts)
+        for drill in record.results.get("drills", ())
     }
     if not last:
         return Outcome(Result.OPEN, f"no drill has run on these servers within {MAX_AGE.days} days")
-    return _outcome(
+    return _make_outcome(
         (f"{name} failed" for name, verdict in last.items() if verdict == Verdict.BROKEN),
         (f"{name} was inconclusive" for name, verdict in last.items() if verdict != Verdict.KEPT),
     )
@@ -227,92 +235,92 @@ ITEMS = (
         "The design has no known weakness",
         "`holdfast check` names a remedy for each.",
         "real-servers.md",
-        _design,
+        _check_design,
     ),
     Item(
         "patching",
         "Security updates install themselves",
         'Add `patch: {every: "Sun 03:00"}` to the cluster file.',
         "patch.md",
-        _patching,
+        _check_patching,
     ),
     Item(
         "operators",
         "A second operator can log in",
         "List two people's keys under `ssh.operators`, and have the other one run `holdfast join`.",
         "people.md",
-        _operators,
+        _check_operators,
     ),
     Item(
         "heartbeat",
         "An outside service notices when all servers are down",
         "Set `heartbeat` in the `metrics` layer.",
         "alerts.md",
-        _heartbeat,
+        _check_heartbeat,
     ),
     Item(
         "certificate",
         "Browsers trust the certificate",
         "Set `domains` and `acme`, or bring your own. Let's Encrypt needs DNS to point here, or `acme_dns`.",
         "certificates.md",
-        _certificate,
+        _check_certificate,
     ),
     Item(
         "backup",
         "A recent backup is off-site",
         "Name an `s3` or `sftp` storage under `to` in the `backup` layer, apply, and run `holdfast backup run`.",
         "backups.md",
-        _backup,
+        _check_backup,
     ),
     Item(
         "restore",
         "The off-site backup has passed a restore test",
         "Run `holdfast backup prove` once for each repository: they take turns. Files are verified automatically.",
         "backups.md",
-        _restore,
+        _check_restore,
     ),
     Item(
         "ransomware",
         "An intruder cannot delete the off-site backup",
         "Use S3 with versioning, and a key that cannot delete versions. With SFTP, turn on snapshots and skip this.",
         "backups.md",
-        _ransomware,
+        _check_ransomware,
     ),
     Item(
         "drills",
         "The cluster has survived a drill",
         "Add `drills: {allowed: true}`, and run `holdfast prove` while there are no visitors yet.",
         "drills.md",
-        _drills,
+        _check_drills,
     ),
-    Item("applied", "The servers match the cluster file", "Run `holdfast apply`.", "upgrade.md", _applied),
+    Item("applied", "The servers match the cluster file", "Run `holdfast apply`.", "upgrade.md", _check_applied),
     Item(
         "health",
         "The cluster is healthy, without warnings",
         "`holdfast diagnose` says what to do.",
         "../troubleshooting.md",
-        _health,
+        _check_health,
     ),
     Item(
         "alerts",
         "Receivers accept alerts",
         "List them under `alerts` in the `metrics` layer, apply, and run `holdfast alert test`.",
         "alerts.md",
-        _alerts,
+        _check_alerts,
     ),
     Item(
         "mail",
         "Applications can send mail",
         "Name your service under `mail`, apply, and run `holdfast mail test me@example.org`.",
         "mail.md",
-        _mail,
+        _check_mail,
     ),
     Item(
         "audit",
         "The audit finds nothing serious",
         "Run `holdfast audit`, and mend every finding above low.",
         "audit.md",
-        _audit,
+        _check_audit,
     ),
     Item(
         "recovery-key",
@@ -342,12 +350,14 @@ ITEMS = (
 Checklist = tuple[tuple[Item, Outcome], ...]
 
 
-def checklist(facts: Facts, skipped: Collection[str] = ()) -> Checklist:
+def evaluate_checklist(facts: Facts, skipped: Collection[str] = ()) -> Checklist:
     """Return every item with its outcome. Skipped items are not checked."""
-    return tuple((item, Outcome(Result.SKIPPED) if item.name in skipped else _judged(item, facts)) for item in ITEMS)
+    return tuple(
+        (item, Outcome(Result.SKIPPED) if item.name in skipped else _evaluate_item(item, facts)) for item in ITEMS
+    )
 
 
-def _judged(item: Item, facts: Facts) -> Outcome:
+def _evaluate_item(item: Item, facts: Facts) -> Outcome:
     try:
         return item.judge(facts) if item.judge else Outcome(Result.MANUAL)
     except KnownError as error:
@@ -364,13 +374,13 @@ def checklist_lines(outcomes: Checklist) -> Page:
     """Render the items with their remaining work, followed by a count of each result."""
     results = [outcome.result for _, outcome in outcomes]
     tally = ", ".join(f"{results.count(result)} {result}" for result in reversed(Result) if result in results)
-    return Page((*(line for entry in outcomes for line in _lines(*entry)), BLANK, say((tally, "bold"))))
+    return Page((*(line for entry in outcomes for line in _item_lines(*entry)), BLANK, make_line((tally, "bold"))))
 
 
-def _lines(item: Item, outcome: Outcome) -> Iterator[Line]:
+def _item_lines(item: Item, outcome: Outcome) -> Iterator[Line]:
     result = Text(outcome.result.ljust(_INDENT), _STYLES.get(outcome.result, "dim"))
-    yield say(result, (item.name, "bold"), f": {item.goal}", hang=_INDENT)
+    yield make_line(result, (item.name, "bold"), f": {item.goal}", hang=_INDENT)
     if outcome.reason:
-        yield say(clean(outcome.reason), indent=_INDENT)
+        yield make_line(clean(outcome.reason), indent=_INDENT)
     if outcome.result in (Result.OPEN, Result.MANUAL):
-        yield say((f"→ {item.remedy}", "cyan"), indent=_INDENT, hang=2)
+        yield make_line((f"→ {item.remedy}", "cyan"), indent=_INDENT, hang=2)

@@ -1,7 +1,7 @@
 """Format log lines for the terminal."""
 
 from holdfast.model.logs import LEVELS, LogLine
-from holdfast.views.page import Line, say
+from holdfast.views.page import Line, make_line
 from holdfast.views.text import clean
 
 ERROR, WARNING = LEVELS.index("error"), LEVELS.index("warning")
@@ -12,4 +12,4 @@ def log_line(line: LogLine) -> Line:
     unit = clean(line.unit.removesuffix(".service"))
     head = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {clean(line.host)}  {unit}  "
     colour = "red" if line.level <= ERROR else "yellow" if line.level == WARNING else ""
-    return say((head, "dim"), (clean(line.text), colour), hang=2)
+    return make_line((head, "dim"), (clean(line.text), colour), hang=2)

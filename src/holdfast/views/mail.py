@@ -9,8 +9,8 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.model.mail_queue import MailState, QueuedMail
-from holdfast.views.page import Line, Page, say
-from holdfast.views.text import clean, listed
+from holdfast.views.page import Line, Page, make_line
+from holdfast.views.text import clean, format_list
 
 COLOURS = {MailState.WAITING: "yellow", MailState.REFUSED: "red", MailState.HELD: "red", MailState.CAUGHT: ""}
 SHOWN_HEADERS = ("Date", "From", "Reply-To", "To", "Cc", "Subject")
@@ -19,19 +19,19 @@ SHOWN_HEADERS = ("Date", "From", "Reply-To", "To", "Cc", "Subject")
 def mail_lines(queued: Sequence[tuple[str, QueuedMail]]) -> RenderableType:
     """Render each queued mail with its host and the reason it has not been delivered."""
     return Page(
-        tuple(line for entry in queued for line in _lines(*entry))
-        or (say("no mail is queued on the hosts that answered"),)
+        tuple(line for entry in queued for line in _entry_lines(*entry))
+        or (make_line("no mail is queued on the hosts that answered"),)
     )
 
 
-def _lines(host: str, mail: QueuedMail) -> Iterator[Line]:
+def _entry_lines(host: str, mail: QueuedMail) -> Iterator[Line]:
     accepted = f"{datetime.fromtimestamp(mail.accepted_s).astimezone():%Y-%m-%d %H:%M}"
-    yield say(
+    yield make_line(
         f"{clean(mail.id)}  {accepted}  {clean(mail.application)}@{host}  ", Text(mail.state, COLOURS[mail.state])
     )
-    yield say(clean(f"to {listed(mail.to, 3)}: {mail.subject}"), indent=2, hang=2)
+    yield make_line(clean(f"to {format_list(mail.to, 3)}: {mail.subject}"), indent=2, hang=2)
     if mail.reason:
-        yield say((f"→ {clean(mail.reason)}", "dim"), indent=2, hang=2)
+        yield make_line((f"→ {clean(mail.reason)}", "dim"), indent=2, hang=2)
 
 
 def readable_mail(source: str) -> str:

@@ -5,55 +5,59 @@ from collections.abc import Iterable, Mapping
 from rich.console import RenderableType
 from rich.text import Text
 
-from holdfast.model.dump import Contents
+from holdfast.model.dump import DumpContents
 from holdfast.model.progress import size_words, time_words
 from holdfast.moving.uploads import Size
-from holdfast.views.page import Page, columns, titles
-from holdfast.views.text import clean, counted, listed
+from holdfast.views.page import Page, columns, heading_row
+from holdfast.views.text import clean, counted, format_list
 
-SHOWN = 20
+MAX_TABLES_SHOWN = 20
 
 
-def pace_words(label: str, done_bytes: float, total_bytes: float, seconds: float) -> str:
+def describe_pace(label: str, done_bytes: float, total_bytes: float, seconds: float) -> str:
     """Describe a transfer's progress, speed and remaining time, after ``seconds`` of work."""
     share, per_s = done_bytes / total_bytes if total_bytes else 1.0, done_bytes / seconds if seconds else 0.0
     progress = f"{label}: {share:.0%} of {size_words(total_bytes)}, {size_words(per_s)}/s"
     return f"{progress}, {time_words((total_bytes - done_bytes) / per_s)} left" if per_s else progress
 
 
-def contents_words(name: str, contents: Contents) -> Iterable[str]:
+def describe_dump_contents(name: str, contents: DumpContents) -> Iterable[str]:
     """Yield a dump's table and row counts, and the objects that are not loaded as written."""
     yield f"{name}: {counted(len(contents.rows), 'table')}, {counted(sum(contents.rows.values()), 'row')}"
     for sentence, objects in contents.changed.items():
-        yield f"- {sentence}: {clean(listed(tuple(objects)))}"
+        yield f"- {sentence}: {clean(format_list(tuple(objects)))}"
 
 
 def arrival_lines(
-    contents: Contents | None, loaded_rows: Mapping[str, int | None], files: Mapping[str, tuple[Size, Size]]
+    contents: DumpContents | None, loaded_rows: Mapping[str, int | None], files: Mapping[str, tuple[Size, Size]]
 ) -> RenderableType:
     """Render a table of sent and arrived rows, files and bytes. It lists all mismatched tables, then the largest."""
-    rows = [titles("", "sent", "there")]
+    rows = [heading_row("", "sent", "there")]
     if contents:
         mismatched = [name for name in contents.rows if contents.rows[name] != loaded_rows.get(name)]
         largest = sorted(contents.rows, key=lambda name: -contents.rows[name])
-        shown = tuple(dict.fromkeys((*mismatched, *largest)))[: max(SHOWN, len(mismatched))]
-        rows += [_row(f"table {name}", contents.rows[name], loaded_rows.get(name)) for name in shown]
+        shown = tuple(dict.fromkeys((*mismatched, *largest)))[: max(MAX_TABLES_SHOWN, len(mismatched))]
+        rows += [_comparison_row(f"table {name}", contents.rows[name], loaded_rows.get(name)) for name in shown]
         if len(shown) < len(contents.rows):
             rest = set(contents.rows) - {*shown}
             rows.append(
-                _row(
+                _comparison_row(
                     f"{len(rest)} smaller tables",
                     sum(map(contents.rows.__getitem__, rest)),
                     sum(loaded_rows[name] or 0 for name in rest),
                 )
             )
-        rows.append(_row("all rows", sum(contents.rows.values()), sum(count or 0 for count in loaded_rows.values())))
+        rows.append(
+            _comparison_row(
+                "all rows", sum(contents.rows.values()), sum(count or 0 for count in loaded_rows.values())
+            )
+        )
     for place, (sent, size) in files.items():
-        rows.append(_row(f"files {place}", sent.files, size.files))
-        rows.append(_row(f"bytes {place}", sent.size_bytes, size.size_bytes))
+        rows.append(_comparison_row(f"files {place}", sent.files, size.files))
+        rows.append(_comparison_row(f"bytes {place}", sent.size_bytes, size.size_bytes))
     return Page(columns(rows))
 
 
-def _row(label: str, sent: int, arrived: int | None) -> tuple[Text, ...]:
+def _comparison_row(label: str, sent: int, arrived: int | None) -> tuple[Text, ...]:
     arrived_text = "missing" if arrived is None else str(arrived)
     return Text(clean(label)), Text(str(sent)), Text(arrived_text, "green" if sent == arrived else "red")

@@ -8,7 +8,7 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
 GAP = 2
-_NARROWEST = 24
+_MIN_TEXT_WIDTH = 24
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,15 +28,15 @@ class Page:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Yield the lines: wrapped on a terminal, otherwise unchanged for programs such as grep."""
         for line in self.lines:
-            yield from wrapped(line, console, options.max_width) if console.is_terminal else (line.text,)
+            yield from wrap_line(line, console, options.max_width) if console.is_terminal else (line.text,)
 
 
-def wrapped(line: Line, console: Console, width: int) -> Iterable[Text]:
+def wrap_line(line: Line, console: Console, width: int) -> Iterable[Text]:
     """Yield a line in pieces no wider than ``width``, with a hanging indent."""
     if line.text.cell_len <= width:
         yield line.text
         return
-    hang = min(line.hang, max(width - _NARROWEST, 0))
+    hang = min(line.hang, max(width - _MIN_TEXT_WIDTH, 0))
     # Some characters are two columns wide.
     cut = next(end for end in range(hang, -1, -1) if cell_len(line.text.plain[:end]) <= hang)
     head, rest = line.text.divide([cut])
@@ -45,7 +45,7 @@ def wrapped(line: Line, console: Console, width: int) -> Iterable[Text]:
         yield Text.assemble(head if index == 0 else " " * hang, piece)
 
 
-def say(*parts: str | Text | tuple[str, str], indent: int = 0, hang: int = 0) -> Line:
+def make_line(*parts: str | Text | tuple[str, str], indent: int = 0, hang: int = 0) -> Line:
     """Assemble a line from parts; a tuple is text with its style. ``hang`` is relative to ``indent``."""
     return Line(Text.assemble(" " * indent, *parts), indent + hang)
 
@@ -53,7 +53,7 @@ def say(*parts: str | Text | tuple[str, str], indent: int = 0, hang: int = 0) ->
 BLANK = Line(Text())
 
 
-def titles(*headings: str) -> tuple[Text, ...]:
+def heading_row(*headings: str) -> tuple[Text, ...]:
     """Return the heading row of a table."""
     return tuple(Text(heading, "bold") for heading in headings)
 
@@ -66,10 +66,10 @@ def columns(rows: Iterable[Sequence[Text]], indent: int = 0) -> tuple[Line, ...]
         max((row[index].cell_len for row in table if index < len(row)), default=0) for index in range(count - 1)
     ]
     hang = indent + sum(widths) + GAP * len(widths)
-    return tuple(Line(_row(row, widths, indent), hang) for row in table)
+    return tuple(Line(_join_cells(row, widths, indent), hang) for row in table)
 
 
-def _row(cells: Sequence[Text], widths: Sequence[int], indent: int) -> Text:
+def _join_cells(cells: Sequence[Text], widths: Sequence[int], indent: int) -> Text:
     line = Text(" " * indent)
     for index, cell in enumerate(cells):
         line.append_text(cell)

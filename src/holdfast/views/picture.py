@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from holdfast.design.bind import in_waves
+from holdfast.design.bind import topological_groups
 from holdfast.design.design import Design
 from holdfast.model.component import Binding
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.terms import Terms
 from holdfast.views.text import unique
@@ -34,13 +34,15 @@ class Link:
         return f"{self.client.name} {verb} {self.kind} of {self.server.name} (port {ports})"
 
 
-def links(design: Design) -> tuple[Link, ...]:
+def collect_links(design: Design) -> tuple[Link, ...]:
     """Return one link for each combination of client, server and kind."""
-    groups = grouped(((binding.client, binding.server, binding.offer.kind), binding) for binding in design.bindings)
-    return tuple(_link(bindings) for bindings in groups.values())
+    groups = group_by_key(
+        ((binding.client, binding.server, binding.offer.kind), binding) for binding in design.bindings
+    )
+    return tuple(_make_link(bindings) for bindings in groups.values())
 
 
-def _link(bindings: list[Binding[Terms]]) -> Link:
+def _make_link(bindings: list[Binding[Terms]]) -> Link:
     first = bindings[0]
     ports = tuple(sorted({port for binding in bindings for port in binding.offer.ports}))
     flow = any(binding.need.flow for binding in bindings)
@@ -52,32 +54,32 @@ def system_components(design: Design) -> tuple[str, ...]:
     return tuple(name for stage in design.stages for name in stage if design.components[name].system)
 
 
-def rows(design: Design) -> tuple[str, ...]:
+def row_components(design: Design) -> tuple[str, ...]:
     """Return the non-system components from the edge down, each client above the components it uses."""
     clients: dict[str, set[str]] = {name: set() for name in design.components if not design.components[name].system}
-    for client, server in _pairs(design):
-        if client in clients and server in clients and not _above(clients, server, client):
+    for client, server in _dependency_pairs(design):
+        if client in clients and server in clients and not _is_above(clients, server, client):
             clients[server].add(client)
-    return tuple(name for wave in in_waves(clients) for name in wave)
+    return tuple(name for wave in topological_groups(clients) for name in wave)
 
 
-def _pairs(design: Design) -> tuple[tuple[str, str], ...]:
+def _dependency_pairs(design: Design) -> tuple[tuple[str, str], ...]:
     # Needs that determine the start order come first; any other need is dropped if it would close a cycle.
     ordered = sorted(design.bindings, key=lambda binding: (not binding.need.first, binding.client, binding.server))
     pairs = unique((binding.client.component, binding.server.component) for binding in ordered)
     return tuple(pair for pair in pairs if pair[0] != pair[1])
 
 
-def _above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
-    return any(client == upper or _above(clients, upper, client) for client in clients[lower])
+def _is_above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
+    return any(client == upper or _is_above(clients, upper, client) for client in clients[lower])
 
 
-def offered(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:
+def offered_ports(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:
     """Map each kind that a component's members offer to its ports."""
     offers = (
         (offer.kind, offer.port) for member in design.of(component) for offer in design.declarations[member].offers
     )
-    return {kind: tuple(sorted(set(ports))) for kind, ports in grouped(offers).items()}
+    return {kind: tuple(sorted(set(ports))) for kind, ports in group_by_key(offers).items()}
 
 
 def entrances(design: Design) -> tuple[Member, ...]:
@@ -90,7 +92,7 @@ def entrances(design: Design) -> tuple[Member, ...]:
 def layer_of(design: Design, component: str) -> str:
     """Return a component's layer kind, or "". A component without kind or offers takes the kind of one it uses."""
     kind = design.components[component].kind
-    if kind or offered(design, component):
+    if kind or offered_ports(design, component):
         return kind
     neighbours = (binding.server.component for binding in design.bindings if binding.client.component == component)
     return next((layer for name in neighbours if (layer := design.components[name].kind)), "")

@@ -26,20 +26,20 @@ class Ports:
     def leave(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link leaves its client."""
         box = self.layout.boxes[link.client]
-        return _port(box, self.below[link.client.component], link.server.component), box.bottom
+        return _port_x(box, self.below[link.client.component], link.server.component), box.bottom
 
     def reach(self, link: Link) -> tuple[float, float]:
         """Return where the curve of a link reaches its server."""
         box = self.layout.boxes[link.server]
-        return _port(box, self.above[link.server.component], link.client.component), box.y
+        return _port_x(box, self.above[link.server.component], link.client.component), box.y
 
 
-def _port(box: Box, others: tuple[str, ...], other: str) -> float:
+def _port_x(box: Box, others: tuple[str, ...], other: str) -> float:
     step = (box.width - 2 * _PORT_PAD) / (len(others) + 1)
     return box.x + _PORT_PAD + step * (others.index(other) + 1)
 
 
-def drawable(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, ...]:
+def drawable_links(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, ...]:
     """Return the links that the picture shows: downward connections between members that have boxes."""
     return tuple(
         link
@@ -51,7 +51,7 @@ def drawable(layout: PictureLayout, links: Iterable[Link]) -> tuple[Link, ...]:
     )
 
 
-def ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
+def assign_ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
     """Assign ports to all links, ordered by the row at the other end so that curves rarely cross."""
     pairs = unique((link.client.component, link.server.component) for link in links)
     names = [row.component for row in layout.rows]
@@ -64,15 +64,15 @@ def ports(layout: PictureLayout, links: Iterable[Link]) -> Ports:
     return Ports(layout, below, above)
 
 
-def curve(box_ports: Ports, link: Link) -> str:
+def curve_path(box_ports: Ports, link: Link) -> str:
     """Return the SVG path data of a link."""
     start, end = box_ports.leave(link), box_ports.reach(link)
-    if not _obstacles(box_ports.layout, link):
-        return _direct(start, end)
-    return _around(start, end, _track(box_ports, link), box_ports.layout.boxes[link.server])
+    if not _has_obstacles(box_ports.layout, link):
+        return _direct_path(start, end)
+    return _detour_path(start, end, _track_x(box_ports, link), box_ports.layout.boxes[link.server])
 
 
-def _obstacles(layout: PictureLayout, link: Link) -> bool:
+def _has_obstacles(layout: PictureLayout, link: Link) -> bool:
     """Return whether other boxes may lie on the direct path from client to server."""
     upper, lower = layout.row_of(link.client.component), layout.row_of(link.server.component)
     between = [row.component for row in layout.rows[upper + 1 : lower]]
@@ -81,13 +81,13 @@ def _obstacles(layout: PictureLayout, link: Link) -> bool:
     return bool(between)
 
 
-def _direct(start: tuple[float, float], end: tuple[float, float]) -> str:
+def _direct_path(start: tuple[float, float], end: tuple[float, float]) -> str:
     (x1, y1), (x2, y2) = start, end
     bend = (y2 - y1) / 2
     return f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend:g} {x2:g} {y2:g}"
 
 
-def _track(box_ports: Ports, link: Link) -> float:
+def _track_x(box_ports: Ports, link: Link) -> float:
     """Return the x coordinate at which the curve descends, in the server's gutter that faces the client."""
     box = box_ports.layout.boxes[link.server]
     clients = box_ports.above[link.server.component]
@@ -95,14 +95,14 @@ def _track(box_ports: Ports, link: Link) -> float:
     return box.x - offset if box_ports.layout.boxes[link.client].x < box.x else box.right + offset
 
 
-def _around(start: tuple[float, float], end: tuple[float, float], x: float, server: Box) -> str:
+def _detour_path(start: tuple[float, float], end: tuple[float, float], x: float, server: Box) -> str:
     (x1, y1), (x2, y2) = start, end
     enter, leave = y1 + _BEND + 8, server.y - _BEND
     down = f"C{x1:g} {y1 + _BEND:g} {x:g} {y1 + 8:g} {x:g} {enter:g}V{leave:g}"
     return f"M{x1:g} {y1:g}{down}C{x:g} {y2 - 6:g} {x2:g} {y2 - _BEND + 4:g} {x2:g} {y2:g}"
 
 
-def between_neighbours(layout: PictureLayout, component: str, hosts: Iterable[str]) -> str:
+def peer_path(layout: PictureLayout, component: str, hosts: Iterable[str]) -> str:
     """Return the path that joins the members of one component side by side."""
     boxes = sorted((layout.boxes[Member(component, host)] for host in hosts), key=lambda box: box.x)
     y = boxes[0].y + BOX_HEIGHT / 2

@@ -6,8 +6,8 @@ from itertools import groupby
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
-from holdfast.views.picture import layer_of, offered, rows, system_components
-from holdfast.views.text import in_rows
+from holdfast.views.picture import layer_of, offered_ports, row_components, system_components
+from holdfast.views.text import wrap_into_rows
 from holdfast.views.topology import hosts_in, zones
 
 MARGIN = 32
@@ -93,12 +93,12 @@ def lay_out(design: Design) -> PictureLayout:
     """Compute the positions of all elements in a design's picture."""
     top = TITLE_HEIGHT + DOOR_HEIGHT
     first_row = top + ZONE_HEAD + CARD_HEAD
-    order = rows(design)
+    order = row_components(design)
     placed_rows = tuple(
-        Row(name, _words(design, name), first_row + index * PITCH) for index, name in enumerate(order)
+        Row(name, _row_label(design, name), first_row + index * PITCH) for index, name in enumerate(order)
     )
     chips_y = first_row + len(order) * PITCH - (PITCH - BOX_HEIGHT) + 22
-    chip_rows = in_rows(system_components(design), chip_width, CARD_WIDTH - 12, CHIP_GAP)
+    chip_rows = wrap_into_rows(system_components(design), chip_width, CARD_WIDTH - 12, CHIP_GAP)
     card_height = chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + 10 - (top + ZONE_HEAD)
     zone_boxes, cards = _place_hosts(design, top, card_height)
     right_edge = max(zone.right for zone in zone_boxes.values())
@@ -110,19 +110,19 @@ def lay_out(design: Design) -> PictureLayout:
         rows=placed_rows,
         zones=zone_boxes,
         cards=cards,
-        boxes=_boxes(design, placed_rows, cards),
-        chips=_chips(design, chip_rows, cards, chips_y),
+        boxes=_place_members(design, placed_rows, cards),
+        chips=_place_chips(design, chip_rows, cards, chips_y),
         door=door,
     )
 
 
-def _words(design: Design, component: str) -> tuple[str, ...]:
+def _row_label(design: Design, component: str) -> tuple[str, ...]:
     """Return a row's label: the component's layer, or else the kinds that it offers."""
     layer = layer_of(design, component)
-    return (layer,) if layer else tuple(offered(design, component))
+    return (layer,) if layer else tuple(offered_ports(design, component))
 
 
-def labels(layout: PictureLayout) -> tuple[Label, ...]:
+def merge_row_labels(layout: PictureLayout) -> tuple[Label, ...]:
     """Return the row labels; adjacent rows of one layer share a label."""
     groups = [(label, list(run)) for label, run in groupby(layout.rows, key=lambda row: row.words)]
     return tuple(Label(label, run[0].y, run[-1].y + BOX_HEIGHT) for label, run in groups if label)
@@ -143,7 +143,7 @@ def _place_hosts(design: Design, top: float, card_height: float) -> tuple[dict[s
     return zone_boxes, cards
 
 
-def _boxes(design: Design, placed_rows: Sequence[Row], cards: Mapping[str, Box]) -> dict[Member, Box]:
+def _place_members(design: Design, placed_rows: Sequence[Row], cards: Mapping[str, Box]) -> dict[Member, Box]:
     return {
         member: Box(cards[member.host].x + GUTTER, row.y, BOX_WIDTH, BOX_HEIGHT)
         for row in placed_rows
@@ -156,7 +156,7 @@ def chip_width(name: str) -> float:
     return 25 + 6 * len(name)
 
 
-def _chips(
+def _place_chips(
     design: Design, chip_rows: Sequence[Sequence[str]], cards: Mapping[str, Box], top: float
 ) -> dict[Member, Box]:
     chips: dict[Member, Box] = {}

@@ -7,7 +7,7 @@ from holdfast.model.probes import State
 
 
 @dataclass(frozen=True, slots=True)
-class Shade:
+class Theme:
     """The colours of a theme. ``hues`` are for the rows; ``states`` has each state's symbol and background colour."""
 
     page: str
@@ -25,7 +25,7 @@ class Shade:
     states: Mapping[State, tuple[str, str]]
 
 
-LIGHT = Shade(
+LIGHT = Theme(
     page="#f6f8fb",
     zone="#ebf0f6",
     zone_edge="#d5deea",
@@ -46,7 +46,7 @@ LIGHT = Shade(
         State.UNKNOWN: ("#7b6690", "#f2edf7"),
     },
 )
-DARK = Shade(
+DARK = Theme(
     page="#0c1118",
     zone="#121923",
     zone_edge="#243142",
@@ -78,7 +78,7 @@ SIGNS: Mapping[State, str] = {
     State.UNKNOWN: "M0-5.5L5.5 0L0 5.5L-5.5 0zM0-2.7L-2.7 0L0 2.7L2.7 0z",
 }
 
-_FORMS = """
+_BASE_CSS = """
 .holdfast text{font-family:Inter,system-ui,-apple-system,"Segoe UI",Roboto,"DejaVu Sans",sans-serif}
 .holdfast .title{font-size:24px;font-weight:700}
 .holdfast .sub,.holdfast .small{font-size:12px}
@@ -108,10 +108,10 @@ _FORMS = """
 
 def css() -> str:
     """Return the style sheet: fonts and strokes, the light theme, and the dark theme for dark pages."""
-    return f"{_FORMS}{_colours(LIGHT)}\n@media (prefers-color-scheme:dark){{{_colours(DARK)}}}\n"
+    return f"{_BASE_CSS}{_theme_css(LIGHT)}\n@media (prefers-color-scheme:dark){{{_theme_css(DARK)}}}\n"
 
 
-def _colours(theme: Shade) -> str:
+def _theme_css(theme: Theme) -> str:
     rules = {
         ".page": f"fill:{theme.page}",
         ".zone": f"fill:{theme.zone};stroke:{theme.zone_edge}",
@@ -127,22 +127,26 @@ def _colours(theme: Shade) -> str:
         ".bracket": f"stroke:{theme.zone_edge}",
         ".alarm": f"fill:{theme.states[State.DOWN][0]}",
     }
-    lines = [_rule(selectors, colours) for selectors, colours in rules.items()]
-    lines += [_hue(index, colour) for index, colour in enumerate(theme.hues)]
-    lines += [_state(state, sign_colour, background) for state, (sign_colour, background) in theme.states.items()]
-    return "\n".join([*lines, _rule(".card.holder", f"stroke:{theme.accent}")])
+    lines = [_css_rule(selectors, colours) for selectors, colours in rules.items()]
+    lines += [_hue_css(index, colour) for index, colour in enumerate(theme.hues)]
+    lines += [_state_css(state, sign_colour, background) for state, (sign_colour, background) in theme.states.items()]
+    return "\n".join([*lines, _css_rule(".card.holder", f"stroke:{theme.accent}")])
 
 
-def _rule(selectors: str, colours: str) -> str:
+def _css_rule(selectors: str, colours: str) -> str:
     return ",".join(f".holdfast {name}" for name in selectors.split(",")) + f"{{{colours}}}"
 
 
-def _hue(index: int, colour: str) -> str:
-    return _rule(f".tie.h{index}", f"stroke:{colour}") + _rule(f".stripe.h{index},.port.h{index}", f"fill:{colour}")
-
-
-def _state(state: State, sign_colour: str, background: str) -> str:
-    highlight = (
-        "" if state is State.OK else _rule(f".box.{state},.chip.{state}", f"fill:{background};stroke:{sign_colour}")
+def _hue_css(index: int, colour: str) -> str:
+    return _css_rule(f".tie.h{index}", f"stroke:{colour}") + _css_rule(
+        f".stripe.h{index},.port.h{index}", f"fill:{colour}"
     )
-    return _rule(f".sign.{state},.pill.{state}", f"fill:{sign_colour}") + highlight
+
+
+def _state_css(state: State, sign_colour: str, background: str) -> str:
+    highlight = (
+        ""
+        if state is State.OK
+        else _css_rule(f".box.{state},.chip.{state}", f"fill:{background};stroke:{sign_colour}")
+    )
+    return _css_rule(f".sign.{state},.pill.{state}", f"fill:{sign_colour}") + highlight

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
 
-from holdfast.views.report.document import document, rendered
+from holdfast.views.report.document import html_document, markdown_to_html
 
 DOCS = Path(__file__).parents[1] / "docs"
 PAGES = ("troubleshooting.md", "reference/alerts.md", "reference/warnings.md")
@@ -32,26 +32,26 @@ def sections() -> dict[str, str]:
 def runbook_page() -> str:
     """Return the whole runbook as self-contained HTML."""
     body = (
-        f'<section id="{name}">\n{rendered([_relinked(text, "[{}](#{})".format)])}</section>\n'
+        f'<section id="{name}">\n{markdown_to_html([_rewrite_links(text, "[{}](#{})".format)])}</section>\n'
         for name, text in sections().items()
     )
-    return document("Holdfast runbook", "".join(body), "section+section h1{margin-top:64px}")
+    return html_document("Holdfast runbook", "".join(body), "section+section h1{margin-top:64px}")
 
 
 def section_text(name: str) -> str:
     """Format a section for the terminal. Each link becomes the command that prints its target."""
-    text = _relinked(sections()[name], "{} [holdfast runbook {}]".format)
-    return _TABLE.sub(lambda table: "".join(_rows(table[0])), text).replace("**", "").lstrip("# ")
+    text = _rewrite_links(sections()[name], "{} [holdfast runbook {}]".format)
+    return _TABLE.sub(lambda table: "".join(_table_as_list(table[0])), text).replace("**", "").lstrip("# ")
 
 
-def _rows(table: str) -> Iterator[str]:
+def _table_as_list(table: str) -> Iterator[str]:
     """Yield the rows of a table as a list: in columns, commands would be broken across lines."""
     for row in table.splitlines()[2:]:
         *first, last = row.strip("| ").split(" | ")
         yield f"- {': '.join(first)}\n  → {last}\n"
 
 
-def _relinked(text: str, link: Callable[[str, str], str]) -> str:
+def _rewrite_links(text: str, link: Callable[[str, str], str]) -> str:
     """Rewrite links within the runbook with ``link(label, anchor)``. Links to other pages become plain text."""
 
     def rewrite(match: re.Match[str]) -> str:

@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.moving.promotion import Change
 
 # A plugin, theme or WordPress core folder gets one line. Other files are listed singly: they may not belong there.
@@ -15,18 +15,22 @@ _GROUP = re.compile(
 
 def change_lines(changes: Sequence[Change]) -> list[str]:
     """Return a line for each plugin or file that can be promoted, then one for each that is left out."""
-    promotable = grouped((_group(change.name), change.kind) for change in changes if not change.left_out)
-    lines = [f"{name}  {_counted(kinds) if name.endswith('/') else kinds[0]}" for name, kinds in promotable.items()]
-    left_out = grouped(((_group(change.name), change.left_out), change.name) for change in changes if change.left_out)
+    promotable = group_by_key((_group_name(change.name), change.kind) for change in changes if not change.left_out)
+    lines = [
+        f"{name}  {_format_counts(kinds) if name.endswith('/') else kinds[0]}" for name, kinds in promotable.items()
+    ]
+    left_out = group_by_key(
+        ((_group_name(change.name), change.left_out), change.name) for change in changes if change.left_out
+    )
     for (_, reason), (first, *others) in left_out.items():
         lines.append(f"left out: {first!a}{f' and {len(others)} more' if others else ''}: {reason}")
     return lines
 
 
-def _group(name: str) -> str:
+def _group_name(name: str) -> str:
     match = _GROUP.match(name)
     return match[0] if match else name
 
 
-def _counted(kinds: Sequence[str]) -> str:
+def _format_counts(kinds: Sequence[str]) -> str:
     return ", ".join(f"{count} {kind}" for kind, count in sorted(Counter(kinds).items()))

@@ -8,12 +8,12 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
 from holdfast.design.cluster_status import HEALTHY, Status
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY, Reading, State
-from holdfast.views.page import BLANK, Line, Page, columns, say
+from holdfast.views.page import BLANK, Line, Page, columns, make_line
 from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, by_urgency
-from holdfast.views.text import clean, counted, listed, plural, unique
+from holdfast.views.text import clean, counted, format_list, plural, unique
 
 NOT_AVAILABLE = "not available here"
 _RUNBOOK = "→ troubleshooting, step by step: holdfast runbook"
@@ -39,14 +39,14 @@ class StatusView:
         """Yield the lines, for rich."""
         grid = _grid(self.status)
         fits = max(line.text.cell_len for line in grid) <= options.max_width
-        overview = grid if fits else _roll(self.status)
-        yield Page((headline(self.status), *what_is_wrong(self.status), BLANK, *overview, *_warnings(self.status)))
+        overview = grid if fits else _component_summary(self.status)
+        yield Page((headline(self.status), *problem_report(self.status), BLANK, *overview, *_warnings(self.status)))
 
 
-def what_is_wrong(status: Status) -> tuple[Line, ...]:
+def problem_report(status: Status) -> tuple[Line, ...]:
     """Return the current problems with their causes and remedies; no lines for a healthy cluster."""
-    runbook = () if status.health == HEALTHY else (say((_RUNBOOK, "cyan"), indent=2, hang=2),)
-    return (*_violations(status.violations), *_trouble(problems(status)), *runbook)
+    runbook = () if status.health == HEALTHY else (make_line((_RUNBOOK, "cyan"), indent=2, hang=2),)
+    return (*_violations(status.violations), *_problem_lines(problems(status)), *runbook)
 
 
 def headline(status: Status) -> Line:
@@ -60,11 +60,11 @@ def headline(status: Status) -> Line:
         line.append(f"   {status.term.site} in charge (term {status.term.number})")
         line.append("".join(f", standby {layer} {lag_s:.0f} s behind" for layer, lag_s in status.behind_s.items()))
     hosts = counted(len(_hosts(status)), "host")
-    line.append(f"   {counted(len(status.members), 'member')} on {hosts}: {_tally(status)}")
+    line.append(f"   {counted(len(status.members), 'member')} on {hosts}: {_format_state_counts(status)}")
     return Line(line.append(f"   design {status.digest[:12]}", "dim"), 2)
 
 
-def _tally(status: Status) -> str:
+def _format_state_counts(status: Status) -> str:
     readings = sorted(
         (reading for _, reading in status.members),
         key=lambda reading: (not reading.available, by_urgency(reading.state)),
@@ -104,7 +104,7 @@ def _grid(status: Status) -> tuple[Line, ...]:
     return columns([head, *rows], indent=2)
 
 
-def _roll(status: Status) -> tuple[Line, ...]:
+def _component_summary(status: Status) -> tuple[Line, ...]:
     rows = []
     for name in _components(status):
         members = [(member, reading) for member, reading in status.members if member.component == name]
@@ -123,20 +123,20 @@ def _counts(states: Iterable[State]) -> Text:
 
 
 def _roles(members: Iterable[tuple[Member, Reading]]) -> Text:
-    holders = grouped((reading.role, member.host) for member, reading in members if reading.role)
+    holders = group_by_key((reading.role, member.host) for member, reading in members if reading.role)
     leading_first = sorted(holders, key=lambda role: (role not in LEADING_ROLES, role))
     return Text(", ").join(_role(role, holders[role]) for role in leading_first)
 
 
 def _role(role: str, hosts: list[str]) -> Text:
     if role in LEADING_ROLES or len(hosts) == 1:
-        return Text(f"{role} {listed(hosts)}", "bold" if role in LEADING_ROLES else "")
+        return Text(f"{role} {format_list(hosts)}", "bold" if role in LEADING_ROLES else "")
     return Text(f"{len(hosts)} {plural(role)}")
 
 
 def problems(status: Status) -> tuple[Problem, ...]:
     """Return the problems, most urgent first. The members of an unreachable host are reported as one problem."""
-    by_host = grouped((member.host, (member, reading)) for member, reading in status.members)
+    by_host = group_by_key((member.host, (member, reading)) for member, reading in status.members)
     all_problems = [
         problem for host, readings in sorted(by_host.items()) for problem in _problems_on(host, dict(readings))
     ]
@@ -156,7 +156,7 @@ def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem
     reasons = {(reading.state, reading.reason) for reading in readings.values()}
     if len(readings) > 1 and len(reasons) == 1:
         ((state, reason),) = reasons
-        return () if state is State.OK else (_silent(host, state, reason),)
+        return () if state is State.OK else (_host_problem(host, state, reason),)
     return tuple(
         Problem(member.name, reading.state, clean(reading.reason), _remedy(reading))
         for member, reading in readings.items()
@@ -164,7 +164,7 @@ def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem
     )
 
 
-def _silent(host: str, state: State, reason: str) -> Problem:
+def _host_problem(host: str, state: State, reason: str) -> Problem:
     remedy = f"check its power and network (in the lab: holdfast lab power on {host})"
     return Problem(f"{_HOST}{host}", state, clean(reason), remedy if state is not State.STARTING else _WATCH)
 
@@ -178,25 +178,27 @@ def _remedy(reading: Reading) -> str:
 
 
 def _warnings(status: Status) -> Iterable[Line]:
-    warnings = grouped((clean(reading.warning), member.name) for member, reading in status.members if reading.warning)
+    warnings = group_by_key(
+        (clean(reading.warning), member.name) for member, reading in status.members if reading.warning
+    )
     if warnings:
         yield BLANK
     for warning, names in warnings.items():
-        yield say(("! ", "yellow"), (listed(names, limit=4), "bold"), f": {warning}", indent=2, hang=2)
+        yield make_line(("! ", "yellow"), (format_list(names, limit=4), "bold"), f": {warning}", indent=2, hang=2)
 
 
-def _trouble(all_problems: tuple[Problem, ...]) -> Iterable[Line]:
+def _problem_lines(all_problems: tuple[Problem, ...]) -> Iterable[Line]:
     if not all_problems:
         return
     yield BLANK
-    yield say((counted(len(all_problems), "problem"), "bold"))
-    yield from columns((_problem(problem) for problem in all_problems), indent=2)
+    yield make_line((counted(len(all_problems), "problem"), "bold"))
+    yield from columns((_problem_row(problem) for problem in all_problems), indent=2)
     for remedy in unique(problem.remedy for problem in all_problems if problem.remedy):
-        subjects = listed([problem.subject for problem in all_problems if problem.remedy == remedy], limit=4)
-        yield say((f"→ {subjects}: {remedy}", "cyan"), indent=2, hang=2)
+        subjects = format_list([problem.subject for problem in all_problems if problem.remedy == remedy], limit=4)
+        yield make_line((f"→ {subjects}: {remedy}", "cyan"), indent=2, hang=2)
 
 
-def _problem(problem: Problem) -> tuple[Text, ...]:
+def _problem_row(problem: Problem) -> tuple[Text, ...]:
     look = STATES[problem.state]
     subject = Text.assemble((look.symbol, look.style), " ", (problem.subject, "bold"))
     return subject, Text(problem.state.value, look.style), Text(problem.reason or "no reason given")
@@ -206,7 +208,9 @@ def _violations(sentences: tuple[str, ...]) -> Iterable[Line]:
     if not sentences:
         return
     yield BLANK
-    yield say((" SAFETY VIOLATED ", "bold white on red"))
+    yield make_line((" SAFETY VIOLATED ", "bold white on red"))
     for sentence in sentences:
-        yield say((f"✖ {clean(sentence)}", "bold red"), indent=2, hang=2)
-    yield say(("→ keep the evidence before anything is changed: holdfast status -o json", "cyan"), indent=2, hang=2)
+        yield make_line((f"✖ {clean(sentence)}", "bold red"), indent=2, hang=2)
+    yield make_line(
+        ("→ keep the evidence before anything is changed: holdfast status -o json", "cyan"), indent=2, hang=2
+    )

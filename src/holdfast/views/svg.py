@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping
 from holdfast.design import cluster_status
 from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.views.picture import entrances, links, offered, peer_reasons
-from holdfast.views.picture_curves import between_neighbours, curve, drawable, ports
+from holdfast.views.picture import collect_links, entrances, offered_ports, peer_reasons
+from holdfast.views.picture_curves import assign_ports, curve_path, drawable_links, peer_path
 from holdfast.views.picture_layout import (
     LABELS_WIDTH,
     LEGEND_HEIGHT,
@@ -17,15 +17,15 @@ from holdfast.views.picture_layout import (
     Box,
     Label,
     PictureLayout,
-    labels,
     lay_out,
+    merge_row_labels,
 )
 from holdfast.views.picture_palette import HUES, SIGNS, css
-from holdfast.views.svg_elements import group, path, rect, short, tag, text, xml
-from holdfast.views.text import counted, listed, unique
-from holdfast.views.topology import promise_words, spread_words
+from holdfast.views.svg_elements import group, path, rect, tag, text, truncate, xml
+from holdfast.views.text import counted, format_list, unique
+from holdfast.views.topology import format_promises, format_spread
 
-_SILENT = (State.DOWN, State.UNKNOWN)
+_NO_ANSWER = (State.DOWN, State.UNKNOWN)
 _HEALTH_STATE: Mapping[str, State] = {
     cluster_status.HEALTHY: State.OK,
     cluster_status.DEGRADED: State.DEGRADED,
@@ -59,12 +59,12 @@ def _body(
     """Yield all elements below the heading."""
     holder = status.vip_holder if status else ""
     yield from (_zone(name, box) for name, box in layout.zones.items())
-    yield from map(_label, labels(layout))
-    yield from _door(design, layout, status)
+    yield from map(_label, merge_row_labels(layout))
+    yield from _entry_point(design, layout, status)
     for host, box in layout.cards.items():
-        yield _card(design, host, box, _ill(host, readings), host == holder)
+        yield _host_box(design, host, box, _failed_host_state(host, readings), host == holder)
     yield from _peers(design, layout)
-    yield from _ties(design, layout, readings)
+    yield from _link_curves(design, layout, readings)
     yield from (_member(design, layout, member, readings.get(member)) for member in layout.boxes)
     yield from (_chip(member, box, readings.get(member)) for member, box in layout.chips.items())
     yield from _legend(layout, bool(readings))
@@ -91,11 +91,11 @@ def _document(design: Design, layout: PictureLayout, parts: Iterable[str], top: 
 def _heading(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
     count = counted(len(design.members), "member")
     yield text(MARGIN, 44, design.spec.name, "title")
-    yield text(MARGIN, 66, f"{count} on {spread_words(design)} · design {design.name}", "sub")
-    yield text(MARGIN, 84, f"promised: {promise_words(design.spec.promises)}", "sub")
+    yield text(MARGIN, 66, f"{count} on {format_spread(design)} · design {design.name}", "sub")
+    yield text(MARGIN, 84, f"promised: {format_promises(design.spec.promises)}", "sub")
     if status:
         yield _health(layout, status)
-        yield text(MARGIN, 106, short("; ".join(status.violations), 110), "alarm")
+        yield text(MARGIN, 106, truncate("; ".join(status.violations), 110), "alarm")
 
 
 def _health(layout: PictureLayout, status: Status) -> str:
@@ -108,46 +108,50 @@ def _health(layout: PictureLayout, status: Status) -> str:
 def _zone(name: str, box: Box) -> str:
     return group(
         rect(box, "zone", 16),
-        text(box.x + 16, box.y + 22, short(name, 24), "zone-name"),
+        text(box.x + 16, box.y + 22, truncate(name, 24), "zone-name"),
         title=f"zone {name}",
     )
 
 
 def _label(label: Label) -> str:
     first_y = (label.top + label.bottom) / 2 + 4 - 7.5 * (len(label.words) - 1)
-    lines = [text(MARGIN, first_y + 15 * index, short(word, 12), "label") for index, word in enumerate(label.words)]
+    lines = [
+        text(MARGIN, first_y + 15 * index, truncate(word, 12), "label") for index, word in enumerate(label.words)
+    ]
     x = MARGIN + LABELS_WIDTH - 12
     return "".join(lines) + path(f"M{x:g} {label.top:g}V{label.bottom:g}", "bracket")
 
 
-def _door(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
+def _entry_point(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
     public_members = entrances(design)
     if not public_members:
         return
     holder = status.vip_holder if status else ""
     for host in sorted(unique(member.host for member in public_members), key=lambda name: name == holder):
-        yield _way(layout.door, layout.cards[host], host, host == holder)
+        yield _entry_arrow(layout.door, layout.cards[host], host, host == holder)
     kinds = {
-        kind: numbers for member in public_members for kind, numbers in offered(design, member.component).items()
+        kind: numbers
+        for member in public_members
+        for kind, numbers in offered_ports(design, member.component).items()
     }
     port_summary = "; ".join(
-        f"{kind}: port {listed([str(port) for port in numbers])}" for kind, numbers in kinds.items()
+        f"{kind}: port {format_list([str(port) for port in numbers])}" for kind, numbers in kinds.items()
     )
     yield group(
         rect(layout.door, "door", 25),
         text(layout.door.middle, layout.door.y + 22, design.spec.entry.vip or "clients", "door-name", "middle"),
-        text(layout.door.middle, layout.door.y + 39, _door_note(design, status), "door-note detail", "middle"),
+        text(layout.door.middle, layout.door.y + 39, _entry_caption(design, status), "door-note detail", "middle"),
         title=f"everybody may reach {port_summary}",
     )
 
 
-def _door_note(design: Design, status: Status | None) -> str:
+def _entry_caption(design: Design, status: Status | None) -> str:
     if not design.spec.entry.vip:
         return "no floating address"
-    return f"floating address, on {short(status.vip_holder, 14) or 'no host'}" if status else "floating address"
+    return f"floating address, on {truncate(status.vip_holder, 14) or 'no host'}" if status else "floating address"
 
 
-def _way(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
+def _entry_arrow(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
     x1, y1, x2, y2 = entry_box.middle, entry_box.bottom, host_box.middle, host_box.y
     bend = (y2 - y1) / 2
     line = f"M{x1:g} {y1:g}C{x1:g} {y1 + bend:g} {x2:g} {y2 - bend - 8:g} {x2:g} {y2 - 8:g}"
@@ -155,18 +159,18 @@ def _way(entry_box: Box, host_box: Box, host: str, holds_vip: bool) -> str:
     return path(line, "way held" if holds_vip else "way", f"clients reach {host}") + path(head, "arrow")
 
 
-def _ill(host: str, readings: Mapping[Member, Reading]) -> State | None:
+def _failed_host_state(host: str, readings: Mapping[Member, Reading]) -> State | None:
     """Return the state of a host if all its members are down or unknown, otherwise None."""
     states = [reading.state for member, reading in readings.items() if member.host == host]
-    return states[0] if states and all(state in _SILENT for state in states) else None
+    return states[0] if states and all(state in _NO_ANSWER for state in states) else None
 
 
-def _card(design: Design, host: str, box: Box, failed_state: State | None, holds_vip: bool) -> str:
+def _host_box(design: Design, host: str, box: Box, failed_state: State | None, holds_vip: bool) -> str:
     address, zone = design.spec.host(host).address, design.spec.host(host).zone
     badge = _badge(box.right - 18, box.y + 15, "VIP") if holds_vip else ""
     return group(
         rect(box, "card holder" if holds_vip else "card", 12),
-        text(box.x + 18, box.y + 27, short(host, 12 if holds_vip or failed_state else 17), "host"),
+        text(box.x + 18, box.y + 27, truncate(host, 12 if holds_vip or failed_state else 17), "host"),
         text(box.x + 18, box.y + 45, address, "address"),
         _badge(box.right - 18, box.y + 15, failed_state.value, f"pill {failed_state}") if failed_state else badge,
         title=f"{host}, {address}, zone {zone}",
@@ -185,20 +189,20 @@ def _peers(design: Design, layout: PictureLayout) -> Iterable[str]:
         hosts = [member.host for member in design.of(row.component)]
         if reasons and len(hosts) > 1:
             title = f"{row.component} among themselves: {', '.join(reasons)}"
-            yield path(between_neighbours(layout, row.component, hosts), "peer", title)
+            yield path(peer_path(layout, row.component, hosts), "peer", title)
 
 
-def _ties(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
-    drawn_links = drawable(layout, links(design))
-    box_ports = ports(layout, drawn_links)
-    silent = {member for member, reading in readings.items() if reading.state in _SILENT}
-    pairs = grouped(((link.client, link.server), link) for link in drawn_links)
+def _link_curves(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
+    drawn_links = drawable_links(layout, collect_links(design))
+    box_ports = assign_ports(layout, drawn_links)
+    silent = {member for member, reading in readings.items() if reading.state in _NO_ANSWER}
+    pairs = group_by_key(((link.client, link.server), link) for link in drawn_links)
     for (client, server), pair_links in pairs.items():
         classes = ["tie", _hue(layout, server.component)]
         classes += ["here"] if client.host == server.host else []
         classes += ["off"] if silent & {client, server} else []
         yield path(
-            curve(box_ports, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
+            curve_path(box_ports, pair_links[0]), " ".join(classes), "; ".join(link.sentence for link in pair_links)
         )
     for x, y, component in dict.fromkeys((*box_ports.reach(link), link.server.component) for link in drawn_links):
         yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue(layout, component)}")
@@ -216,10 +220,10 @@ def _member(design: Design, layout: PictureLayout, member: Member, reading: Read
     return group(
         rect(box, f"box{state}", 9),
         rect(stripe, f"stripe {_hue(layout, member.component)}", 2),
-        text(box.x + 18, box.y + (19.5 if detail else 27.5), short(member.component, 14), "name"),
+        text(box.x + 18, box.y + (19.5 if detail else 27.5), truncate(member.component, 14), "name"),
         detail,
         _sign(box.right - 16, box.y + 15.5, reading),
-        title=_member_words(member, reading),
+        title=_member_tooltip(member, reading),
         data_member=xml(member.name),
     )
 
@@ -229,16 +233,18 @@ def _detail(design: Design, member: Member, box: Box, reading: Reading | None) -
     role = reading.role if reading else ""
     if role in design.components[member.component].leading.roles:
         return _badge(box.x + 32 + 6.6 * len(role), box.y + 25, role)
-    label = role or (reading.state.value if reading and reading.state is not State.OK else _offers(design, member))
-    return text(box.x + 18, box.y + 36, short(label, 20), "detail") if label else ""
+    label = role or (
+        reading.state.value if reading and reading.state is not State.OK else _format_ports(design, member)
+    )
+    return text(box.x + 18, box.y + 36, truncate(label, 20), "detail") if label else ""
 
 
-def _offers(design: Design, member: Member) -> str:
-    ports_by_kind = offered(design, member.component)
+def _format_ports(design: Design, member: Member) -> str:
+    ports_by_kind = offered_ports(design, member.component)
     return ", ".join(f":{port}" for port in sorted({port for numbers in ports_by_kind.values() for port in numbers}))
 
 
-def _member_words(member: Member, reading: Reading | None) -> str:
+def _member_tooltip(member: Member, reading: Reading | None) -> str:
     if reading is None:
         return member.name
     parts = [member.name, reading.word, *([reading.role] if reading.role else [])]
@@ -260,7 +266,7 @@ def _chip(member: Member, box: Box, reading: Reading | None) -> str:
         rect(box, f"chip{state}", box.height / 2),
         text(box.middle + (6 if reading else 0), box.y + 15, member.component, "chip-name", "middle"),
         _sign(box.x + 11, box.y + 11, reading),
-        title=_member_words(member, reading),
+        title=_member_tooltip(member, reading),
         data_member=xml(member.name),
     )
 

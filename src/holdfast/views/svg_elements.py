@@ -11,7 +11,7 @@ def xml(content: str) -> str:
     return escape(clean(content), quote=True)
 
 
-def short(content: str, limit: int) -> str:
+def truncate(content: str, limit: int) -> str:
     """Truncate text to ``limit`` characters, ending in an ellipsis."""
     return content if len(content) <= limit else f"{content[: limit - 1]}…"
 
@@ -19,12 +19,12 @@ def short(content: str, limit: int) -> str:
 def tag(name: str, content: str = "", **attributes: str | float) -> str:
     """Return one element. ``content`` and attributes must be escaped already; ``class_`` stands for ``class``."""
     attribute_text = "".join(
-        f' {key.rstrip("_").replace("_", "-")}="{_value(value)}"' for key, value in attributes.items()
+        f' {key.rstrip("_").replace("_", "-")}="{_format_value(value)}"' for key, value in attributes.items()
     )
     return f"<{name}{attribute_text}>{content}</{name}>" if content else f"<{name}{attribute_text}/>"
 
 
-def _value(value: str | float) -> str:
+def _format_value(value: str | float) -> str:
     return value if isinstance(value, str) else f"{value:g}"
 
 
@@ -40,14 +40,14 @@ def rect(box: Box, class_: str, radius: float) -> str:
 
 def path(path_data: str, class_: str, title: str = "") -> str:
     """Return a path element; ``title`` is its tooltip."""
-    return tag("path", tip(title) if title else "", d=path_data, class_=class_)
+    return tag("path", tooltip(title) if title else "", d=path_data, class_=class_)
 
 
-def tip(content: str) -> str:
+def tooltip(content: str) -> str:
     """Return a title element, which browsers show as the tooltip of its parent."""
     return tag("title", xml(content))
 
 
 def group(*parts: str, title: str = "", **attributes: str) -> str:
     """Return a group of elements; ``title`` is its tooltip."""
-    return tag("g", (tip(title) if title else "") + "".join(parts), **attributes)
+    return tag("g", (tooltip(title) if title else "") + "".join(parts), **attributes)

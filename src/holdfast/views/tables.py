@@ -10,7 +10,7 @@ from rich.text import Text
 from holdfast.design.explain import Setting
 from holdfast.model.spec import Finding
 from holdfast.runner.runs import RunSummary
-from holdfast.views.page import BLANK, Line, Page, columns, say, titles
+from holdfast.views.page import BLANK, Line, Page, columns, heading_row, make_line
 from holdfast.views.symbols import REMARK, SEVERITIES
 from holdfast.views.text import clean, counted
 
@@ -19,32 +19,40 @@ def findings_lines(findings: Iterable[Finding]) -> RenderableType:
     """Return the weaknesses of a design, each with its consequence and the cheapest remedy."""
     all_findings = tuple(findings)
     if not all_findings:
-        return Page((say(("● no weakness found in this design", "green")),))
+        return Page((make_line(("● no weakness found in this design", "green")),))
     lines = [line for finding in all_findings for line in _finding(finding)]
-    return Page((*lines, BLANK, say((counted(len(all_findings), "finding"), "bold"))))
+    return Page((*lines, BLANK, make_line((counted(len(all_findings), "finding"), "bold"))))
 
 
 def _finding(finding: Finding) -> tuple[Line, ...]:
     look = SEVERITIES.get(finding.severity, REMARK)
     where = (clean(finding.where), "bold")
-    first = say((look.symbol, look.style), " ", where, f": {clean(finding.what)}", hang=2)
-    return (first, say((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)) if finding.remedy else (first,)
+    first = make_line((look.symbol, look.style), " ", where, f": {clean(finding.what)}", hang=2)
+    return (
+        (first, make_line((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)) if finding.remedy else (first,)
+    )
 
 
 def history_lines(past: Iterable[RunSummary]) -> RenderableType:
     """Return all runs, the latest last."""
     runs = tuple(past)
     if not runs:
-        return Page((say("nothing was done to this cluster yet"),))
-    return Page(columns([titles("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run, runs)]))
+        return Page((make_line("nothing was done to this cluster yet"),))
+    return Page(columns([heading_row("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run, runs)]))
 
 
 def _run(run: RunSummary) -> tuple[Text, ...]:
     cells = (Text(clean(value)) for value in (run.by, run.command or run.verb))
-    return Text(run.id, "dim"), Text(_moment(run.begun)), *cells, Text(run.digest[:12], "dim"), _result(run.result)
+    return (
+        Text(run.id, "dim"),
+        Text(_format_time(run.begun)),
+        *cells,
+        Text(run.digest[:12], "dim"),
+        _result(run.result),
+    )
 
 
-def _moment(iso: str) -> str:
+def _format_time(iso: str) -> str:
     try:
         return f"{datetime.fromisoformat(iso).astimezone(UTC):%Y-%m-%d %H:%M:%S}"
     except ValueError:
@@ -60,7 +68,7 @@ def _result(result: str) -> Text:
 def explain_lines(rows: Iterable[Setting]) -> RenderableType:
     """Return all effective settings. Each description appears once, and values set by the user are highlighted."""
     explained: set[str] = set()
-    lines = [titles("key", "origin", "value")]
+    lines = [heading_row("key", "origin", "value")]
     for row in rows:
         lines.append(_setting(row, "" if row.doc in explained else row.doc))
         explained.add(row.doc)
@@ -69,16 +77,16 @@ def explain_lines(rows: Iterable[Setting]) -> RenderableType:
 
 def _setting(row: Setting, doc: str) -> tuple[Text, ...]:
     given = row.origin == "given"
-    value = Text.assemble((value_words(row.value), "bold" if given else ""))
+    value = Text.assemble((format_value(row.value), "bold" if given else ""))
     if doc:
         value.append(f"  # {clean(doc)}", "dim")
     return Text(row.name), Text(row.origin, "green" if given else "dim"), value
 
 
-def value_words(value: object) -> str:
+def format_value(value: object) -> str:
     """Format a JSON value on one line, as it could appear in the cluster file."""
     if isinstance(value, str):
         return clean(value) or '""'
     if isinstance(value, list) and all(isinstance(item, str) for item in value):
-        return f"[{', '.join(map(value_words, value))}]"
+        return f"[{', '.join(map(format_value, value))}]"
     return json.dumps(value, ensure_ascii=False)

@@ -13,7 +13,7 @@ def clean(text: str) -> str:
     return " ".join(printable.split())
 
 
-def capital(text: str) -> str:
+def capitalize_first(text: str) -> str:
     """Capitalize the first letter and leave the rest unchanged."""
     return text[:1].upper() + text[1:]
 
@@ -28,14 +28,14 @@ def plural(noun: str) -> str:
     return f"{noun[:-1]}ies" if noun.endswith("y") and not noun.endswith(("by", "ay", "ey")) else f"{noun}s"
 
 
-def listed(names: Sequence[str], limit: int = 6) -> str:
+def format_list(names: Sequence[str], limit: int = 6) -> str:
     """Join names with commas. If there are more than ``limit``, the rest becomes ``and N more``."""
     if len(names) <= limit:
         return ", ".join(names)
     return f"{', '.join(names[: limit - 1])} and {len(names) - limit + 1} more"
 
 
-def joined(names: Sequence[str], conjunction: str = "and") -> str:
+def join_names(names: Sequence[str], conjunction: str = "and") -> str:
     """Join names as in a sentence: ``a, b and c``."""
     return f" {conjunction} ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
@@ -45,7 +45,7 @@ def unique(items: Iterable[T]) -> tuple[T, ...]:
     return tuple(dict.fromkeys(items))
 
 
-def in_rows(items: Iterable[T], width_of: Callable[[T], float], width: float, gap: float) -> list[list[T]]:
+def wrap_into_rows(items: Iterable[T], width_of: Callable[[T], float], width: float, gap: float) -> list[list[T]]:
     """Wrap items into rows no wider than ``width``, ``gap`` apart. An item that is too wide gets its own row."""
     rows: list[list[T]] = []
     for item in items:
@@ -55,7 +55,7 @@ def in_rows(items: Iterable[T], width_of: Callable[[T], float], width: float, ga
     return rows
 
 
-def hosts_in_words(names: Iterable[str], all_names: Iterable[str]) -> str:
+def format_hosts(names: Iterable[str], all_names: Iterable[str]) -> str:
     """Format a list of hosts; ``all hosts`` if it is complete and has more than three."""
     hosts, all_hosts = sorted(set(names)), sorted(set(all_names))
-    return "all hosts" if hosts == all_hosts and len(hosts) > 3 else listed(hosts)
+    return "all hosts" if hosts == all_hosts and len(hosts) > 3 else format_list(hosts)

@@ -5,10 +5,10 @@ from math import isinf
 
 from holdfast.design.design import Design
 from holdfast.model.component import Flow
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.spec import Host, Promises
-from holdfast.views.picture import Link, entrances, links, rows, system_components
-from holdfast.views.text import counted, hosts_in_words, in_rows, listed, unique
+from holdfast.views.picture import Link, collect_links, entrances, row_components, system_components
+from holdfast.views.text import counted, format_hosts, format_list, unique, wrap_into_rows
 
 WIDTH = 100
 _GAP = 2
@@ -16,12 +16,12 @@ _GAP = 2
 
 def topology_text(design: Design, width: int = WIDTH) -> str:
     """Return the picture as text, no wider than ``width`` unless long names prevent that."""
-    order = rows(design)
+    order = row_components(design)
     boxes = [_zone(design, zone, order) for zone in zones(design)]
     parts = [
-        [_title(design), f"promised: {promise_words(design.spec.promises)}"],
+        [_title(design), f"promised: {format_promises(design.spec.promises)}"],
         _edge(design),
-        [line for row in in_rows(boxes, lambda box: len(box[0]), width, _GAP) for line in _joined(row)],
+        [line for row in wrap_into_rows(boxes, lambda box: len(box[0]), width, _GAP) for line in _side_by_side(row)],
         _section("Connections between machines", _flow_table(design)),
         _section("On the same machine", _local_table(design)),
     ]
@@ -34,17 +34,17 @@ def _section(title: str, lines: list[str]) -> list[str]:
 
 def _title(design: Design) -> str:
     members = counted(len(design.members), "member")
-    return f"{design.spec.name}: {members} on {spread_words(design)} (design {design.name})"
+    return f"{design.spec.name}: {members} on {format_spread(design)} (design {design.name})"
 
 
-def spread_words(design: Design) -> str:
+def format_spread(design: Design) -> str:
     """Format the number of hosts, and of zones if the cluster file names any."""
     hosts = counted(len(design.spec.hosts), "host")
     has_named_zones = any(host.zone != host.name for host in design.spec.hosts)
     return f"{hosts} in {counted(len(zones(design)), 'zone')}" if has_named_zones else hosts
 
 
-def promise_words(promises: Promises) -> str:
+def format_promises(promises: Promises) -> str:
     """Return the promises in one line: ``writes back within 30 s, loss of at most 5 s (maximum availability)``."""
     bounded = f"loss of at most {promises.rpo_s:g} s" if promises.rpo_s else "no loss of acknowledged writes"
     loss = "loss unbounded" if isinf(promises.rpo_s) else bounded
@@ -70,7 +70,7 @@ def _edge(design: Design) -> list[str]:
         unique(member.host for member in public_members),
     )
     vip_hop = f" ──▶ {design.spec.entry.vip} (floating)" if design.spec.entry.vip else ""
-    return [f"clients{vip_hop} ──▶ {', '.join(names)} on {listed(hosts)}"]
+    return [f"clients{vip_hop} ──▶ {', '.join(names)} on {format_list(hosts)}"]
 
 
 def _zone(design: Design, zone: str, order: tuple[str, ...]) -> list[str]:
@@ -90,7 +90,7 @@ def _host(design: Design, host: Host, order: tuple[str, ...]) -> list[str]:
     return [f"{host.name}  {host.address}", *component_lines, *([f"  ({', '.join(system)})"] if system else [])]
 
 
-def _joined(boxes: Sequence[list[str]]) -> list[str]:
+def _side_by_side(boxes: Sequence[list[str]]) -> list[str]:
     height = max(len(box) for box in boxes)
     padded = [box + [" " * len(box[0])] * (height - len(box)) for box in boxes]
     return [(" " * _GAP).join(cells).rstrip() for cells in zip(*padded, strict=True)]
@@ -105,7 +105,7 @@ def _table(lines: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _flow_table(design: Design) -> list[str]:
-    reasons = grouped((flow.reason, flow) for flow in design.flows)
+    reasons = group_by_key((flow.reason, flow) for flow in design.flows)
     return _table([_flow_line(design, reason, flows) for reason, flows in reasons.items()])
 
 
@@ -113,18 +113,20 @@ def _flow_line(design: Design, reason: str, flows: Iterable[Flow]) -> tuple[str,
     all_flows, all_hosts = tuple(flows), [host.name for host in design.spec.hosts]
     ports = ", ".join(map(str, sorted({flow.port for flow in all_flows})))
     sources = {flow.source for flow in all_flows}
-    targets = hosts_in_words((flow.target for flow in all_flows), all_hosts)
+    targets = format_hosts((flow.target for flow in all_flows), all_hosts)
     outside = ", ".join(all_flows[0].networks) or "anywhere"
-    route = f"{outside if '' in sources else hosts_in_words(sources, all_hosts)} ──▶ {targets}"
+    route = f"{outside if '' in sources else format_hosts(sources, all_hosts)} ──▶ {targets}"
     return f"{all_flows[0].protocol} {ports}", reason, route
 
 
 def _local_table(design: Design) -> list[str]:
-    hosts_by_link = grouped((_local_words(link), link.client.host) for link in links(design) if link.here)
+    hosts_by_link = group_by_key(
+        (_local_cells(link), link.client.host) for link in collect_links(design) if link.here
+    )
     all_hosts = [host.name for host in design.spec.hosts]
-    return _table([(*cells, hosts_in_words(hosts, all_hosts)) for cells, hosts in hosts_by_link.items()])
+    return _table([(*cells, format_hosts(hosts, all_hosts)) for cells, hosts in hosts_by_link.items()])
 
 
-def _local_words(link: Link) -> tuple[str, str]:
+def _local_cells(link: Link) -> tuple[str, str]:
     ports = ", ".join(map(str, link.ports))
     return f"port {ports}", f"{link.client.component} uses {link.kind} of {link.server.component}"

@@ -98,6 +98,6 @@ class Wire(Protocol):
         """Close the connection."""
 
 
-async def once(data: bytes) -> AsyncIterator[bytes]:
+async def single_chunk(data: bytes) -> AsyncIterator[bytes]:
     """Yield ``data`` as the only chunk of a command's standard input."""
     yield data

@@ -13,7 +13,7 @@ from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 if TYPE_CHECKING:
     from redis.asyncio import SSLConnection
 
-SCAN_AT_ONCE = 1000
+SCAN_BATCH_SIZE = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class _Session:
         keys: set[str] = set()
         cursor = b"0"
         while True:
-            cursor, page = await self._ask(timeout_s, "SCAN", cursor, "MATCH", f"{prefix}*", "COUNT", SCAN_AT_ONCE)
+            cursor, page = await self._ask(timeout_s, "SCAN", cursor, "MATCH", f"{prefix}*", "COUNT", SCAN_BATCH_SIZE)
             keys |= {key.decode() for key in page}
             if int(cursor) == 0:
                 return frozenset(keys)
@@ -82,7 +82,7 @@ class _Session:
                 raise UnansweredError(f"no answer within {timeout_s:g} s")
             return self._asking.result()
         except Exception as error:
-            if (wire_error := translated(error)) is None:
+            if (wire_error := translate_error(error)) is None:
                 raise
             raise wire_error from error
         finally:
@@ -122,28 +122,28 @@ async def open_cache(address: CacheAddress, timeout_s: float) -> CacheSession:
         # An automatic retry could make one operation take effect twice.
         retry=Retry(NoBackoff(), 0),
     )
-    connection.ssl_context = _tls(str(address.ca))
+    connection.ssl_context = _tls_context(str(address.ca))
     try:
         async with asyncio.timeout(timeout_s):
             await connection.connect()  # type: ignore[no-untyped-call]
     except TimeoutError as error:
         raise NotSentError(f"no session within {timeout_s:g} s") from error
     except Exception as error:
-        if (wire_error := translated(error)) is None:
+        if (wire_error := translate_error(error)) is None:
             raise
         raise NotSentError(str(wire_error)) from error
     return _Session(connection)
 
 
 @cache
-def _tls(ca: str) -> Any:
+def _tls_context(ca: str) -> Any:
     # Cached: creating the context takes longer than connecting, and blocks all other clients in this process.
     from redis.asyncio import SSLConnection
 
     return SSLConnection(ssl_ca_certs=ca).ssl_context
 
 
-def translated(error: Exception) -> NotSentError | RefusedError | UnansweredError | None:
+def translate_error(error: Exception) -> NotSentError | RefusedError | UnansweredError | None:
     """Convert an error of the client library into a wire error. Returns None for unrelated errors."""
     from redis.exceptions import RedisError, ResponseError
 

@@ -10,10 +10,10 @@ def _no_library(name: str) -> str | None:
     return None
 
 
-_find, ctypes.util.find_library = ctypes.util.find_library, _no_library
+_original_find_library, ctypes.util.find_library = ctypes.util.find_library, _no_library
 try:
     import asyncssh
 finally:
-    ctypes.util.find_library = _find
+    ctypes.util.find_library = _original_find_library
 
 __all__ = ["asyncssh"]

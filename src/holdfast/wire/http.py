@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HttpResponse:
     """A complete HTTP response. Header names are in lower case."""
 
     status: int
@@ -25,7 +25,7 @@ class Answer:
     body: bytes
 
 
-class Door(Protocol):
+class HttpRequester(Protocol):
     """The interface of an HTTP client, which the fakes in tests implement too."""
 
     async def ask(
@@ -36,7 +36,7 @@ class Door(Protocol):
         timeout_s: float,
         data: Any = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send one request with ``data`` as JSON, and return the response. Raises NotSentError, UnansweredError."""
 
 
@@ -82,7 +82,7 @@ class HttpDoor:
         timeout_s: float,
         data: Any = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send one request; see `Door.ask`. ``timeout_s`` covers the whole exchange."""
         async with self._borrowed() as session:
             try:
@@ -93,14 +93,14 @@ class HttpDoor:
                 ):
                     body = await response.read()
             except TimeoutError as error:
-                if isinstance(translated(error), NotSentError):
+                if isinstance(translate_error(error), NotSentError):
                     raise UnansweredError(f"no connection within {self.connect_timeout_s:g} s") from error
                 raise UnansweredError(f"no answer within {timeout_s:g} s") from error
             except Exception as error:
-                if (wire_error := translated(error)) is None:
+                if (wire_error := translate_error(error)) is None:
                     raise
                 raise wire_error from error
-        return Answer(response.status, {name.lower(): value for name, value in response.headers.items()}, body)
+        return HttpResponse(response.status, {name.lower(): value for name, value in response.headers.items()}, body)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -147,7 +147,7 @@ class HttpDoor:
 
 
 @dataclass(slots=True)
-class Doors:
+class FailoverHttpClient:
     """A client for several addresses of one name. It uses one address until connecting fails, then the next."""
 
     doors: tuple[HttpDoor, ...]
@@ -161,23 +161,23 @@ class Doors:
         timeout_s: float,
         data: Any = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send one request to one address; see `Door.ask`."""
         index = self._current
         try:
             return await self.doors[index].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
         except (NotSentError, UnansweredError) as error:
-            if index == self._current and _never_connected(error):
+            if index == self._current and _is_connect_failure(error):
                 self._current = (index + 1) % len(self.doors)
             raise
 
 
-def _never_connected(error: Exception) -> bool:
+def _is_connect_failure(error: Exception) -> bool:
     """Return whether connecting failed. The cause is checked, since a connect timeout is an UnansweredError."""
-    return isinstance(error.__cause__, Exception) and isinstance(translated(error.__cause__), NotSentError)
+    return isinstance(error.__cause__, Exception) and isinstance(translate_error(error.__cause__), NotSentError)
 
 
-def translated(error: Exception) -> NotSentError | UnansweredError | None:
+def translate_error(error: Exception) -> NotSentError | UnansweredError | None:
     """Convert an error of the HTTP library into a wire error. Returns None for unrelated errors."""
     import aiohttp
 

@@ -8,10 +8,10 @@ from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
 
 from holdfast.model.probes import Output
-from holdfast.wire.base import WireError, once
+from holdfast.wire.base import WireError, single_chunk
 
 # The longest line that a command may print, in bytes.
-LINE_LIMIT = 16 * 2**20
+MAX_LINE_BYTES = 16 * 2**20
 
 
 class LocalWire:
@@ -20,7 +20,7 @@ class LocalWire:
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
         """Run a command to completion; see `Wire.run`. The exit code is 127 if it cannot be started."""
         try:
-            process = await _begin(argv, stderr=PIPE)
+            process = await _start_process(argv, stderr=PIPE)
         except OSError as error:
             return Output(127, stderr=f"{argv[0]}: {error.strerror}")
         try:
@@ -29,24 +29,24 @@ class LocalWire:
         except TimeoutError:
             return Output(124, stderr=f"timed out after {timeout_s:g} s")
         finally:
-            await _end(process)
+            await _kill_if_running(process)
         return Output(process.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its output line by line; see `Wire.lines`. Standard error is discarded."""
-        async with _stdout_of(argv, stdin) as stdout:
+        async with _stream_stdout(argv, stdin) as stdout:
             while line := await stdout.readline():
                 yield line.decode(errors="replace").rstrip("\n")
 
     async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
         """Run a command and yield its output as it arrives; see `Wire.pipe`."""
-        async with _stdout_of(argv, stdin) as stdout:
+        async with _stream_stdout(argv, stdin) as stdout:
             while chunk := await stdout.read(2**16):
                 yield chunk
 
     async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Start a new process for the request and yield its response; see `Wire.exchange`."""
-        async with contextlib.aclosing(self.lines(argv, once(request))) as lines:
+        async with contextlib.aclosing(self.lines(argv, single_chunk(request))) as lines:
             async for line in lines:
                 if line:
                     yield line
@@ -66,24 +66,24 @@ class LocalWire:
 
 
 @contextlib.asynccontextmanager
-async def _stdout_of(argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncIterator[asyncio.StreamReader]:
+async def _stream_stdout(argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncIterator[asyncio.StreamReader]:
     try:
-        process = await _begin(argv, stderr=DEVNULL)
+        process = await _start_process(argv, stderr=DEVNULL)
     except OSError as error:
         raise WireError(f"this computer: {argv[0]}: {error.strerror}") from error
-    feeder = asyncio.create_task(_feed(process, stdin))
+    feeder = asyncio.create_task(_feed_stdin(process, stdin))
     try:
         assert process.stdout is not None
         yield process.stdout
         await process.wait()
     finally:
         feeder.cancel()
-        await _end(process)
+        await _kill_if_running(process)
     if process.returncode:
         raise WireError(f"this computer: local helper ended with {process.returncode}")
 
 
-async def _begin(argv: Sequence[str], stderr: int) -> Process:
+async def _start_process(argv: Sequence[str], stderr: int) -> Process:
     return await asyncio.create_subprocess_exec(
         *argv,
         stdin=PIPE,
@@ -91,7 +91,7 @@ async def _begin(argv: Sequence[str], stderr: int) -> Process:
         stderr=stderr,
         env=_environment(),
         start_new_session=True,
-        limit=LINE_LIMIT,
+        limit=MAX_LINE_BYTES,
     )
 
 
@@ -101,7 +101,7 @@ def _environment() -> dict[str, str]:
     return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
 
 
-async def _feed(process: Process, stdin: AsyncIterable[bytes]) -> None:
+async def _feed_stdin(process: Process, stdin: AsyncIterable[bytes]) -> None:
     assert process.stdin is not None
     with contextlib.suppress(BrokenPipeError, ConnectionResetError):
         async for chunk in stdin:
@@ -110,7 +110,7 @@ async def _feed(process: Process, stdin: AsyncIterable[bytes]) -> None:
         process.stdin.write_eof()
 
 
-async def _end(process: Process) -> None:
+async def _kill_if_running(process: Process) -> None:
     """Kill the process group of a command that is still running."""
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, LiteralString
 
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
-from holdfast.wire.sql import BulkSession, Rows, SqlAddress, one_line
+from holdfast.wire.sql import BulkSession, Rows, SqlAddress, format_error
 
 # Imported lazily: loading the driver takes time, and only drills need it.
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 # The driver reports error numbers, not SQLSTATEs; these are the states that other engines use for the same errors.
 # In order: no quorum, too many connections, read-only server, two write conflicts (the second: a row changed since
 # it was read), lock timeout, statement timeout, and two constraint violations.
-_STATES = {
+_SQLSTATES = {
     1047: "57P03",
     1040: "53300",
     1290: "25006",
@@ -27,8 +27,8 @@ _STATES = {
     4025: "23514",
 }
 # These errors come from the driver itself, and mean that no response arrived.
-_OF_CLIENT = range(2000, 3000)
-_UNKNOWN = "HY000"
+_CLIENT_ERROR_CODES = range(2000, 3000)
+_UNKNOWN_SQLSTATE = "HY000"
 
 
 class _Session:
@@ -60,7 +60,7 @@ class _Session:
                 if not cursor.description and cursor.rowcount and cursor.lastrowid:
                     rows = ((cursor.lastrowid,),)
         except (aiomysql.Error, OSError, EOFError, RuntimeError) as error:
-            raise translated(error) from error
+            raise translate_error(error) from error
         return Rows(rows, tag=statement.split()[0])
 
     async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
@@ -75,7 +75,7 @@ class _Session:
                 await self._connection.next_result()
             return Rows(tuple(self._connection._result.rows or ()))
         except (aiomysql.Error, OSError, EOFError, RuntimeError) as error:
-            raise translated(error) from error
+            raise translate_error(error) from error
 
     def hang_up(self) -> None:
         """Drop the connection; see `SqlSession.hang_up`."""
@@ -109,13 +109,18 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
     except TimeoutError as error:
         raise NotSentError(f"no session within {timeout_s:g} s") from error
     except (aiomysql.Error, OSError, EOFError) as error:
-        raise NotSentError(one_line(error)) from error
+        raise NotSentError(format_error(error)) from error
     return _Session(connection)
 
 
-def translated(error: Exception) -> RefusedError | UnansweredError:
+def translate_error(error: Exception) -> RefusedError | UnansweredError:
     """Convert a driver error into a wire error. Only a server's error number makes it a RefusedError."""
-    error_code, message = error.args[0] if error.args else None, one_line(error)
-    if isinstance(error_code, int) and error_code and error_code not in _OF_CLIENT and not isinstance(error, OSError):
-        return RefusedError(_STATES.get(error_code, _UNKNOWN), message)
+    error_code, message = error.args[0] if error.args else None, format_error(error)
+    if (
+        isinstance(error_code, int)
+        and error_code
+        and error_code not in _CLIENT_ERROR_CODES
+        and not isinstance(error, OSError)
+    ):
+        return RefusedError(_SQLSTATES.get(error_code, _UNKNOWN_SQLSTATE), message)
     return UnansweredError(message)

@@ -17,9 +17,9 @@ from holdfast.wire.client import asyncssh
 # Detects a dead host early: TCP responds within a round trip, even when sshd is busy.
 DIAL_TIMEOUT_S = 3.0
 # OpenSSH uses whichever of these comes first.
-_PROXIES = ("ProxyJump", "ProxyCommand")
+_PROXY_KEYWORDS = ("ProxyJump", "ProxyCommand")
 # Prompts would be invisible. The proxy must not be a control master either: it is killed with its connection.
-_UNATTENDED = ("-o", "BatchMode=yes", "-o", "ControlMaster=no")
+_UNATTENDED_OPTIONS = ("-o", "BatchMode=yes", "-o", "ControlMaster=no")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class ProxyError(Exception):
     """A proxy command exited before the login succeeded. The message is the end of its standard error."""
 
 
-def route_to(address: Address) -> Route:
+def find_route(address: Address) -> Route:
     """Return the route to a machine. Raises ValueError or OSError if ``~/.ssh/config`` cannot be read.
 
     The cluster file's user and jump host take precedence. Its port does not: that is where sshd listens, and a router
@@ -44,23 +44,23 @@ def route_to(address: Address) -> Route:
     """
     if address.in_lab:
         return Route(address.destination, address.port, address.user or "root")
-    config = _config(address, address.user, 0)
+    config = _read_ssh_config(address, address.user, 0)
     port, user = int(config.get("Port") or address.port), str(config.get("User") or "root")
     # Read again, because a ProxyCommand may refer to the user and the port.
-    config = _config(address, user, port)
+    config = _read_ssh_config(address, user, port)
     hostname = str(config.get("Hostname") or address.destination)
     settings = [("ProxyJump", address.jump)] if address.jump else config.items()
-    match next(((name, value) for name, value in settings if name in _PROXIES), None):
+    match next(((name, value) for name, value in settings if name in _PROXY_KEYWORDS), None):
         case ("ProxyJump", str(hops)):
-            return Route(hostname, port, user, _jump(hops, hostname, port))
+            return Route(hostname, port, user, _jump_command(hops, hostname, port))
         case ("ProxyCommand", str(command)):
             return Route(hostname, port, user, ("sh", "-c", f"exec {command}"))
     return Route(hostname, port, user)
 
 
-def identity_files(address: Address, route: Route) -> list[str] | None:
+def find_identity_files(address: Address, route: Route) -> list[str] | None:
     """Return the existing IdentityFile paths of ``~/.ssh/config``, as OpenSSH does; None if it names none."""
-    identity_paths = None if address.in_lab else _config(address, route.user, route.port).get("IdentityFile")
+    identity_paths = None if address.in_lab else _read_ssh_config(address, route.user, route.port).get("IdentityFile")
     return (
         None
         if identity_paths is None
@@ -68,20 +68,20 @@ def identity_files(address: Address, route: Route) -> list[str] | None:
     )
 
 
-def _config(address: Address, user: str, port: int) -> dict[str, Any]:
+def _read_ssh_config(address: Address, user: str, port: int) -> dict[str, Any]:
     options = asyncssh.SSHClientConnectionOptions(
         config=(), host=address.destination, username=user or (), port=port or (), client_keys=None, known_hosts=None
     )
     return dict(options.config.get_options(False))
 
 
-def _jump(hops: str, hostname: str, port: int) -> tuple[str, ...]:
+def _jump_command(hops: str, hostname: str, port: int) -> tuple[str, ...]:
     """Return the command that OpenSSH derives from a ProxyJump, so that jump hosts work as they do for ``ssh``."""
     earlier_hops, _, last_hop = hops.rpartition(",")
     jump_options = ("-J", earlier_hops) if earlier_hops else ()
     return (
         "ssh",
-        *_UNATTENDED,
+        *_UNATTENDED_OPTIONS,
         *jump_options,
         "-W",
         f"[{hostname}]:{port}",
@@ -90,16 +90,16 @@ def _jump(hops: str, hostname: str, port: int) -> tuple[str, ...]:
 
 
 @contextlib.asynccontextmanager
-async def dialled(route: Route) -> AsyncIterator[socket.socket]:
+async def dial(route: Route) -> AsyncIterator[socket.socket]:
     """Yield a socket connected to sshd, which the caller must close. Raises OSError or ProxyError."""
     if route.proxy:
-        async with _proxied(route.proxy) as sock:
+        async with _connect_through_proxy(route.proxy) as sock:
             yield sock
     else:
-        yield await asyncio.wait_for(_direct(route), DIAL_TIMEOUT_S)
+        yield await asyncio.wait_for(_connect_directly(route), DIAL_TIMEOUT_S)
 
 
-async def _direct(route: Route) -> socket.socket:
+async def _connect_directly(route: Route) -> socket.socket:
     loop = asyncio.get_running_loop()
     candidates = await loop.getaddrinfo(route.hostname, route.port, type=socket.SOCK_STREAM)
     # Prefer IPv4: many networks silently drop IPv6.
@@ -115,7 +115,7 @@ async def _direct(route: Route) -> socket.socket:
 
 
 @contextlib.asynccontextmanager
-async def _proxied(argv: tuple[str, ...]) -> AsyncIterator[socket.socket]:
+async def _connect_through_proxy(argv: tuple[str, ...]) -> AsyncIterator[socket.socket]:
     local_end, proxy_end = socket.socketpair()
     with tempfile.TemporaryFile("w+", errors="replace") as stderr_file:
         with proxy_end:

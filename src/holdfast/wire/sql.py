@@ -101,7 +101,7 @@ class _Session:
             cursor = await self._connection.execute(statement, values or None)
             rows = tuple(await cursor.fetchall()) if cursor.description else ()
         except psycopg.Error as error:
-            raise translated(error) from error
+            raise translate_error(error) from error
         return Rows(rows, tuple(self._warnings), cursor.statusmessage or "")
 
     async def pour(self, text: bytes, data: Iterable[bytes] | None = None) -> Rows:
@@ -122,7 +122,7 @@ class _Session:
                         await copy.write(chunk)
                 return Rows()
         except psycopg.Error as error:
-            raise translated(error) from error
+            raise translate_error(error) from error
 
     def hang_up(self) -> None:
         """Drop the connection; see `SqlSession.hang_up`."""
@@ -142,16 +142,16 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
         async with asyncio.timeout(timeout_s):
             # With client-side binding and the simple protocol, a statement reported as complete is committed.
             connection = await psycopg.AsyncConnection.connect(
-                **_parameters(address), autocommit=True, cursor_factory=psycopg.AsyncClientCursor
+                **_connection_parameters(address), autocommit=True, cursor_factory=psycopg.AsyncClientCursor
             )
     except TimeoutError as error:
         raise NotSentError(f"no session within {timeout_s:g} s") from error
     except psycopg.Error as error:
-        raise NotSentError(one_line(error)) from error
+        raise NotSentError(format_error(error)) from error
     return _Session(connection)
 
 
-def _parameters(address: SqlAddress) -> dict[str, Any]:
+def _connection_parameters(address: SqlAddress) -> dict[str, Any]:
     return {
         # The certificates of all members and routers are valid for the loopback address.
         "host": "127.0.0.1",
@@ -167,12 +167,12 @@ def _parameters(address: SqlAddress) -> dict[str, Any]:
     }
 
 
-def translated(error: "psycopg.Error") -> RefusedError | UnansweredError:
+def translate_error(error: "psycopg.Error") -> RefusedError | UnansweredError:
     """Convert a driver error into a wire error. Only errors from the server have a SQLSTATE."""
-    message = one_line(error)
+    message = format_error(error)
     return RefusedError(error.sqlstate, message) if error.sqlstate else UnansweredError(message)
 
 
-def one_line(error: Exception) -> str:
+def format_error(error: Exception) -> str:
     """Return a driver's error message on one line."""
     return " ".join(str(error).split()) or type(error).__name__

@@ -13,11 +13,11 @@ from holdfast.model.probes import Output
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
 from holdfast.wire.known_keys import KnownKeys
-from holdfast.wire.route import ProxyError, Route, dialled, identity_files, route_to
+from holdfast.wire.route import ProxyError, Route, dial, find_identity_files, find_route
 
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
-_ONLY_LISTED = (
+_ONLY_LISTED_HINT = (
     "only keys in ssh.operators are tried, so that you cannot lock yourself out: list the key that you use now, "
     "or ask a colleague to apply your new one"
 )
@@ -39,7 +39,7 @@ class _Client(asyncssh.SSHClient):
         self._where = address
 
     def validate_host_public_key(self, host: str, addr: str, port: int, key: asyncssh.SSHKey) -> bool:
-        return is_trusted(self._where, _host_key(key))
+        return is_trusted(self._where, _to_host_key(key))
 
 
 def is_trusted(address: Address, key: HostKey) -> bool:
@@ -52,7 +52,7 @@ def is_trusted(address: Address, key: HostKey) -> bool:
     return known_keys.accepts(address.address, key.line)
 
 
-def _host_key(key: asyncssh.SSHKey) -> HostKey:
+def _to_host_key(key: asyncssh.SSHKey) -> HostKey:
     return HostKey(key.export_public_key("openssh").decode().strip(), key.get_fingerprint())
 
 
@@ -80,12 +80,12 @@ class SshWire:
         except (asyncssh.Error, OSError) as error:
             raise WireError(f"{self._host}: connection lost: {error}") from error
         exit_code = result.exit_status if result.exit_status is not None else 255
-        return Output(exit_code, _text(result.stdout), _text(result.stderr))
+        return Output(exit_code, _decode(result.stdout), _decode(result.stderr))
 
     async def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its output line by line; see `Wire.lines`."""
         async with self._stdout_of(argv, stdin) as stdout:
-            async for line in _whole_lines(stdout):
+            async for line in _read_complete_lines(stdout):
                 yield line.decode(errors="replace").rstrip("\n")
 
     async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
@@ -100,7 +100,7 @@ class SshWire:
     ) -> AsyncIterator[asyncssh.SSHReader[bytes]]:
         try:
             async with self._connection.create_process(self._command(argv), encoding=None) as process:
-                feeder = asyncio.create_task(_feed(process, stdin))
+                feeder = asyncio.create_task(_feed_stdin(process, stdin))
                 try:
                     yield process.stdout
                 finally:
@@ -117,7 +117,7 @@ class SshWire:
             if process is None or process.is_closing():
                 process = await self._connection.create_process(command, encoding=None)
             process.stdin.write(request)
-            async for line in _whole_lines(process.stdout):
+            async for line in _read_complete_lines(process.stdout):
                 if line == b"\n":
                     # Keep only one idle process per command: sshd allows ten sessions per connection.
                     self._idle[command], process = process, self._idle.get(command)
@@ -134,7 +134,9 @@ class SshWire:
         stderr = await process.stderr.read()
         result = await process.wait()
         if result.exit_status != 0:
-            raise WireError(f"{self._host}: remote helper ended with {result.exit_status}: {_tail(_text(stderr))}")
+            raise WireError(
+                f"{self._host}: remote helper ended with {result.exit_status}: {_last_lines(_decode(stderr))}"
+            )
 
     def is_lost(self) -> bool:
         """See `Wire.is_lost`."""
@@ -152,7 +154,7 @@ class SshWire:
             # Several clients may await this task; cancelling one of them must not cancel it for the others.
             return (await asyncio.shield(listener_task)).get_port()
         except (asyncssh.Error, OSError) as error:
-            raise WireError(f"{self._host}: no way to its port {port}: {_reason(error)}") from error
+            raise WireError(f"{self._host}: no way to its port {port}: {_describe_error(error)}") from error
 
     async def _listen(self, port: int, address: str) -> asyncssh.SSHListener:
         return await self._connection.forward_local_port("127.0.0.1", 0, address, port)
@@ -168,7 +170,7 @@ class SshWire:
         return shlex.join((*self._prefix, *argv))
 
 
-async def _whole_lines(stream: asyncssh.SSHReader[bytes]) -> AsyncIterator[bytes]:
+async def _read_complete_lines(stream: asyncssh.SSHReader[bytes]) -> AsyncIterator[bytes]:
     """Yield lines of any length. The library returns a long line in pieces of 2 MiB."""
     pieces: list[bytes] = []
     while piece := await stream.readline():
@@ -180,7 +182,7 @@ async def _whole_lines(stream: asyncssh.SSHReader[bytes]) -> AsyncIterator[bytes
         yield b"".join(pieces)
 
 
-async def _feed(process: asyncssh.SSHClientProcess[bytes], stdin: AsyncIterable[bytes]) -> None:
+async def _feed_stdin(process: asyncssh.SSHClientProcess[bytes], stdin: AsyncIterable[bytes]) -> None:
     with contextlib.suppress(BrokenPipeError, asyncssh.Error):
         async for chunk in stdin:
             process.stdin.write(chunk)
@@ -188,24 +190,24 @@ async def _feed(process: asyncssh.SSHClientProcess[bytes], stdin: AsyncIterable[
         process.stdin.write_eof()
 
 
-def _text(data: bytes | str | None) -> str:
+def _decode(data: bytes | str | None) -> str:
     return data.decode(errors="replace") if isinstance(data, bytes) else data or ""
 
 
-def _tail(text: str) -> str:
+def _last_lines(text: str) -> str:
     return " / ".join(text.strip().splitlines()[-3:])
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     return (error.strerror if isinstance(error, OSError) else "") or str(error)
 
 
 async def connect(address: Address) -> SshWire:
     """Open an SSH connection. Raises WireError with a readable reason."""
-    async with _explained(address) as route, contextlib.AsyncExitStack() as stack:
-        sock = await stack.enter_async_context(dialled(route))
+    async with _route_with_wire_errors(address) as route, contextlib.AsyncExitStack() as stack:
+        sock = await stack.enter_async_context(dial(route))
         connection = await stack.enter_async_context(
-            await asyncio.wait_for(_open(address, route, sock), LOGIN_TIMEOUT_S)
+            await asyncio.wait_for(_log_in(address, route, sock), LOGIN_TIMEOUT_S)
         )
         if route.port != address.port:
             await asyncio.wait_for(_refuse_other_port(address, connection), LOGIN_TIMEOUT_S)
@@ -214,7 +216,7 @@ async def connect(address: Address) -> SshWire:
 
 async def _refuse_other_port(address: Address, connection: asyncssh.SSHClientConnection) -> None:
     """Raise WireError if the connection arrived at an sshd port that the firewall would close."""
-    port = _text((await connection.run("printenv SSH_CONNECTION")).stdout).strip().rpartition(" ")[2]
+    port = _decode((await connection.run("printenv SSH_CONNECTION")).stdout).strip().rpartition(" ")[2]
     if port != str(address.port):
         raise WireError(
             f"{address}: ~/.ssh/config leads to port {port or 'unknown'} of its sshd, and the firewall opens only "
@@ -222,21 +224,21 @@ async def _refuse_other_port(address: Address, connection: asyncssh.SSHClientCon
         )
 
 
-async def shown_key(address: Address) -> HostKey:
+async def fetch_host_key(address: Address) -> HostKey:
     """Return the SSH host key that a machine presents now, whether trusted or not. Raises WireError."""
-    async with _explained(address) as route, dialled(route) as sock:
+    async with _route_with_wire_errors(address) as route, dial(route) as sock:
         key_request = asyncssh.get_server_host_key(
             address.destination, sock=sock, kex_algs=_KEY_EXCHANGE, server_host_key_algs=_ED25519_FIRST, config=None
         )
         key = await asyncio.wait_for(key_request, LOGIN_TIMEOUT_S)
     if key is None:
         raise WireError(f"{address}: shows no SSH host key")
-    return _host_key(key)
+    return _to_host_key(key)
 
 
-def ssh_command(address: Address, command: Sequence[str]) -> str:
+def format_ssh_command(address: Address, command: Sequence[str]) -> str:
     """Return the ``ssh`` command line with which an operator runs ``command`` as root on a host, with a terminal."""
-    route = route_to(address)
+    route = find_route(address)
     options = {
         "-F": "none" if address.in_lab else "",
         "-J": address.jump,
@@ -249,10 +251,10 @@ def ssh_command(address: Address, command: Sequence[str]) -> str:
 
 
 @contextlib.asynccontextmanager
-async def _explained(address: Address) -> AsyncIterator[Route]:
+async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
     """Yield the route to a machine, and convert connection errors into a WireError with a readable reason."""
     try:
-        route = route_to(address)
+        route = find_route(address)
     except (ValueError, OSError) as error:
         raise WireError(f"{address}: ~/.ssh/config cannot be read: {error}") from error
     try:
@@ -270,22 +272,22 @@ async def _explained(address: Address) -> AsyncIterator[Route]:
             f"if the machine was rebuilt or replaced on purpose: {pin_hint}holdfast replace {address.host}"
         ) from None
     except asyncssh.PermissionDenied:
-        hint = f"; {_ONLY_LISTED}" if address.listed else ""
+        hint = f"; {_ONLY_LISTED_HINT}" if address.listed else ""
         raise WireError(f"{address}: SSH refuses the key of user {route.user}{hint}") from None
     except asyncssh.KeyImportError as error:
         raise WireError(f"{address}: {address.key or 'an IdentityFile'} is no usable private key: {error}") from error
     except (asyncssh.Error, OSError) as error:
         file = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
-        raise WireError(f"{address}: {file}{_reason(error)}") from error
+        raise WireError(f"{address}: {file}{_describe_error(error)}") from error
 
 
-def _kinds_of_key(address: Address) -> str | tuple[()]:
+def _host_key_algorithms(address: Address) -> str | tuple[()]:
     """Return the host key algorithms to request: the library's default if version 0.1 stored such a key."""
     key_type = KnownKeys(address.known_keys).get(address.address).partition(" ")[0]
     return _ED25519_FIRST if address.host_key or key_type in ("", "ssh-ed25519") else ()
 
 
-async def _open(address: Address, route: Route, sock: socket.socket) -> asyncssh.SSHClientConnection:
+async def _log_in(address: Address, route: Route, sock: socket.socket) -> asyncssh.SSHClientConnection:
     login: dict[str, Any] = {
         "host": address.destination,
         "username": route.user,
@@ -293,11 +295,11 @@ async def _open(address: Address, route: Route, sock: socket.socket) -> asyncssh
     }
     if address.key:
         login |= {"client_keys": [str(address.key)], "agent_path": None}
-    elif (identity_paths := identity_files(address, route)) is not None:
+    elif (identity_paths := find_identity_files(address, route)) is not None:
         # A key with a passphrase is left to the agent.
         login |= {"client_keys": identity_paths, "ignore_encrypted": True}
     return await asyncssh.connect(
-        **(_only_listed(address, login) if address.listed else login),
+        **(_restrict_to_listed_keys(address, login) if address.listed else login),
         sock=sock,
         # Only the keys of ~/.ssh/config apply here: the socket is connected already, and no session is interactive.
         tunnel=None,
@@ -309,7 +311,7 @@ async def _open(address: Address, route: Route, sock: socket.socket) -> asyncssh
         send_env=None,
         gss_host=None,
         known_hosts=([], [], []),
-        server_host_key_algs=_kinds_of_key(address),
+        server_host_key_algs=_host_key_algorithms(address),
         client_factory=lambda: _Client(address),
         login_timeout=LOGIN_TIMEOUT_S,
         keepalive_interval=KEEPALIVE_S,
@@ -322,7 +324,7 @@ async def _open(address: Address, route: Route, sock: socket.socket) -> asyncssh
     )
 
 
-def _only_listed(address: Address, options: Mapping[str, Any]) -> dict[str, Any]:
+def _restrict_to_listed_keys(address: Address, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return ``options``, restricted so that neither key files nor the agent offer an unlisted key."""
     listed = [b64decode(line.split()[1]) for line in address.listed]
     defaults = asyncssh.SSHClientConnectionOptions(**options)

@@ -41,18 +41,18 @@ def build(context: Context) -> tuple[Part, ...]:
         *((Secret(SECRET, file=announce.key),) if announce.key else ()),
         *package(__package__, PACKAGE),
         launcher(LAUNCHER, f"{PACKAGE}.announce "),
-        _tried(KEY, value(SECRET) if announce.key else "", sensitive=True),
-        _tried(SETTINGS, literal(json.dumps(settings(context, announce), indent=2) + "\n")),
-        _service(ANNOUNCE, "announce"),
-        _service(DRY_RUN, "dry-run"),
+        _config_file(KEY, value(SECRET) if announce.key else "", sensitive=True),
+        _config_file(SETTINGS, literal(json.dumps(settings(context, announce), indent=2) + "\n")),
+        _service_file(ANNOUNCE, "announce"),
+        _service_file(DRY_RUN, "dry-run"),
         File(f"/etc/systemd/system/{TRIGGER}", trigger),
         *running_unit(f"{ANNOUNCE}.path", path_unit),
-        *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every=repeated_every(announce))),
+        *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every=check_interval(announce))),
         *running_unit(f"{DRY_RUN}.timer", render(__package__, "announce.timer.j2", every="1d")),
     )
 
 
-def repeated_every(announce: Announce) -> str:
+def check_interval(announce: Announce) -> str:
     """Return how often the holder verifies the address. An unknown API may allow only a few requests an hour."""
     return "10s" if announce.provider else "60s" if announce.is_here else "30s"
 
@@ -82,11 +82,11 @@ def settings(context: Context, announce: Announce) -> dict[str, object]:
     }
 
 
-def _tried(path: str, content: str, sensitive: bool = False) -> File:
+def _config_file(path: str, content: str, sensitive: bool = False) -> File:
     """Return a file that triggers a dry run when it changes."""
     return File(path, content, mode=0o600, unit=f"{DRY_RUN}.timer", effect=Effect.RESTART, sensitive=sensitive)
 
 
-def _service(name: str, verb: str) -> File:
+def _service_file(name: str, verb: str) -> File:
     text = render(__package__, "announce.service.j2", program=f"{LIBRARY}/{LAUNCHER}", verb=verb, settings=SETTINGS)
     return File(f"/etc/systemd/system/{name}.service", text)

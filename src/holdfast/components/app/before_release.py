@@ -6,19 +6,19 @@ from datetime import UTC, datetime
 from hashlib import sha256
 
 from holdfast.components.app.environment import variables
-from holdfast.components.app.spec import AppOptions, called, folders, home, state
+from holdfast.components.app.spec import AppOptions, app_name, folders, home, state
 from holdfast.model.component import Context
-from holdfast.model.fields import seconds
+from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, File, Once, Package, Part
 from holdfast.model.probes import Output
-from holdfast.model.restore import Prepared
+from holdfast.model.restore import PreparedReleasesQuery
 from holdfast.model.spec import Layer
 from holdfast.model.sql import Migrations, SqlTerms
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LocalSqlTerms
 
 
-def before_package(context: Context, runner: str) -> Iterator[Part]:
+def before_package_parts(context: Context, runner: str) -> Iterator[Part]:
     """Yield the parts of `before_release` for a package. A design has no package version, so the command counts."""
     layer, options = context.layer, AppOptions.of(context.layer)
     if options.package and options.before_release:
@@ -35,20 +35,20 @@ def before_release(context: Context, digest: str, folder: str, runner: str) -> I
         return
     migrations, settings_file = _migrations(context), _settings_file(layer)
     # The new release may have a different environment; the live one keeps its own until it is replaced.
-    environment = f"/etc/holdfast/{called(layer)}-before-release.env"
+    environment = f"/etc/holdfast/{app_name(layer)}-before-release.env"
     settings = {
-        "application": called(layer),
-        "user": called(layer),
+        "application": app_name(layer),
+        "user": app_name(layer),
         "runner": runner,
         "environment": environment,
         "database": _database_program(layer) if migrations else "",
-        "file": _notes_file(context),
-        "longest_lock_s": seconds(options.longest_lock),
+        "file": _state_file(context),
+        "longest_lock_s": duration_seconds(options.longest_lock),
     }
     if migrations:
         yield Package(migrations.client_package)
         yield File(_database_program(layer), migrations.program, mode=0o755)
-    yield File(_program(layer), program(__package__, "before_release"), mode=0o755)
+    yield File(_program(layer), program_source(__package__, "before_release"), mode=0o755)
     yield File(settings_file, json.dumps(settings, indent=1) + "\n")
     content = render(__package__, "app.env.j2", variables=variables(context))
     yield File(environment, content, mode=0o600, sensitive=True)
@@ -61,13 +61,13 @@ def before_release(context: Context, digest: str, folder: str, runner: str) -> I
     )
 
 
-def prepared(context: Context) -> Prepared | None:
+def prepared(context: Context) -> PreparedReleasesQuery | None:
     """Return how to list the releases whose command has run, or None if there is no such command."""
     layer = context.layer
     if not AppOptions.of(layer).before_release or layer.name not in context.spec.sources:
         return None
     data_component = context.bound(SqlTerms)[0].server.component if _migrations(context) else context.member.component
-    return Prepared(data_component, (_program(layer), _settings_file(layer), "list"), read_prepared)
+    return PreparedReleasesQuery(data_component, (_program(layer), _settings_file(layer), "list"), read_prepared)
 
 
 def read_prepared(output: Output) -> Mapping[str, datetime] | None:
@@ -86,18 +86,18 @@ def _migrations(context: Context) -> Migrations | None:
 
 
 def _program(layer: Layer) -> str:
-    return f"/usr/local/lib/holdfast/{called(layer)}-before-release"
+    return f"/usr/local/lib/holdfast/{app_name(layer)}-before-release"
 
 
 def _database_program(layer: Layer) -> str:
-    return f"/usr/local/lib/holdfast/{called(layer)}-migrations"
+    return f"/usr/local/lib/holdfast/{app_name(layer)}-migrations"
 
 
 def _settings_file(layer: Layer) -> str:
-    return f"/etc/holdfast/{called(layer)}-before-release.json"
+    return f"/etc/holdfast/{app_name(layer)}-before-release.json"
 
 
-def _notes_file(context: Context) -> str:
+def _state_file(context: Context) -> str:
     """Return the file that records releases without a database: in the first folder, if any, which is restorable."""
     # The image decides who owns a container's folders.
     layer = context.layer

@@ -3,20 +3,20 @@
 import shlex
 from collections.abc import Iterator
 
-from holdfast.components.app.before_release import before_package, before_release
+from holdfast.components.app.before_release import before_package_parts, before_release
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
 from holdfast.components.app.containers import as_volume_owner, image_check, volume_check, volume_checker
-from holdfast.components.app.environment import for_settings, given_names, secret, variables
+from holdfast.components.app.environment import given_names, secret, settings_file_variables, variables
 from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
-from holdfast.components.app.recipes import interpreter
-from holdfast.components.app.shared_folders import MERGE_STALL_S, can_share, shared_parts
+from holdfast.components.app.recipes import interpreter_packages
+from holdfast.components.app.shared_folders import MERGE_STALL_S, shared_parts, sharing_check_command
 from holdfast.components.app.spec import (
     AppOptions,
-    asked_as,
-    called,
+    app_name,
     directory,
     environment_file,
     folders,
+    health_check_host,
     home,
     ids_of,
     is_closed,
@@ -27,11 +27,11 @@ from holdfast.components.app.spec import (
 )
 from holdfast.components.app.units import ended_program, pins_file, ports_file, run_file, unit_file
 from holdfast.components.app.workers import needs, restart_s, worker_parts
-from holdfast.components.app.writable import scratch
+from holdfast.components.app.writable import scratch_folders
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
-from holdfast.model.folders import owner, shared
-from holdfast.model.mailing import barred_ports, mail_of
+from holdfast.model.folders import application_uid, shared
+from holdfast.model.mailing import barred_ports, mail_mode_of
 from holdfast.model.parts import (
     Archive,
     Directory,
@@ -47,13 +47,13 @@ from holdfast.model.parts import (
     systemd_unit,
     value,
 )
-from holdfast.model.recipe import contents, places
+from holdfast.model.recipe import release_directories, split_release_name
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import HttpTerms, KeptFilesTerms
 
 # Debian packages that need a database would create one on each host, and prompt. This package prevents that.
-OWN_DATABASE = "dbconfig-no-thanks"
+NO_DBCONFIG_PACKAGE = "dbconfig-no-thanks"
 # The user that runs a release's build commands.
 BUILDER = UntrustedUser(User("nobody"))
 
@@ -71,7 +71,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         for cache_layer in spec.caches_of(layer)
         for need in (Need("local-cache", cache_layer.name, scope="here"), Need("cache", cache_layer.name, flow=False))
     )
-    health_host, closed = asked_as(spec, layer, host), is_closed(spec, layer)
+    health_host, closed = health_check_host(spec, layer, host), is_closed(spec, layer)
     terms = HttpTerms(options.health, health_host, options.domains, options.path, closed, options.page_cache_s)
     shard_needs = tuple(Need("cache-shard", layer=name) for name in shards(spec, layer).values())
     # On a new server the application's files are restored before it starts.
@@ -79,40 +79,40 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     shared_layers = sorted({*options.shared_files(spec).values()})
     shared_needs = tuple(Need("shared-folder", name, scope="here", flow=False) for name in shared_layers)
     # The application trusts what the edge reports about visitors.
-    offers = (Offer(terms, port_of(layer), trusting=True), *_files(spec, layer, host))
+    offers = (Offer(terms, port_of(layer), trusting=True), *_backup_offers(spec, layer, host))
     worker_needs = needs(layer)
-    mail_needs = (Need("mail", scope="here"),) if mail_of(spec, layer) else ()
+    mail_needs = (Need("mail", scope="here"),) if mail_mode_of(spec, layer) else ()
     return Declaration(
         offers,
         (*database_needs, *cache_needs, *shard_needs, *file_needs, *shared_needs, *worker_needs, *mail_needs),
-        user=called(layer),
-        untrusted=(_untrusted(spec, layer), BUILDER),
+        user=app_name(layer),
+        untrusted=(_untrusted_user(spec, layer), BUILDER),
         identities=tuple(need.kind for need in worker_needs),
     )
 
 
-def _untrusted(spec: Spec, layer: Layer) -> UntrustedUser:
+def _untrusted_user(spec: Spec, layer: Layer) -> UntrustedUser:
     ids = ids_of(layer) if AppOptions.of(layer).image else None
-    uses = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_of(spec, layer) else ()))
+    uses = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_mode_of(spec, layer) else ()))
     return UntrustedUser(user(layer), uses, ids, layer.name, barred_ports(spec, layer))
 
 
 def user(layer: Layer) -> User:
     """Return the system user that an application runs as."""
-    return User(called(layer), home=state(layer), number=owner(layer))
+    return User(app_name(layer), home=state(layer), number=application_uid(layer))
 
 
-def _files(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
+def _backup_offers(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
     """Offer the folders to back up. The first host backs up the shared ones, and the second host stands by."""
     shared_folders = tuple(shared(spec, layer).values())
     primary, standby = (shared_folders if host.name in hosts else () for hosts in (layer.hosts[:1], layer.hosts[1:2]))
-    terms = KeptFilesTerms(layer.name, (*folders(spec, layer), *primary), called(layer), primary, standby)
+    terms = KeptFilesTerms(layer.name, (*folders(spec, layer), *primary), app_name(layer), primary, standby)
     return (Offer(terms, port_of(layer)),) if terms.folders or standby else ()
 
 
 def account(layer: Layer) -> str:
     """Return the name of an application's own database, and of the user that owns it."""
-    return called(layer).replace("-", "_")
+    return app_name(layer).replace("-", "_")
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -124,60 +124,60 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Package(name, unit(layer), masked=True) for name in _packages(options)),
         # For `holdfast import`.
         *((Package("rsync"),) if options.files else ()),
-        *(_generated(layer, name) for name in options.secrets),
+        *(_generated_secret(layer, name) for name in options.secrets),
         *(given(layer.name, name) for name in given_names(context)),
         user(layer),
         # Releases contain files that other users must not read, such as settings with passwords.
-        *((Directory(home(layer), group=called(layer), mode=0o750),) if directory(layer) != state(layer) else ()),
+        *((Directory(home(layer), group=app_name(layer), mode=0o750),) if directory(layer) != state(layer) else ()),
         *(
-            Directory(folder, owner=called(layer), group=called(layer), mode=0o750)
-            for folder in (*folders(context.spec, layer), *scratch(layer))
+            Directory(folder, owner=app_name(layer), group=app_name(layer), mode=0o750)
+            for folder in (*folders(context.spec, layer), *scratch_folders(layer))
             # The unit creates the state folder and chowns its contents. For a container it creates all folders.
             if folder != state(layer) and not options.image
         ),
         File(environment_file(layer), content, mode=0o600, sensitive=True, unit=unit(layer), effect=Effect.RESTART),
         *((image_check(), volume_checker(layer)) if options.image else ()),
         File(runner(layer), run_file(context), mode=0o755),
-        *_settings(context),
+        *_settings_parts(context),
         *shared_parts(context),
         *pins_file(context),
         *php_parts(context),
-        *_release(context),
+        *_release_parts(context),
         systemd_unit(unit(layer), web_unit_text),
         ports_file(context, unit(layer)),
-        File(ended_program(layer), render(__package__, "ended.sh.j2", name=called(layer)), mode=0o755),
+        File(ended_program(layer), render(__package__, "ended.sh.j2", name=app_name(layer)), mode=0o755),
         _web_unit(context),
         *worker_parts(context),
     )
 
 
 def _web_unit(context: Context) -> Unit:
-    layer, sharing_check = context.layer, can_share(context)
+    layer, sharing_check = context.layer, sharing_check_command(context)
     checks = [shlex.join(argv) for argv in (mount_point_check(context.spec, layer), sharing_check) if argv]
     if AppOptions.of(layer).image:
-        image = places(home(layer), context.spec.sources[layer.name].digest)[0]
+        image = release_directories(home(layer), context.spec.sources[layer.name].digest)[0]
         checks.append(shlex.join((*volume_check(layer), image)))
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
     timeout_s = restart_s(layer) + (MERGE_STALL_S if sharing_check else 0)
     return Unit(unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing_check))
 
 
-def _generated(layer: Layer, variable: str) -> Secret:
+def _generated_secret(layer: Layer, variable: str) -> Secret:
     command = f"holdfast secret set {variable} --app {layer.name}"
     reason = f"the application may have stored it, or encrypted data with it. If it can take a new one: {command}"
     return Secret(secret(layer, variable), kept=reason)
 
 
-def _settings(context: Context) -> Iterator[Part]:
+def _settings_parts(context: Context) -> Iterator[Part]:
     """Yield the user's configuration files for a package. They may contain passwords."""
     layer = context.layer
     for number, (path, local_file) in enumerate(sorted(AppOptions.of(layer).settings.items())):
-        name = f"{called(layer)}/settings/{number}"
-        yield Secret(name, file=local_file, variables=for_settings(context))
+        name = f"{app_name(layer)}/settings/{number}"
+        yield Secret(name, file=local_file, variables=settings_file_variables(context))
         yield File(
             path,
             value(name),
-            group=called(layer),
+            group=app_name(layer),
             mode=0o640,
             unit=unit(layer),
             effect=Effect.RESTART,
@@ -188,19 +188,21 @@ def _settings(context: Context) -> Iterator[Part]:
 def _packages(options: AppOptions) -> list[str]:
     if options.image:
         return list(CONTAINER_PACKAGES)
-    app_packages = (options.package, OWN_DATABASE) if options.package else interpreter(options.command)
+    app_packages = (
+        (options.package, NO_DBCONFIG_PACKAGE) if options.package else interpreter_packages(options.command)
+    )
     return sorted({*options.packages, *app_packages, *(PACKAGES if options.php else ())})
 
 
-def _release(context: Context) -> tuple[Part, ...]:
+def _release_parts(context: Context) -> tuple[Part, ...]:
     source = context.spec.sources.get(context.layer.name)
     if source is None:
-        return tuple(before_package(context, runner(context.layer)))
+        return tuple(before_package_parts(context, runner(context.layer)))
     # One folder for each release, so that a rollback only switches the link back.
     root = home(context.layer)
     (source_digest, dependencies_digest), (folder, dependencies_folder) = (
-        contents(source.digest),
-        places(root, source.digest),
+        split_release_name(source.digest),
+        release_directories(root, source.digest),
     )
     return (
         *(
@@ -216,7 +218,7 @@ def _release(context: Context) -> tuple[Part, ...]:
 
 def runner(layer: Layer) -> str:
     """Return the path of the program that runs a command as the application. Its first argument is a directory."""
-    return f"/usr/local/lib/holdfast/{called(layer)}-run"
+    return f"/usr/local/lib/holdfast/{app_name(layer)}-run"
 
 
 def command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:

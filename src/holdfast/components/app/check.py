@@ -6,41 +6,47 @@ from itertools import permutations
 
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, ids_of, port_of, shards, source
 from holdfast.components.app.writable import problems
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.folders import SharedFolderOptions, shared
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
 
 # Options that apply only to an application with a source directory.
-OF_SOURCE = ("build", "build_packages", "build_secrets")
+SOURCE_OPTIONS = ("build", "build_packages", "build_secrets")
 
 # Options that do not apply to a container image.
-OF_FILES = ("build", "build_packages", "build_secrets", "packages", "php", "settings")
+NON_IMAGE_OPTIONS = ("build", "build_packages", "build_secrets", "packages", "php", "settings")
 
 # Variables that the layer sets itself; a second value would conflict.
-GIVEN = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
+RESERVED_VARIABLES = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return the problems in the options of an application."""
     errors = (
-        *_name(layer),
-        *_origin(spec, layer),
-        *_port(layer),
-        *_environment(spec, layer),
-        *_database(spec, layer),
+        *_check_name(layer),
+        *_check_origin(spec, layer),
+        *_check_port(layer),
+        *_check_environment(spec, layer),
+        *_check_database(spec, layer),
     )
-    errors += (*problems(spec, layer), *_write_behind(spec, layer))
-    return (*errors, *_cache(spec, layer), *_domains(spec, layer), *_ids(spec, layer), *_files(spec, layer))
+    errors += (*problems(spec, layer), *_check_write_behind(spec, layer))
+    return (
+        *errors,
+        *_check_cache(spec, layer),
+        *_check_domains(spec, layer),
+        *_check_ids(spec, layer),
+        *_check_files(spec, layer),
+    )
 
 
-def _name(layer: Layer) -> tuple[Problem, ...]:
+def _check_name(layer: Layer) -> tuple[Problem, ...]:
     if layer.name != "rollback":
         return ()
     message = "an application cannot be called rollback: holdfast release rollback is a command"
     return (Problem(("layers", layer.name), message, "take another name", on_key=True),)
 
 
-def _write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse write-behind for PHP, even when a command starts it: PHP ignores the errors of close()."""
     options = AppOptions.of(layer)
     runs_php = options.php or any(name.startswith("php") for name in (*options.packages, *options.command.split()))
@@ -51,28 +57,30 @@ def _write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield Problem(("layers", folder, "write_behind"), message, hint)
 
 
-def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_files(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse folders that cannot be set up as configured, and folders that a second site would lack."""
     options = AppOptions.of(layer)
     shared_files = options.shared_files(spec)
     if spec.sites and set(options.files) - set(shared_files):
         hint = "add a layer of kind files, and mark no folder as local"
-        yield _at(layer, "files", "only shared files follow to a second site", hint)
+        yield _problem_at(layer, "files", "only shared files follow to a second site", hint)
     for folder in options.local:
         if folder not in options.files:
-            yield _at(layer, "local", f"{folder} is not among the folders under files", "name it there, too")
+            yield _problem_at(layer, "local", f"{folder} is not among the folders under files", "name it there, too")
     for outer, inner in permutations(options.files, 2):
         # A PHP site could replace the inner folder with a symlink. systemd would mount its target, also for root's
         # commands. (Other applications have no mounts below a folder that they can write to.)
         if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
-            yield _at(layer, "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint)
+            yield _problem_at(
+                layer, "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint
+            )
         elif inner.startswith(f"{outer}/") and outer in shared_files:
             hint = f"name only one of them, or add local: [{outer}]"
-            yield _at(layer, "files", f"{inner} lies in the shared folder {outer}", hint)
+            yield _problem_at(layer, "files", f"{inner} lies in the shared folder {outer}", hint)
 
 
-def _ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def _check_ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse applications whose containers would have the same users."""
     id_range = AppOptions.of(layer).image and ids_of(layer)
     others = [other for other in spec.of_kind(layer.kind) if other.name < layer.name and AppOptions.of(other).image]
@@ -84,22 +92,26 @@ def _ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     )
 
 
-def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def _check_origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     options = AppOptions.of(layer)
     if options.package and source(layer):
         other_key = "source" if options.source else "image"
-        return (_at(layer, "package", f"both {other_key} and package are given", "give one of them"),)
+        return (_problem_at(layer, "package", f"both {other_key} and package are given", "give one of them"),)
     if not source(layer) and not options.package:
         hint = "source: a directory beside this file"
         return (Problem(("layers", layer.name), "neither source nor package is given", hint),)
     if options.image:
-        return tuple(_image(spec, layer))
+        return tuple(_check_image(spec, layer))
     if options.discard_volumes:
-        return (_at(layer, "discard_volumes", "only an image has volumes", "leave this out"),)
+        return (_problem_at(layer, "discard_volumes", "only an image has volumes", "leave this out"),)
     if options.registry:
-        return (_at(layer, "registry", "there is no image to fetch from it", "give image: too, or leave this out"),)
-    if options.package and (key := next((option for option in OF_SOURCE if getattr(options, option)), "")):
-        return (_at(layer, key, "a package brings an application as it is", "this is for one with a source"),)
+        return (
+            _problem_at(
+                layer, "registry", "there is no image to fetch from it", "give image: too, or leave this out"
+            ),
+        )
+    if options.package and (key := next((option for option in SOURCE_OPTIONS if getattr(options, option)), "")):
+        return (_problem_at(layer, key, "a package brings an application as it is", "this is for one with a source"),)
     if options.php and bool(options.package) != options.php.startswith("/"):
         hint = (
             f"for example /usr/share/{options.package}"
@@ -107,38 +119,44 @@ def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
             else "for example public, or . for all of it"
         )
         location = "the package has it" if options.package else "the source has it"
-        return (_at(layer, "php", f"{shown(options.php)} is not where {location}", hint),)
+        return (_problem_at(layer, "php", f"{quote_input(options.php)} is not where {location}", hint),)
     if options.php and options.command:
-        return (_at(layer, "php", "both php and command are given", "give one of them"),)
+        return (_problem_at(layer, "php", "both php and command are given", "give one of them"),)
     if not options.command and not options.php:
         hint = f"for example: command: {options.package or 'python3 -m shop'}"
         return (Problem(("layers", layer.name), "command is missing", hint),)
     return ()
 
 
-def _image(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_image(spec: Spec, layer: Layer) -> Iterator[Problem]:
     options = AppOptions.of(layer)
     if folder := next(iter(shared(spec, layer)), ""):
         hint = f"add local: [{folder}], and keep uploads in the database or an object storage"
-        yield _at(layer, "files", f"a container cannot use the shared folder {folder}", hint)
-    for key in OF_FILES:
+        yield _problem_at(layer, "files", f"a container cannot use the shared folder {folder}", hint)
+    for key in NON_IMAGE_OPTIONS:
         if getattr(options, key):
-            yield _at(layer, key, "an image has all that it needs", "put this into its Containerfile")
+            yield _problem_at(layer, key, "an image has all that it needs", "put this into its Containerfile")
     if not options.source and re.search("[A-Z]", options.image.partition(":")[0]):
         hint = "if it is a file, add source: the directory that it is in"
-        yield _at(layer, "image", f"{shown(options.image)} is no image: their names have no capital letters", hint)
+        yield _problem_at(
+            layer, "image", f"{quote_input(options.image)} is no image: their names have no capital letters", hint
+        )
 
 
-def _port(layer: Layer) -> tuple[Problem, ...]:
+def _check_port(layer: Layer) -> tuple[Problem, ...]:
     port = port_of(layer)
     if port < 1024:
-        return (_at(layer, "port", f"port {port} needs root, which the application has not", "take one above 1023"),)
+        return (
+            _problem_at(
+                layer, "port", f"port {port} needs root, which the application has not", "take one above 1023"
+            ),
+        )
     return ()
 
 
-def _environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse variables that would get two values, or make root load a library of the application."""
-    options, reserved = AppOptions.of(layer), (*GIVEN, *shards(spec, layer), *caches(spec, layer))
+    options, reserved = AppOptions.of(layer), (*RESERVED_VARIABLES, *shards(spec, layer), *caches(spec, layer))
     for name, text in options.environment.items():
         path = ("layers", layer.name, "environment", name)
         if name in reserved:
@@ -152,9 +170,9 @@ def _environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield Problem(path, message, f"put it into the command: env {name}=… PROGRAM")
     for name in options.secrets:
         if name in reserved:
-            yield _at(layer, "secrets", f"{name} is set by the layer itself", "leave it out")
+            yield _problem_at(layer, "secrets", f"{name} is set by the layer itself", "leave it out")
         elif name in options.environment:
-            yield _at(layer, "secrets", f"{name} has a value in environment already", "keep one of the two")
+            yield _problem_at(layer, "secrets", f"{name} has a value in environment already", "keep one of the two")
 
 
 def _is_system_library(path: str) -> bool:
@@ -162,26 +180,26 @@ def _is_system_library(path: str) -> bool:
     return ".." not in path and bool(re.fullmatch(r"/(usr|lib)/\S+|[\w.+-]+\.so[\d.]*|\d", path))
 
 
-def _database(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_database(spec: Spec, layer: Layer) -> Iterator[Problem]:
     known, chosen = [database.name for database in spec.of_kind("database")], AppOptions.of(layer).database
     names = " or ".join(known)
     if chosen and chosen not in (*known, NO_DATABASE):
         hint = f"write {names}" if known else "add one under layers, or remove this"
-        yield _at(layer, "database", f"there is no database {shown(chosen)}", hint)
+        yield _problem_at(layer, "database", f"there is no database {quote_input(chosen)}", hint)
     elif not chosen and len(known) > 1:
         message = f"layer {layer.name} does not say which database it uses: {names}"
         yield Problem(("layers", layer.name), message, f"for example database: {known[0]}")
 
 
-def _cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
     known = sorted({cache.written for cache in spec.of_kind("cache")})
     chosen = AppOptions.of(layer).cache
     if chosen and chosen not in (*known, NO_CACHE):
         hint = f"write {' or '.join(known)}" if known else "add one under layers, or remove this"
-        yield _at(layer, "cache", f"there is no cache {shown(chosen)}", hint)
+        yield _problem_at(layer, "cache", f"there is no cache {quote_input(chosen)}", hint)
 
 
-def _domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse domains and paths that do not lead to exactly one application."""
     options, others = AppOptions.of(layer), [other for other in spec.of_kind("app") if other != layer]
     if not options.domains and (others or options.path):
@@ -195,8 +213,8 @@ def _domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
         owner = taken.get((name, options.path), "")
         if owner:
             conflict = f"{name}{options.path} leads to layer {owner} already"
-            yield _at(layer, "domains", conflict, "give another name, or a path below it")
+            yield _problem_at(layer, "domains", conflict, "give another name, or a path below it")
 
 
-def _at(layer: Layer, key: str, message: str, hint: str) -> Problem:
+def _problem_at(layer: Layer, key: str, message: str, hint: str) -> Problem:
     return Problem(("layers", layer.name, key), message, hint)

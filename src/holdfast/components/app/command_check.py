@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from holdfast.components.app.spec import AppOptions, port_of
 from holdfast.model.command_checks import command_findings, script_findings
-from holdfast.model.fields import seconds, shown
+from holdfast.model.fields import duration_seconds, quote_input
 from holdfast.model.spec import Finding, Layer
 
 # Each entry: a pattern for the option, a pattern for its command, the harm, and the remedy.
@@ -66,7 +66,7 @@ _MISTAKES = (
         "move the migration to before_release",
     ),
 )
-_OUTSIDE_CONTAINERS = (
+_MISTAKES_OUTSIDE_CONTAINERS = (
     (
         ".*",
         r"(^|&& |; )(/\S+/)?(sudo|su|systemctl|service|docker(-compose)?|podman"
@@ -86,7 +86,7 @@ _PORT = re.compile(r" (?:--port[ =]|(?:-b|--bind|--listen|--http)[ =]\S*:|http\.
 _SCHEDULER = re.compile(r"celery .*(?<= )(beat|--beat|-B)( |$)|artisan schedule:work")
 
 
-def _values(number: str) -> str:
+def _field_pattern(number: str) -> str:
     """Return the pattern of one field of a calendar event: any, or a list of numbers and ranges with steps."""
     item = rf"({number})(\.\.({number}))?(/0*[1-9]\d*)?"
     return rf"(\*|{item}(,{item})*)"
@@ -94,8 +94,11 @@ def _values(number: str) -> str:
 
 # The calendar events of systemd.time(7).
 _DAY = "(mon(day)?|tue(sday)?|wed(nesday)?|thu(rsday)?|fri(day)?|sat(urday)?|sun(day)?)"
-_DATE = f"({_values('[0-9]{2,4}')}-)?{_values('0?[1-9]|1[0-2]')}[-~]{_values('0?[1-9]|[12][0-9]|3[01]')}"
-_TIME = f"{_values('[01]?[0-9]|2[0-3]')}(:{_values('[0-5]?[0-9]')}){{1,2}}"
+_DATE = (
+    f"({_field_pattern('[0-9]{2,4}')}-)?{_field_pattern('0?[1-9]|1[0-2]')}"
+    f"[-~]{_field_pattern('0?[1-9]|[12][0-9]|3[01]')}"
+)
+_TIME = f"{_field_pattern('[01]?[0-9]|2[0-3]')}(:{_field_pattern('[0-5]?[0-9]')}){{1,2}}"
 _CALENDAR = re.compile(
     r"((minute|hour|dai|week|month|quarter|year|(semi-?)?annual)ly "
     rf"|({_DAY}((,|\.\.|-){_DAY})*,? )?({_DATE} )?({_TIME} )?)((UTC|GMT|[CEMW]ET|[a-z]+/\S+) )?",
@@ -105,7 +108,7 @@ _CALENDAR = re.compile(
 _NO_SUCH_DAY = re.compile(r"(^|[ -])(0?2-3[01]|(0?[469]|11)-31)( |$)")
 
 
-def commands(options: AppOptions) -> dict[str, str]:
+def commands_by_option(options: AppOptions) -> dict[str, str]:
     """Return the commands that run without a shell, keyed by their option."""
     by_option = {f"workers.{name}.command": worker.command for name, worker in options.workers.items()}
     by_option |= {f"schedule.{name}.command": job.command for name, job in options.schedule.items()}
@@ -117,17 +120,17 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
     options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
     scripts = {f"build.{index}": script for index, script in enumerate(options.build)}
     scripts["before_release"] = options.before_release
-    for option, line in (commands(options) | scripts).items():
+    for option, line in (commands_by_option(options) | scripts).items():
         yield from (script_findings if option in scripts else command_findings)(line, f"{prefix}.{option}")
         for option_pattern, pattern, harm, remedy in (
-            _MISTAKES if options.image else (*_MISTAKES, *_OUTSIDE_CONTAINERS)
+            _MISTAKES if options.image else (*_MISTAKES, *_MISTAKES_OUTSIDE_CONTAINERS)
         ):
             if re.fullmatch(option_pattern, option) and re.search(pattern, line):
                 yield Finding(harm, f"{prefix}.{option}", remedy)
     if (ports := _PORT.findall(options.command)) and str(port_of(layer)) not in ports:
         message = f"the command listens on port {ports[0]}, but requests go to {port_of(layer)}"
         yield Finding(message, f"{prefix}.command", f"have it listen on {port_of(layer)}")
-    if seconds(options.longest_lock) > _LOCK_MAX_S:
+    if duration_seconds(options.longest_lock) > _LOCK_MAX_S:
         message = f"a migration may block all customers for {options.longest_lock}"
         yield Finding(message, f"{prefix}.longest_lock", "remove it once the migration that needs it is done")
     for name, worker in options.workers.items():
@@ -136,7 +139,7 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
             yield Finding(message, f"{prefix}.workers.{name}", "add single: true")
     for name, job in options.schedule.items():
         if not _CALENDAR.fullmatch(" ".join(job.at.split()) + " "):
-            message = f"systemd does not understand the time {shown(job.at)}: the job would never run"
+            message = f"systemd does not understand the time {quote_input(job.at)}: the job would never run"
             yield Finding(
                 message, f"{prefix}.schedule.{name}.at", 'write a time such as "03:00", "Mon 08:00" or "*:0/15"'
             )

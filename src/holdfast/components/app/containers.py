@@ -7,15 +7,24 @@ the unpacked layers. Losing that cache costs only seconds.
 import shlex
 from collections.abc import Callable, Iterator
 
-from holdfast.components.app.environment import AUTHORITY, inside_only, variables
-from holdfast.components.app.spec import IDS, PINNED, REGISTRY_PASSWORD, AppOptions, called, home, ids_of, state
+from holdfast.components.app.environment import AUTHORITY, container_only_variables, variables
+from holdfast.components.app.spec import (
+    IDS_PER_APP,
+    PINNED,
+    REGISTRY_PASSWORD,
+    AppOptions,
+    app_name,
+    home,
+    ids_of,
+    state,
+)
 from holdfast.model.component import Context
 from holdfast.model.parts import File
 from holdfast.model.programs import LIBRARY
-from holdfast.model.quoting import sh
-from holdfast.model.recipe import MEANWHILE, Recipe
+from holdfast.model.quoting import quote_shell
+from holdfast.model.recipe import BUILD_RUNTIME_DIR, Recipe
 from holdfast.model.spec import Layer
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
@@ -23,13 +32,13 @@ IMAGE_CHECK = "holdfast-image-check.service"
 # These suffixes distinguish an image archive from a Containerfile.
 ARCHIVES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
-_NAME = "holdfast/built"
+_IMAGE_TAG = "holdfast/built"
 # On an ID-mapped mount, root is unmapped, and COPY of a folder fails with EOVERFLOW.
 _NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
 # The storage is checked once per boot, by the first container or build.
-_CHECKED = "/run/holdfast-images-checked"
-_CHECK = f"test -e {_CHECKED} || {{ {PODMAN} system check --repair --force; touch {_CHECKED}; }}"
-_LOADED = "sed -n 's/^Loaded image[^:]*: //p'"
+_CHECKED_FILE = "/run/holdfast-images-checked"
+_CHECK = f"test -e {_CHECKED_FILE} || {{ {PODMAN} system check --repair --force; touch {_CHECKED_FILE}; }}"
+_LOADED_NAME_FILTER = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
 def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
@@ -38,38 +47,38 @@ def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
     if options.source and not options.image.endswith(ARCHIVES) and not read(options.image):
         raise ValueError(f"it has no {options.image}")
     # Layers are saved uncompressed, so that those that a server already has need not be sent again.
-    save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_NAME}"
-    finish = (_CHECK, *_login(options), _get(layer), "find . -mindepth 1 -delete", save)
+    save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_IMAGE_TAG}"
+    finish = (_CHECK, *_login_commands(options), _fetch_command(layer), "find . -mindepth 1 -delete", save)
     description, secrets = (
         options.image if options.source else "an image",
         (REGISTRY_PASSWORD,) if options.registry else (),
     )
     # By default podman would keep the password, for any later root session to use.
-    auth_env = {"REGISTRY_AUTH_FILE": f"{MEANWHILE}/registry.json"} if options.registry else {}
+    auth_env = {"REGISTRY_AUTH_FILE": f"{BUILD_RUNTIME_DIR}/registry.json"} if options.registry else {}
     return Recipe(
         home(layer), PACKAGES, finish=finish, environment=auth_env, secrets=secrets, on_server=True, what=description
     )
 
 
-def _login(options: AppOptions) -> Iterator[str]:
+def _login_commands(options: AppOptions) -> Iterator[str]:
     """Yield the command that logs in to the registry, if one is configured."""
     user, _, registry = options.registry.partition("@")
     if user:
-        yield f'echo "${REGISTRY_PASSWORD}" | podman login --username={sh(user)} --password-stdin {registry}'
+        yield f'echo "${REGISTRY_PASSWORD}" | podman login --username={quote_shell(user)} --password-stdin {registry}'
 
 
-def _get(layer: Layer) -> str:
-    """Return the command that pulls, loads or builds the image, and tags it as `_NAME`."""
+def _fetch_command(layer: Layer) -> str:
+    """Return the command that pulls, loads or builds the image, and tags it as `_IMAGE_TAG`."""
     options = AppOptions.of(layer)
-    image = sh(options.image)
+    image = quote_shell(options.image)
     if not options.source:
-        return f"podman pull --quiet {image} && podman tag {image} {_NAME}"
+        return f"podman pull --quiet {image} && podman tag {image} {_IMAGE_TAG}"
     if options.image.endswith(ARCHIVES):
-        return f'podman tag "$(podman load --quiet --input={image} | {_LOADED} | head -n 1)" {_NAME}'
+        return f'podman tag "$(podman load --quiet --input={image} | {_LOADED_NAME_FILTER} | head -n 1)" {_IMAGE_TAG}'
     # RUN lines get the user IDs of the application's containers, because root may connect to anything on this host.
-    users = " ".join(f"--userns-{kind}-map=0:{ids_of(layer)[0]}:{IDS}" for kind in ("uid", "gid"))
+    users = " ".join(f"--userns-{kind}-map=0:{ids_of(layer)[0]}:{IDS_PER_APP}" for kind in ("uid", "gid"))
     # If the registry is unreachable, the cached base image is good enough.
-    return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_NAME} --file={image} ."
+    return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_IMAGE_TAG} --file={image} ."
 
 
 def image_check() -> File:
@@ -79,24 +88,24 @@ def image_check() -> File:
 
 def volume_checker(layer: Layer) -> File:
     """Return the program that refuses an image whose volumes would lose data."""
-    return File(f"{LIBRARY}/{called(layer)}-volumes", program(__package__, "volumes"), mode=0o755)
+    return File(f"{LIBRARY}/{app_name(layer)}-volumes", program_source(__package__, "volumes"), mode=0o755)
 
 
 def volume_check(layer: Layer) -> tuple[str, ...]:
     """Return the command that runs `volume_checker`. The caller appends the directory of the image."""
-    return (volume_checker(layer).path, called(layer), *AppOptions.of(layer).discard_volumes)
+    return (volume_checker(layer).path, app_name(layer), *AppOptions.of(layer).discard_volumes)
 
 
 def container_command(context: Context, name: str, command: str) -> str:
     """Return the command line that runs ``command`` ("" for the image's default) in a container called ``name``."""
     directory = f"{home(context.layer)}/current"
     arguments = (f"--name={name}", "--replace", "--log-driver=passthrough", f"oci:{directory}", *shlex.split(command))
-    return " ".join((PODMAN, "run", *container_options(context), *map(sh, arguments)))
+    return " ".join((PODMAN, "run", *container_options(context), *map(quote_shell, arguments)))
 
 
-def linkless(layer: Layer) -> str:
+def nosymfollow_mount(layer: Layer) -> str:
     """Return the path at which an application's state folder is mounted with ``nosymfollow``."""
-    return f"{PINNED}/{called(layer)}/volume"
+    return f"{PINNED}/{app_name(layer)}/volume"
 
 
 def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
@@ -108,7 +117,8 @@ def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
     script = f"""cd "$0" || exit
 uid=$(($(stat --format=%u .) - {first_id})) gid=$(($(stat --format=%g .) - {first_id}))
 [ "$uid" -ge 0 ] || {{ echo "the application has not started on this host yet" >&2; exit 1; }}
-exec setpriv --clear-groups --no-new-privs unshare --map-users=0:{first_id}:{IDS} --map-groups=0:{first_id}:{IDS} \\
+exec setpriv --clear-groups --no-new-privs unshare \
+--map-users=0:{first_id}:{IDS_PER_APP} --map-groups=0:{first_id}:{IDS_PER_APP} \\
     --setuid="$uid" --setgid="$gid" env STATE_DIRECTORY="$0" "$@"
 """
     return ("sh", "-c", script, state(layer), *argv)
@@ -120,11 +130,13 @@ def container_options(context: Context) -> Iterator[str]:
     # The processes stay in the unit's cgroup, so limiting, freezing or stopping the unit applies to them.
     yield from ("--rm", "--quiet", "--init", "--network=host", "--cgroups=disabled")
     first_id, _ = ids_of(context.layer)
-    yield from (f"--{kind}=0:{first_id}:{IDS}" for kind in ("uidmap", "gidmap"))
+    yield from (f"--{kind}=0:{first_id}:{IDS_PER_APP}" for kind in ("uidmap", "gidmap"))
     # Enough for images that start as root, prepare their files and then switch to another user.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
     yield from (f"--volume={state_dir}:{state_dir}", f"--volume={AUTHORITY}:{AUTHORITY}:ro")
     # The same folder again, only so that podman chowns it to the image's user.
-    yield f"--volume={linkless(context.layer)}:/run/holdfast-owned:U"
+    yield f"--volume={nosymfollow_mount(context.layer)}:/run/holdfast-owned:U"
     yield from (f"--env={name}" for name in variables(context))
-    yield from (sh(f"--env={name}={text}") for name, text in sorted(inside_only(context.layer).items()))
+    yield from (
+        quote_shell(f"--env={name}={text}") for name, text in sorted(container_only_variables(context.layer).items())
+    )

@@ -3,29 +3,33 @@
 import re
 from dataclasses import replace
 
-from holdfast.components.app.spec import REGISTRY_PASSWORD, AppOptions, caches, called, port_of, shards
+from holdfast.components.app.spec import REGISTRY_PASSWORD, AppOptions, app_name, caches, port_of, shards
 from holdfast.model.component import Context
 from holdfast.model.parts import given, literal, value
 from holdfast.model.quoting import systemd_value
-from holdfast.model.rotation import Phase, new
+from holdfast.model.rotation import Phase, new_value_name
 from holdfast.model.spec import Layer
 from holdfast.model.sql import SqlLogin, SqlTerms
 from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
 
 AUTHORITY = "/etc/holdfast/ca.crt"
 # Variables that control where podman, which runs as root, looks for programs and settings.
-_STEERING = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
+_PODMAN_VARIABLES = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
 
 
 def secret(layer: Layer, variable: str) -> str:
     """Return the name of the generated password behind a variable."""
-    return f"{called(layer)}/{variable.lower()}"
+    return f"{app_name(layer)}/{variable.lower()}"
 
 
-def inside_only(layer: Layer) -> dict[str, str]:
+def container_only_variables(layer: Layer) -> dict[str, str]:
     """Return the container's variables that podman itself must not get: they may name a folder of the container."""
     options = AppOptions.of(layer)
-    return {name: text for name, text in options.environment.items() if options.image and _STEERING.fullmatch(name)}
+    return {
+        name: text
+        for name, text in options.environment.items()
+        if options.image and _PODMAN_VARIABLES.fullmatch(name)
+    }
 
 
 def variables(context: Context) -> dict[str, str]:
@@ -33,27 +37,27 @@ def variables(context: Context) -> dict[str, str]:
     provided = {
         "HOST": context.host.address,
         "PORT": str(port_of(context.layer)),
-        **_caches(context),
-        **{name: _servers(context, layer) for name, layer in shards(context.spec, context.layer).items()},
+        **_cache_variables(context),
+        **{name: _shard_addresses(context, layer) for name, layer in shards(context.spec, context.layer).items()},
     }
-    quoted = {name: systemd_value(text) for name, text in {**_everywhere(context), **provided}.items()}
-    return dict(sorted((quoted | _given(context)).items()))
+    quoted = {name: systemd_value(text) for name, text in {**_common_variables(context), **provided}.items()}
+    return dict(sorted((quoted | _operator_variables(context)).items()))
 
 
-def for_settings(context: Context) -> tuple[tuple[str, str], ...]:
+def settings_file_variables(context: Context) -> tuple[tuple[str, str], ...]:
     """Return the variables that the user's settings files may name: those that are the same on all hosts."""
-    return tuple(sorted((_everywhere(context) | _given(context)).items()))
+    return tuple(sorted((_common_variables(context) | _operator_variables(context)).items()))
 
 
-def _everywhere(context: Context) -> dict[str, str]:
-    options, container_only = AppOptions.of(context.layer), inside_only(context.layer)
+def _common_variables(context: Context) -> dict[str, str]:
+    options, container_only = AppOptions.of(context.layer), container_only_variables(context.layer)
     configured = {name: literal(text) for name, text in options.environment.items() if name not in container_only}
     configured |= {name: value(secret(context.layer, name)) for name in options.secrets}
     # An engine may set further variables for its address. The user's own values take precedence.
-    return _database(context) | configured
+    return _database_variables(context) | configured
 
 
-def _given(context: Context) -> dict[str, str]:
+def _operator_variables(context: Context) -> dict[str, str]:
     return {name: value(given(context.layer.name, name).name) for name in given_names(context)}
 
 
@@ -62,7 +66,7 @@ def given_names(context: Context) -> tuple[str, ...]:
     return tuple(name for name in context.spec.given.get(context.layer.name, ()) if name != REGISTRY_PASSWORD)
 
 
-def _database(context: Context) -> dict[str, str]:
+def _database_variables(context: Context) -> dict[str, str]:
     """Return the variables with which the application connects to its database, as the engine defines them."""
     servers, routes = context.bound(SqlTerms), context.bound(LocalSqlTerms)
     if not servers or not routes:
@@ -74,11 +78,13 @@ def _database(context: Context) -> dict[str, str]:
         login = replace(login, leader_port=leader_port, replica_port=replica_port, authority="")
     if terms.stand_in and context.spec.rotation is Phase.ACCEPT:
         # The next phase changes the account's password first, and only then the application, which starts later.
-        login = replace(login, stand_in=terms.stand_in(account), password=value(new(terms.secret(account))))
+        login = replace(
+            login, stand_in=terms.stand_in(account), password=value(new_value_name(terms.secret(account)))
+        )
     return dict(terms.environment(login))
 
 
-def _caches(context: Context) -> dict[str, str]:
+def _cache_variables(context: Context) -> dict[str, str]:
     urls = {}
     for name, layer in caches(context.spec, context.layer).items():
         terms, port = cache(context, layer)
@@ -94,7 +100,7 @@ def cache(context: Context, layer: str) -> tuple[CacheTerms, int]:
     return server.offer.terms, route.offer.port
 
 
-def _servers(context: Context, layer: str) -> str:
+def _shard_addresses(context: Context, layer: str) -> str:
     """Return the addresses of a layer's servers. All hosts get the same order, because clients shard keys by it."""
     bindings = (binding for binding in context.bound(CacheShardTerms) if binding.need.layer == layer)
     return ",".join(f"{binding.host.address}:{binding.offer.port}" for binding in bindings)

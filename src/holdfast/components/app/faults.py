@@ -1,11 +1,11 @@
 """The fault that is specific to applications: running out of memory."""
 
-from holdfast.components.app.spec import AppOptions, called, unit
+from holdfast.components.app.spec import AppOptions, app_name, unit
 from holdfast.components.injections import on_each_host
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 from holdfast.model.spec import Layer
 
 # Cap the address space at its current size, so that every further allocation fails. Only the soft limit is set, and
@@ -17,11 +17,11 @@ pid=$(systemctl show --property=MainPID --value "$1")
 now=$(awk '{ print $1 }' "/proc/$pid/statm")
 setpriv --reuid="$2" --regid="$2" --clear-groups prlimit --pid "$pid" --as="$((now * $(getconf PAGESIZE))):"
 """
-_FEED = """
+_UNDO_STARVE = """
 pid=$(systemctl show --property=MainPID --value "$1")
 [ "$pid" = 0 ] || setpriv --reuid="$2" --regid="$2" --clear-groups prlimit --pid "$pid" --as=unlimited:
 """
-_LIMIT = """
+_SHOW_LIMIT = """
 pid=$(systemctl show --property=MainPID --value "$1")
 setpriv --reuid="$2" --regid="$2" --clear-groups prlimit --pid "$pid" --as --noheadings --raw --output=SOFT
 """
@@ -48,7 +48,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
 
 
 def _starve(host: str, layer: Layer) -> Injection:
-    starve, undo, limit = (shell(script, unit(layer), called(layer)) for script in (_STARVE, _FEED, _LIMIT))
+    starve, undo, limit = (
+        shell_argv(script, unit(layer), app_name(layer)) for script in (_STARVE, _UNDO_STARVE, _SHOW_LIMIT)
+    )
     return Injection(host, (starve,), (undo,), (Evidence(limit, read_limit),))
 
 

@@ -8,17 +8,17 @@ import re
 from collections.abc import Iterator
 
 from holdfast.components.app.environment import AUTHORITY, cache
-from holdfast.components.app.spec import HEALTH, AppOptions, caches, called, home, port_of, state, unit
-from holdfast.components.app.writable import in_code
+from holdfast.components.app.spec import HEALTH, AppOptions, app_name, caches, home, port_of, state, unit
+from holdfast.components.app.writable import folders_in_code
 from holdfast.components.app.written import PAGE_CACHE
 from holdfast.model import memory_budget, programs
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
 from holdfast.model.logs import SENSITIVE_PATH
 from holdfast.model.parts import Effect, File, Package, Part, value
-from holdfast.model.recipe import places
+from holdfast.model.recipe import release_directories
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 # Extensions that PHP sites take for granted, because hosting providers install them.
 EXTENSIONS = tuple(
@@ -36,15 +36,15 @@ MODULES = (
     *("setenvif", "remoteip", "proxy", "proxy_fcgi"),
 )
 # The configuration that is generated from `.htaccess` files at each start.
-TRANSLATED = f"{RUN}/htaccess"
-_NO_LINKS = """for path; do
+HTACCESS_OUTPUT = f"{RUN}/htaccess"
+_REFUSE_LINKS = """for path; do
     [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
 done"""
 
 
 def php_command(layer: Layer) -> str:
     """Return the path of the script that runs a PHP site."""
-    return f"/usr/local/lib/holdfast/{called(layer)}-php"
+    return f"/usr/local/lib/holdfast/{app_name(layer)}-php"
 
 
 def php_parts(context: Context) -> Iterator[Part]:
@@ -60,13 +60,13 @@ def php_parts(context: Context) -> Iterator[Part]:
     uploads = [mount_point for _, mount_point in mounts(context.spec, original, f"{home(original)}/current")]
     uploads += options.writable
     template_vars = {
-        "name": called(layer),
-        "folder": _folder(layer),
+        "name": app_name(layer),
+        "folder": _config_folder(layer),
         "ping": HEALTH,
         "run": RUN,
-        "translated": TRANSLATED,
+        "translated": HTACCESS_OUTPUT,
     }
-    template_vars |= {"author": "nobody" if layer.owner else called(layer), "staged": layer.owner}
+    template_vars |= {"author": "nobody" if layer.owner else app_name(layer), "staged": layer.owner}
     apache_conf = render(
         __package__,
         "apache.conf.j2",
@@ -80,25 +80,27 @@ def php_parts(context: Context) -> Iterator[Part]:
         sensitive_path=SENSITIVE_PATH,
         **template_vars,
     )
-    yield _setting(layer, "apache.conf", apache_conf)
+    yield _config_file(layer, "apache.conf", apache_conf)
     # One for the first page, which may run a migration. A custom health path is requested four times a second.
     checks = 1 if options.health == HEALTH else 4
-    yield _setting(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
-    handler, path = _sessions(context)
+    yield _config_file(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **template_vars))
+    handler, path = _session_storage(context)
     if path:
         yield Package(f"php-{handler}", unit(layer), masked=True)
     ini = render(
         __package__, "php.ini.j2", handler=handler, path=path or state(layer), body_max=entry.max_body_size.upper()
     )
-    yield _setting(layer, "php/holdfast.ini", ini)
-    translator = f"{programs.LIBRARY}/{called(layer)}-htaccess"
-    yield from programs.shared("holdfast.model.htaccess")
-    yield File(translator, program(__package__, "htaccess"), mode=0o755, unit=unit(layer), effect=Effect.RESTART)
-    template_vars["preload"] = f"{_folder(layer)}/uploads.php" if shared(context.spec, layer) else ""
+    yield _config_file(layer, "php/holdfast.ini", ini)
+    translator = f"{programs.LIBRARY}/{app_name(layer)}-htaccess"
+    yield from programs.shared_modules("holdfast.model.htaccess")
+    yield File(
+        translator, program_source(__package__, "htaccess"), mode=0o755, unit=unit(layer), effect=Effect.RESTART
+    )
+    template_vars["preload"] = f"{_config_folder(layer)}/uploads.php" if shared(context.spec, layer) else ""
     if template_vars["preload"]:
-        yield _setting(layer, "uploads.php", render(__package__, "uploads.php.j2"))
+        yield _config_file(layer, "uploads.php", render(__package__, "uploads.php.j2"))
     template_vars["memory"] = f"{memory_budget.PROGRAM} {layer.name}"
-    in_package = in_code(layer) if options.package else ()
+    in_package = folders_in_code(layer) if options.package else ()
     start_script = render(
         __package__,
         "php.sh.j2",
@@ -117,7 +119,8 @@ def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...
     code_root = options.php if options.package else release
     shared_folders = shared(spec, layer)
     return tuple(
-        (shared_folders.get(folder, f"{state(layer)}/{folder}"), f"{code_root}/{folder}") for folder in in_code(layer)
+        (shared_folders.get(folder, f"{state(layer)}/{folder}"), f"{code_root}/{folder}")
+        for folder in folders_in_code(layer)
     )
 
 
@@ -132,7 +135,7 @@ def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
     if source is None or not paths:
         return ()
     prefixes = sorted({"/".join(path[: depth + 1]) for path in paths for depth in range(len(path))})
-    return ("sh", "-c", _NO_LINKS, places(home(layer), source.digest)[0], *prefixes)
+    return ("sh", "-c", _REFUSE_LINKS, release_directories(home(layer), source.digest)[0], *prefixes)
 
 
 def purge_cache(layer: Layer) -> tuple[str, ...]:
@@ -145,23 +148,23 @@ def purge_cache(layer: Layer) -> tuple[str, ...]:
     return ("find", *folders, "-ignore_readdir_race", *pages, "-delete") if folders else ()
 
 
-def _setting(layer: Layer, name: str, text: str) -> File:
+def _config_file(layer: Layer, name: str, text: str) -> File:
     """Return a configuration file that only the application's user may read: one of them contains a password."""
-    path, group = f"{_folder(layer)}/{name}", called(layer)
+    path, group = f"{_config_folder(layer)}/{name}", app_name(layer)
     return File(path, text, group=group, mode=0o640, unit=unit(layer), effect=Effect.RESTART, sensitive=True)
 
 
-def _folder(layer: Layer) -> str:
-    return f"/etc/{called(layer)}"
+def _config_folder(layer: Layer) -> str:
+    return f"/etc/{app_name(layer)}"
 
 
-def _sessions(context: Context) -> tuple[str, str]:
+def _session_storage(context: Context) -> tuple[str, str]:
     """Return PHP's session handler and save path for the cache, or ``("files", "")`` without a cache."""
     cache_layers = caches(context.spec, context.layer)
     if not cache_layers:
         return "files", ""
     terms, port = cache(context, cache_layers["CACHE_URL"])
     query = f"auth[]={terms.user}&auth[]={value(terms.secret)}&stream[cafile]={AUTHORITY}"
-    path = f"tls://127.0.0.1:{port}?{query}&prefix={called(context.layer)}:"
+    path = f"tls://127.0.0.1:{port}?{query}&prefix={app_name(context.layer)}:"
     # The extension is named after the URL scheme, without the trailing "s" for TLS.
     return terms.scheme.removesuffix("s"), path

@@ -19,7 +19,7 @@ _NO_CODE = re.compile(
     re.DOTALL | re.MULTILINE | re.VERBOSE,
 )
 # Code that tests for a PHP feature before it uses it.
-_CAREFUL = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
+_FEATURE_TEST = re.compile(r"function_exists|is_callable|extension_loaded|PHP_(MAJOR_)?VERSION|phpversion")
 _VARIABLE = re.compile(r"(\$\w+|->\w+|\])\Z")
 _NO_CALL = re.compile(r"([\w$.]|(->|::|\bfunction|\bnew|\bconst)\s*&?\s*|\w\\)\Z")
 
@@ -36,7 +36,7 @@ class Rule:
     cure: str
 
 
-SYNTAX = (
+REMOVED_SYNTAX = (
     Rule(
         r"\{(?<=[\w\]]\{)(?:\$\w++|\d++|strlen\(\$\w++\))(?: ?[-+] ?\$?\w++)?\}", "an index in braces", "write $s[0]"
     ),
@@ -45,7 +45,7 @@ SYNTAX = (
     Rule(r"function __autoload\b", "__autoload()", "use spl_autoload_register()"),
     Rule(r"class (?:Match|Mixed|Never|Object|String)\b", "this name for a class", "rename the class"),
 )
-REMOVED = {
+REMOVED_FUNCTIONS = {
     "create_function": "write a closure",
     "each(?<!foreach)": "use foreach",
     "eregi?(?:_replace)?": "use preg_match() or preg_replace()",
@@ -58,7 +58,7 @@ REMOVED = {
 
 
 @lru_cache(maxsize=4)
-def code_of(text: str, strings: bool = False) -> str:
+def mask_non_code(text: str, strings: bool = False) -> str:
     """Blank out all but the code of a PHP file, preserving offsets. With ``strings``, string literals stay."""
 
     def blank(match: re.Match[str]) -> str:
@@ -72,40 +72,40 @@ def line_at(text: str, position: int) -> int:
     return text.count("\n", 0, position) + 1
 
 
-def calls(text: str, pattern: str) -> Iterator[re.Match[str]]:
+def find_calls(text: str, pattern: str) -> Iterator[re.Match[str]]:
     """Yield the calls of built-in functions that match ``pattern``. Methods of the same name are skipped."""
     for match in re.finditer(rf"{pattern}(?= ?\()", text):
         start = match.start()
-        if not _NO_CALL.search(text[max(start - 16, 0) : start]) and code_of(text)[start] != " ":
+        if not _NO_CALL.search(text[max(start - 16, 0) : start]) and mask_non_code(text)[start] != " ":
             yield match
 
 
-def refused(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, str, str]]:
+def find_obsolete_code(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, str, str]]:
     """Yield file, line, problem and remedy for the first occurrence of each problem in each file."""
     for name, text in scripts.items():
-        for rule in SYNTAX:
+        for rule in REMOVED_SYNTAX:
             starts = (match.start() for match in re.finditer(rule.pattern, text))
             if position := next((start for start in starts if _is_refused(text, start)), 0):
                 yield name, line_at(text, position), f"PHP {VERSION} refuses {rule.what}", rule.cure
-        for pattern, cure in REMOVED.items():
-            call = next(calls(text, pattern), None)
-            if call and not _is_guarded(text, call) and not _is_defined(call[0], scripts):
+        for pattern, cure in REMOVED_FUNCTIONS.items():
+            call = next(find_calls(text, pattern), None)
+            if call and not _is_guarded(text, call) and not _has_polyfill(call[0], scripts):
                 yield name, line_at(text, call.start()), f"PHP {VERSION} has no {call[0]}()", cure
 
 
 def _is_refused(text: str, position: int) -> bool:
     # A brace is an index only after a variable. Test that first, because separating code from text is slow.
-    return (text[position] != "{" or bool(_VARIABLE.search(text[max(position - 40, 0) : position]))) and code_of(
-        text
-    )[position] != " "
+    return (
+        text[position] != "{" or bool(_VARIABLE.search(text[max(position - 40, 0) : position]))
+    ) and mask_non_code(text)[position] != " "
 
 
 def _is_guarded(text: str, call: re.Match[str]) -> bool:
     """Return whether a feature test guards a call. A test further down counts only if it names the function."""
-    return bool(_CAREFUL.search(text, 0, call.start()) or re.search(f"['\"]{call[0]}['\"]", text))
+    return bool(_FEATURE_TEST.search(text, 0, call.start()) or re.search(f"['\"]{call[0]}['\"]", text))
 
 
-def _is_defined(function: str, scripts: Mapping[str, str]) -> bool:
+def _has_polyfill(function: str, scripts: Mapping[str, str]) -> bool:
     """Return whether the site defines a removed function itself, behind a `function_exists` test."""
     polyfill = re.compile(
         rf"""function_exists\( ?['"]{function}['"] ?\)[ )]*\{{\s*(/\*[^/]*/\s*)?function {function}\b"""

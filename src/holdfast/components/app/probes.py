@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from holdfast.components.app.readings import read_health, read_page, read_single, read_workers
-from holdfast.components.app.spec import HEALTH, AppOptions, asked_as, port_of, unit
-from holdfast.components.app.workers import everywhere, guard, guard_program, settings_file, single
+from holdfast.components.app.spec import HEALTH, AppOptions, health_check_host, port_of, unit
+from holdfast.components.app.workers import guard, guard_program, per_host_workers, settings_file, single_programs
 from holdfast.model.component import Context
 from holdfast.model.probes import REQUEST_S, Probe, Reading
 from holdfast.model.spec import Layer
@@ -14,18 +14,18 @@ from holdfast.model.spec import Layer
 def probes(context: Context) -> tuple[Probe, ...]:
     """Probe the health path. If PHP itself answers it, probe the first page too: a release may have broken it."""
     options = AppOptions.of(context.layer)
-    health = _request(context, "health", options.health, read_health)
+    health = _http_probe(context, "health", options.health, read_health)
     pages = (
-        (_request(context, "page", f"{options.path}/", read_page),)
+        (_http_probe(context, "page", f"{options.path}/", read_page),)
         if options.php and options.health == HEALTH
         else ()
     )
-    return (health, *pages, *_workers(context.layer))
+    return (health, *pages, *_worker_probes(context.layer))
 
 
-def _request(context: Context, probe: str, path: str, reader: Callable[..., Reading]) -> Probe:
+def _http_probe(context: Context, probe: str, path: str, reader: Callable[..., Reading]) -> Probe:
     """Return a probe that sends the request that an edge host would send for an HTTPS visitor."""
-    host_header = asked_as(context.spec, context.layer, context.host)
+    host_header = health_check_host(context.spec, context.layer, context.host)
     headers = ("--header", f"Host: {host_header}", "--header", "X-Forwarded-Proto: https")
     output_options = ("--silent", "--show-error", "--write-out", "\n%{http_code} %{redirect_url}")
     url = f"http://{context.host.address}:{port_of(context.layer)}{path}"
@@ -35,11 +35,11 @@ def _request(context: Context, probe: str, path: str, reader: Callable[..., Read
     )
 
 
-def _workers(layer: Layer) -> Iterator[Probe]:
+def _worker_probes(layer: Layer) -> Iterator[Probe]:
     """Yield the probes of workers and jobs, if there are any."""
-    if units := tuple(everywhere(layer)):
+    if units := tuple(per_host_workers(layer)):
         argv = ("systemctl", "show", "--property=Id,ActiveState,SubState,NRestarts,ExecMainStatus", *units)
         yield Probe("workers", argv, read_workers, units=units)
-    if any(single(layer)):
+    if any(single_programs(layer)):
         argv = (guard_program(layer), settings_file(layer), "status")
         yield Probe("single", argv, read_single, units=(guard(layer),))

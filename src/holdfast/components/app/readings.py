@@ -12,17 +12,17 @@ _LINE_MAX = 200
 # A job that starts this long after its scheduled time is late.
 _LATE_S = 120
 # A worker with more restarts than this is reported as failing repeatedly.
-_OFTEN = 2
-_WHY = {
+_RESTARTS_MAX = 2
+_CURL_ERRORS = {
     7: "nothing listens on its port",
     52: "it closed the connection without an answer",
     56: "it broke the connection off",
 }
 # Statuses with which applications reject an unknown Host. 404 may also mean an unknown path.
-_REFUSED = {"400", "403", "404", "421"}
-_NAME = "if that is no name of the application, give its domains"
-_PATH = "if it has another path for that, give it as health"
-_CIRCLE = (
+_WRONG_HOST_STATUSES = {"400", "403", "404", "421"}
+_DOMAIN_HINT = "if that is no name of the application, give its domains"
+_PATH_HINT = "if it has another path for that, give it as health"
+_REDIRECT_LOOP = (
     "its health path sends a visitor who came by HTTPS to HTTPS again, in a circle: "
     "the application must believe the header X-Forwarded-Proto"
 )
@@ -31,17 +31,17 @@ _CIRCLE = (
 def read_health(output: Output, name: str, path: str) -> Reading:
     """Read a response body, followed by a line with status and redirect URL. ``name`` is the ``Host`` sent."""
     if output.exit_code:
-        return Reading(State.DOWN, reason=_WHY.get(output.exit_code, output.stderr.strip() or "no answer"))
+        return Reading(State.DOWN, reason=_CURL_ERRORS.get(output.exit_code, output.stderr.strip() or "no answer"))
     body, _, last_line = output.stdout.rpartition("\n")
     status, _, target = last_line.partition(" ")
     facts = {"status": status}
     if target == f"https://{name}{path}":
-        return Reading(State.DOWN, reason=_CIRCLE, facts=facts)
+        return Reading(State.DOWN, reason=_REDIRECT_LOOP, facts=facts)
     if status.startswith(("2", "3")):
         return Reading(State.OK, facts=facts)
     first_line = next(iter(body.strip().splitlines()), "")[:_LINE_MAX]
-    advice = f"{_PATH}; {_NAME}" if status == "404" else _NAME
-    hint = f" (asked with Host: {name}; {advice})" if status in _REFUSED else ""
+    advice = f"{_PATH_HINT}; {_DOMAIN_HINT}" if status == "404" else _DOMAIN_HINT
+    hint = f" (asked with Host: {name}; {advice})" if status in _WRONG_HOST_STATUSES else ""
     return Reading(
         State.DOWN, reason=f"its health path {path} answers {status}: {first_line or 'no text'}{hint}", facts=facts
     )
@@ -60,7 +60,7 @@ def read_workers(output: Output) -> Reading:
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=f"systemd does not answer: {output.stderr.strip()}")
     units = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in output.stdout.split("\n\n")]
-    problems = "; ".join(_idle(units))
+    problems = "; ".join(_stopped_workers(units))
     return Reading(State.DEGRADED if problems else State.OK, reason=problems)
 
 
@@ -74,19 +74,19 @@ def read_single(output: Output) -> Reading:
         return Reading(State.DEGRADED, reason=reason)
     if not status["here"]:
         return Reading(State.OK)
-    problems, warnings = "; ".join(_idle(status["units"])), by_code(_job_warnings(status["jobs"]))
+    problems, warnings = "; ".join(_stopped_workers(status["units"])), by_code(_job_warnings(status["jobs"]))
     busy = {f"job {name}": float(limit_s) for name, limit_s in status.get("busy", {}).items()}
     return Reading(
         State.DEGRADED if problems else State.OK, role="workers", reason=problems, warnings=warnings, busy=busy
     )
 
 
-def _idle(units: list[dict[str, str]]) -> Iterator[str]:
+def _stopped_workers(units: list[dict[str, str]]) -> Iterator[str]:
     """Describe each worker that is not running. Jobs are skipped, because they are idle most of the time."""
     for unit in units:
         if "-worker-" not in unit["Id"] or unit["ActiveState"] == "active":
             continue
-        if int(unit.get("NRestarts", 0)) > _OFTEN:
+        if int(unit.get("NRestarts", 0)) > _RESTARTS_MAX:
             history = f"it has ended {unit['NRestarts']} times, the last time with {unit['ExecMainStatus']}"
             yield f"{unit['Id']} does not run: {history}; the pauses before a new try get longer, up to a minute"
         else:
@@ -109,13 +109,19 @@ def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[Warned]:
             )
             continue
         if last_run.get("ended") and (last_run["result"] != "success" or last_run["status"] not in ("", "0")):
-            failed = f"job {name} failed at {_moment(last_run['began'])} on {last_run['host']}"
+            failed = f"job {name} failed at {_format_time(last_run['began'])} on {last_run['host']}"
             yield Code.JOB_FAILED, f"{failed} (exit code {last_run['status']})"
         if last_run.get("left_out"):
-            yield Code.JOB_OVERRAN, f"job {name} was still running when it was due at {_moment(last_run['left_out'])}"
+            yield (
+                Code.JOB_OVERRAN,
+                f"job {name} was still running when it was due at {_format_time(last_run['left_out'])}",
+            )
         if (late_s := int(last_run.get("late_s", 0))) >= _LATE_S:
-            yield Code.JOB_DELAYED, f"job {name} started {late_s // 60} min late, at {_moment(last_run['began'])}"
+            yield (
+                Code.JOB_DELAYED,
+                f"job {name} started {late_s // 60} min late, at {_format_time(last_run['began'])}",
+            )
 
 
-def _moment(text: str) -> str:
+def _format_time(text: str) -> str:
     return f"{text[:16].replace('T', ' ')} UTC"

@@ -14,11 +14,11 @@ from holdfast.model.recipe import Recipe
 from holdfast.model.spec import Layer
 
 # The folders that hold the programs of the application's dependencies.
-INSTALLED = (".venv/bin", "node_modules/.bin")
+DEPENDENCY_BIN_DIRS = (".venv/bin", "node_modules/.bin")
 # Returns the text of a file in the directory, or "" if it does not exist.
 Read = Callable[[str], str]
 # Lines of a requirements file that include another one.
-_FURTHER = re.compile(r"^\s*(?:-r|-c|--requirement|--constraint)[ =]\s*(\S+)", re.MULTILINE)
+_INCLUDE = re.compile(r"^\s*(?:-r|-c|--requirement|--constraint)[ =]\s*(\S+)", re.MULTILINE)
 _PIP = ".venv/bin/pip install --no-input --disable-pip-version-check -r requirements.txt"
 _COMPOSER = "composer install --no-dev --no-interaction --no-progress --optimize-autoloader"
 
@@ -32,7 +32,7 @@ def recipe(layer: Layer, read: Read) -> Recipe | None:
     if options.image:
         return container_recipe(layer, read)
     languages = (
-        [candidate for candidate in (_python(read), _node(read), _composer(read)) if candidate]
+        [candidate for candidate in (_python_recipe(read), _node_recipe(read), _composer_recipe(read)) if candidate]
         if options.install
         else []
     )
@@ -54,11 +54,11 @@ def recipe(layer: Layer, read: Read) -> Recipe | None:
     )
 
 
-def _python(read: Read) -> Recipe | None:
+def _python_recipe(read: Read) -> Recipe | None:
     """Return the recipe for Python, if any. Debian's packages stay visible, so that nothing is installed twice."""
     if text := read("requirements.txt"):
-        manifest, inputs = "requirements.txt", _requirements(text, read)
-    elif requirements := _project(read("pyproject.toml")):
+        manifest, inputs = "requirements.txt", _read_requirements(text, read)
+    elif requirements := _project_dependencies(read("pyproject.toml")):
         manifest, inputs = (
             "pyproject.toml",
             {"requirements.txt": "".join(f"{requirement}\n" for requirement in requirements)},
@@ -69,9 +69,9 @@ def _python(read: Read) -> Recipe | None:
     return Recipe("", ("python3-venv",), install, inputs, what=manifest)
 
 
-def _requirements(text: str, read: Read) -> dict[str, str]:
+def _read_requirements(text: str, read: Read) -> dict[str, str]:
     """Return requirements.txt and the files that it includes, recursively, if they are within the directory."""
-    contents, pending = {"requirements.txt": text}, _FURTHER.findall(text)
+    contents, pending = {"requirements.txt": text}, _INCLUDE.findall(text)
     while pending:
         name = pending.pop()
         if (
@@ -81,11 +81,11 @@ def _requirements(text: str, read: Read) -> dict[str, str]:
             and (included := read(name))
         ):
             contents[name] = included
-            pending += _FURTHER.findall(included)
+            pending += _INCLUDE.findall(included)
     return contents
 
 
-def _project(text: str) -> list[str]:
+def _project_dependencies(text: str) -> list[str]:
     """Return the dependencies that a pyproject.toml declares."""
     try:
         dependencies: list[str] = tomllib.loads(text).get("project", {}).get("dependencies", [])
@@ -94,7 +94,7 @@ def _project(text: str) -> list[str]:
     return dependencies
 
 
-def _node(read: Read) -> Recipe | None:
+def _node_recipe(read: Read) -> Recipe | None:
     text = read("package.json")
     if not text:
         return None
@@ -111,14 +111,14 @@ def _node(read: Read) -> Recipe | None:
     return Recipe("", ("npm",), (f"{install} --omit=dev",), inputs, finish, what="package.json")
 
 
-def _composer(read: Read) -> Recipe | None:
+def _composer_recipe(read: Read) -> Recipe | None:
     """Return the recipe for Composer, if any. A shipped vendor/ without a lock stays: Composer would upgrade it."""
     if read("vendor/autoload.php") and not read("composer.lock"):
         return None
     return Recipe("", ("composer",), finish=(_COMPOSER,), what="composer.json") if read("composer.json") else None
 
 
-def interpreter(command: str) -> tuple[str, ...]:
+def interpreter_packages(command: str) -> tuple[str, ...]:
     """Return the Debian package of the interpreter that a command starts with, if it is a known one."""
     packages = {"node": "nodejs", "npm": "npm", "npx": "npm", "php": "php-cli"}
     return tuple(packages[word] for word in shlex.split(command)[:1] if word in packages)

@@ -3,54 +3,56 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from holdfast.components.app.spec import called, state
+from holdfast.components.app.spec import app_name, state
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
 from holdfast.model.parts import File, Part, Step
 from holdfast.model.programs import LIBRARY
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 # How long a start that copies a host's files into a shared folder may go without progress.
 MERGE_STALL_S = 3600
 # The application can keep its report file, or stop the program that reads it. Neither may fail a run, so an attempt
 # counts as done for a minute, by a marker file that root owns ($0).
-_TELL = 'timeout -s KILL 20 "$@"; touch "$0"'
-_NOTHING_TO_TELL = 'for own; do [ ! -f "$own.untold" ] || find "$0" -mmin -1 2>/dev/null | grep -q . || exit 1; done'
+_PRINT_REPORT = 'timeout -s KILL 20 "$@"; touch "$0"'
+_NO_REPORT_PENDING = (
+    'for own; do [ ! -f "$own.untold" ] || find "$0" -mmin -1 2>/dev/null | grep -q . || exit 1; done'
+)
 
 
 def shared_program(context: Context) -> str:
     """Return the program that waits for an application's shared folders, or "" if it has none."""
-    return f"{LIBRARY}/{called(context.layer)}-folders" if _places(context) else ""
+    return f"{LIBRARY}/{app_name(context.layer)}-folders" if _shared_links(context) else ""
 
 
 def shared_parts(context: Context) -> Iterator[Part]:
     """Yield the programs for shared folders, if there are any, and the step that reports what they copied."""
-    layer, links = context.layer, _places(context)
+    layer, links = context.layer, _shared_links(context)
     if not links:
         return
-    template_vars = {"name": called(layer), "sites": bool(context.spec.sites)}
+    template_vars = {"name": app_name(layer), "sites": bool(context.spec.sites)}
     text = render(__package__, "folders.sh.j2", folders=links.items(), **template_vars)
-    yield File(_sharing(context), program(__package__, "sharing"), mode=0o755)
+    yield File(_sharing_program(context), program_source(__package__, "sharing"), mode=0o755)
     # It belongs to no unit: `before_release` needs it before any unit changes.
     yield File(shared_program(context), text, mode=0o755)
-    mark = f"/run/holdfast-{called(layer)}.told"
-    report_command = ("sh", "-c", _TELL, mark, *_as_user(context, "tell", *links))
-    unless = ("sh", "-c", _NOTHING_TO_TELL, mark, *links)
+    mark = f"/run/holdfast-{app_name(layer)}.told"
+    report_command = ("sh", "-c", _PRINT_REPORT, mark, *_as_user(context, "tell", *links))
+    unless = ("sh", "-c", _NO_REPORT_PENDING, mark, *links)
     yield Step(f"tell which files of {layer.name} are shared now", report_command, unless)
 
 
-def can_share(context: Context) -> tuple[str, ...]:
+def sharing_check_command(context: Context) -> tuple[str, ...]:
     """Return the command that refuses unshareable folders while the application still runs; () without folders."""
-    links = _places(context)
+    links = _shared_links(context)
     return _as_user(context, "check", *chain(*links.items())) if links else ()
 
 
 def merge_command(context: Context) -> str:
     """Return the command that moves a host's local files into the shared folders while the application is down."""
-    return " ".join((_sharing(context), "merge", *chain(*_places(context).items())))
+    return " ".join((_sharing_program(context), "merge", *chain(*_shared_links(context).items())))
 
 
-def _places(context: Context) -> dict[str, str]:
+def _shared_links(context: Context) -> dict[str, str]:
     """Map the path at which the application expects each shared folder to the folder's real path."""
     return {
         f"{state(context.layer)}/{name}": shared_path
@@ -58,10 +60,10 @@ def _places(context: Context) -> dict[str, str]:
     }
 
 
-def _sharing(context: Context) -> str:
-    return f"{LIBRARY}/{called(context.layer)}-sharing"
+def _sharing_program(context: Context) -> str:
+    return f"{LIBRARY}/{app_name(context.layer)}-sharing"
 
 
 def _as_user(context: Context, *arguments: str) -> tuple[str, ...]:
-    user = called(context.layer)
-    return ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", _sharing(context), *arguments)
+    user = app_name(context.layer)
+    return ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", _sharing_program(context), *arguments)

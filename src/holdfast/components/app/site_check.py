@@ -4,12 +4,12 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from holdfast.components.app.php_syntax import calls, code_of, line_at, refused
+from holdfast.components.app.php_syntax import find_calls, find_obsolete_code, line_at, mask_non_code
 from holdfast.components.app.spec import AppOptions, home
 from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
 from holdfast.components.app.written import PAGE_CACHE, written_folders
 from holdfast.model import htaccess
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.tree import Tree
 
@@ -25,7 +25,9 @@ _OLD_PATH = re.compile(
     r"|(?:var/www|srv/www|srv/htdocs|usr/www|www/htdocs|homepages|customers/\w/\w|mnt/web\d+)/\w)[\w./-]*"
 )
 # Folders that are updated as a whole, such as a plugin or a library.
-_PART = re.compile(r"\b(?:components|lib|libraries|libs|plugins|themes|vendor)/[^/]+/|^wp-(?=admin/|includes/)")
+_THIRD_PARTY_FOLDER = re.compile(
+    r"\b(?:components|lib|libraries|libs|plugins|themes|vendor)/[^/]+/|^wp-(?=admin/|includes/)"
+)
 _PRIVATE_FOLDER = re.compile(
     r"(?i)(^|/)(backups?|conf|config|data|invoices|logs?|private|secrets?|sessions?|storage)$"
 )
@@ -43,24 +45,24 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     scripts = {name: tree.read(name) for name in tree.names if name.endswith(".php") and not _NOT_RUN.search(name)}
     rules = {name: tree.read(name) for name in tree.names if posixpath.basename(name) in (".htaccess", ".user.ini")}
     faults = (
-        *refused(scripts),
-        *_old_paths(layer, scripts, rules),
-        *(fault for name, text in rules.items() for fault in _disobeyed(spec, layer, name, text)),
-        *_sessions(spec, layer, scripts),
-        *_mail(spec, layer, scripts),
+        *find_obsolete_code(scripts),
+        *_find_old_paths(layer, scripts, rules),
+        *(fault for name, text in rules.items() for fault in _check_directives(spec, layer, name, text)),
+        *_check_sessions(spec, layer, scripts),
+        *_check_mail(spec, layer, scripts),
     )
-    yield from _grouped(options.source, faults)
-    yield from _copies(layer, tree.names)
-    yield from _folders(spec, layer, tree.names)
-    yield from _published(layer, tree.names)
-    yield from _sqlite(spec, layer, tree)
+    yield from _group_findings(options.source, faults)
+    yield from _find_site_copies(layer, tree.names)
+    yield from _check_folders(spec, layer, tree.names)
+    yield from _find_exposed_folders(layer, tree.names)
+    yield from _find_sqlite_files(spec, layer, tree)
 
 
-def _grouped(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
+def _group_findings(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
     """Merge equal faults within one plugin, one library or the rest into one finding: old code has dozens."""
     groups: dict[tuple[str, ...], list[Fault]] = {}
     for fault in faults:
-        groups.setdefault((*_PART.findall(fault[0])[:1], fault[2]), []).append(fault)
+        groups.setdefault((*_THIRD_PARTY_FOLDER.findall(fault[0])[:1], fault[2]), []).append(fault)
     for (name, line, message, cure), *duplicates in groups.values():
         plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
         remedy = f"update {plugin[1]}, or {cure}" if plugin and message.startswith("PHP") else cure
@@ -70,32 +72,32 @@ def _grouped(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
         yield Finding(message + (f" (and in {len(duplicates)} more)" if duplicates else ""), location, remedy)
 
 
-def _old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[Fault]:
+def _find_old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[Fault]:
     message = "{} is a path of the old server"
     for name, text in scripts.items():
         for match in _OLD_PATH.finditer(text) if "vendor/" not in name else ():
             position = match.start()
             if (
                 text[position - 1] in "'\""
-                and code_of(text, True)[position] != " "
-                and not _is_only_named(text, position)
+                and mask_non_code(text, True)[position] != " "
+                and not _is_only_mentioned(text, position)
             ):
                 cure = _NO_LOG_FILE if match[0].endswith("log") else "build it from __DIR__"
-                yield name, line_at(text, position), message.format(shown(match[0])), cure
+                yield name, line_at(text, position), message.format(quote_input(match[0])), cure
     for name, text in rules.items():
         for line in htaccess.lines(text):
             rule_match = not htaccess.SETS_OURS.match(line.text) and _OLD_PATH.search(line.text)
             if rule_match and line.text[0] != ";" and line.text[rule_match.start() - 1] in " \t'\"=:":
                 cure = f"the site is in {home(layer)}/current now; or remove the line"
-                yield name, line.number, message.format(shown(rule_match[0])), cure
+                yield name, line.number, message.format(quote_input(rule_match[0])), cure
 
 
-def _is_only_named(text: str, position: int) -> bool:
+def _is_only_mentioned(text: str, position: int) -> bool:
     """Return whether a path is not opened as it is: it ends a longer path, is compared, or is one of many guesses."""
     return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", text[max(position - 60, 0) : position]))
 
 
-def _disobeyed(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault]:
+def _check_directives(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault]:
     """Yield the directives for PHP or Apache in a file that are ignored or harmful."""
     limit = spec.entry.max_body_size
     is_written = any(name.startswith(f"{folder}/") for folder in AppOptions.of(layer).files)
@@ -115,12 +117,12 @@ def _disobeyed(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault
             )
         elif setting.partial:
             yield name, setting.number, f"{setting.name} is ignored inside a section", "move the line out of it"
-        elif setting.name == "upload_max_filesize" and 0 < _bytes(limit) < _bytes(setting.value):
+        elif setting.name == "upload_max_filesize" and 0 < _parse_size(limit) < _parse_size(setting.value):
             message = f"the site allows uploads of {setting.value}, but the edge only {limit}"
             yield name, setting.number, message, f"give the edge max_body_size: {setting.value.lower()}"
 
 
-def _bytes(size: str) -> int:
+def _parse_size(size: str) -> int:
     match = re.fullmatch(r"(\d{1,18})([kmg]?)", size.lower())
     return int(match[1]) * _UNITS[match[2]] if match else 0
 
@@ -128,17 +130,17 @@ def _bytes(size: str) -> int:
 def _first_call(scripts: Mapping[str, str], function: str) -> Iterator[tuple[str, int]]:
     """Yield the file and line of the first call of a function, if there is one."""
     for name, text in scripts.items():
-        if call := next(calls(text, function), None):
+        if call := next(find_calls(text, function), None):
             yield name, line_at(text, call.start())
             return
 
 
-def _sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
+def _check_sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
     if cure := session_remedy(spec, layer):
         yield from ((*place, LOCAL_SESSIONS, cure) for place in _first_call(scripts, "session_start"))
 
 
-def _mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
+def _check_mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
     if not spec.mail and AppOptions.of(layer).mail == "send":
         cure = "name your mail service in the cluster file: mail: {server, user, password, sender}"
         wordpress = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")
@@ -151,7 +153,7 @@ def is_site_backup(name: str) -> bool:
     return bool(_ARCHIVE.fullmatch(name) or _DUMP.fullmatch(name))
 
 
-def _copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
+def _find_site_copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
     """Yield archives and dumps in the document root that look like copies of the site."""
     options = AppOptions.of(layer)
     root_prefix = "" if options.php == "." else f"{options.php}/"
@@ -163,12 +165,12 @@ def _copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
     dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release takes {} to the servers (Apache hides it)"}
     for pattern, danger in dangers.items():
         if copies := [path for path in served if pattern.fullmatch(path)]:
-            message = danger.format(shown(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
+            message = danger.format(quote_input(copies[0]) + (f" and {len(copies) - 1} more" if copies[1:] else ""))
             location = posixpath.normpath(f"{options.source}/{root_prefix}{copies[0]}")
             yield Finding(message, location, "move copies of the site out of its folder")
 
 
-def _folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
+def _check_folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
     """Yield folders that the site needs but cannot write to, and page caches that are local to each server."""
     options = AppOptions.of(layer)
     for folder in written_folders(names, options.php):
@@ -183,7 +185,7 @@ def _folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Findi
             yield Finding(message, f"layers.{layer.name}.local", "take it out of local")
 
 
-def _published(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
+def _find_exposed_folders(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
     """Yield folders under ``files`` that sound private, but are in the document root without a `.htaccess`."""
     options = AppOptions.of(layer)
     for folder in options.files:
@@ -193,7 +195,7 @@ def _published(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
             yield Finding(f"visitors can download the files in {folder}", f"layers.{layer.name}.files", remedy)
 
 
-def _sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
+def _find_sqlite_files(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     """Yield the SQLite databases that the source would put into a shared folder."""
     options = AppOptions.of(layer)
     for folder in options.shared_files(spec):

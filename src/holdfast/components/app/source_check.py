@@ -4,11 +4,11 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from holdfast.components.app.command_check import commands
+from holdfast.components.app.command_check import commands_by_option
 from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.spec import AppOptions
 from holdfast.components.app.weaknesses import LOCAL_SESSIONS, is_for_development, session_remedy
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.tree import Tree
 
@@ -34,20 +34,20 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     if options.php and has_code and not (is_wordpress or is_reported) and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, location, remedy)
     if key := next(filter(_LOGIN_KEY.fullmatch, tree.names), ""):
-        message = f"every release takes the private key {shown(key)} to the servers"
+        message = f"every release takes the private key {quote_input(key)} to the servers"
         yield Finding(message, f"{location}.source", "move it out of the application's folder")
-    yield from _dotenv(options, tree, f"{location}.source")
+    yield from _check_dotenv(options, tree, f"{location}.source")
     # A build may create any file.
     if options.php and not options.build:
-        yield from _document_root(options, tree, f"{location}.php")
+        yield from _check_document_root(options, tree, f"{location}.php")
     if not (options.build or options.image or "package.json" in tree.names):
-        for option, line in (commands(options) | {"before_release": options.before_release}).items():
+        for option, line in (commands_by_option(options) | {"before_release": options.before_release}).items():
             if (match := _SCRIPT.match(line)) and not tree.may_have(posixpath.normpath(match[1])):
-                message = f"{shown(options.source)} has no file {match[1]}"
+                message = f"{quote_input(options.source)} has no file {match[1]}"
                 yield Finding(message, f"{location}.{option}", "give the script's path within that folder")
 
 
-def _dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
+def _check_dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
     """Yield debug modes in a developer's .env file. A release includes that file, regardless of .gitignore."""
     text = "\n".join(tree.read(name) for name in (".env", ".env.local") if name in tree.names)
     for name, value in dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text)).items():
@@ -56,7 +56,7 @@ def _dotenv(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]
             yield Finding(message, location, f"give {name} its production value under environment")
 
 
-def _document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
+def _check_document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[Finding]:
     """Yield a document root that is missing, or that lies above the real one."""
     indexes = (name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html"))
     roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda root: (root.count("/"), root))
@@ -64,7 +64,7 @@ def _document_root(options: AppOptions, tree: Tree, location: str) -> Iterator[F
     remedy = f"write {(usual_roots or roots)[0]}" if roots else "name the folder with index.php"
     if options.php != "." and not tree.may_have(options.php):
         version = "; php names the document root, not a version" * bool(re.fullmatch(r"[\d.]+", options.php))
-        yield Finding(f"{shown(options.source)} has no folder {options.php}{version}", location, remedy)
+        yield Finding(f"{quote_input(options.source)} has no folder {options.php}{version}", location, remedy)
     elif options.php in tree.names:
         yield Finding(f"{options.php} is a file, but php names a folder", location, remedy)
     elif options.php == "." and "." not in roots and usual_roots:

@@ -43,7 +43,7 @@ REGISTRY_PASSWORD = "REGISTRY_PASSWORD"  # noqa: S105 (its name)
 FIRST_PORT, PORTS = 8100, 900
 # A container's users, root included, are unprivileged on the host: each application has its own range of IDs. The
 # ranges begin where systemd and Debian use none (systemd's UIDS-GIDS page).
-FIRST_ID, IDS, RANGES = 0x70000000, 0x10000, 4095
+FIRST_ID, IDS_PER_APP, ID_RANGES = 0x70000000, 0x10000, 4095
 
 
 WorkerName = Annotated[str, matching("[a-z][a-z0-9-]{0,30}", "a name of small letters, digits and '-'")]
@@ -219,29 +219,29 @@ class AppOptions(SiteOptions):
         return bool(self.workers)
 
 
-def called(layer: Layer) -> str:
+def app_name(layer: Layer) -> str:
     """Return the name of an application's unit, user and folders: app, or app-NAME for any other layer name."""
     return "app" if layer.name == "app" else f"app-{layer.name}"
 
 
 def home(layer: Layer) -> str:
     """Return the directory that holds an application's releases."""
-    return f"/opt/holdfast/{called(layer)}"
+    return f"/opt/holdfast/{app_name(layer)}"
 
 
 def unit(layer: Layer) -> str:
     """Return the systemd unit of an application."""
-    return f"{called(layer)}.service"
+    return f"{app_name(layer)}.service"
 
 
 def state(layer: Layer) -> str:
     """Return the directory that an application may write to."""
-    return f"/var/lib/{called(layer)}"
+    return f"/var/lib/{app_name(layer)}"
 
 
 def environment_file(layer: Layer) -> str:
     """Return the file with an application's environment."""
-    return f"/etc/holdfast/{called(layer)}.env"
+    return f"/etc/holdfast/{app_name(layer)}.env"
 
 
 def directory(layer: Layer) -> str:
@@ -263,8 +263,8 @@ def port_of(layer: Layer) -> int:
 
 def ids_of(layer: Layer) -> tuple[int, int]:
     """Return the first and last host ID for the users and groups of an application's containers."""
-    first = FIRST_ID + IDS * layer.number_below(RANGES)
-    return first, first + IDS - 1
+    first = FIRST_ID + IDS_PER_APP * layer.number_below(ID_RANGES)
+    return first, first + IDS_PER_APP - 1
 
 
 def is_closed(spec: Spec, layer: Layer) -> bool:
@@ -272,7 +272,7 @@ def is_closed(spec: Spec, layer: Layer) -> bool:
     return AppOptions.of(layer).closed_until_import and layer.name not in spec.imported
 
 
-def asked_as(spec: Spec, layer: Layer, host: Host) -> str:
+def health_check_host(spec: Spec, layer: Layer, host: Host) -> str:
     """Return the ``Host`` header for health checks: a visitor's if known, as some applications refuse others."""
     names = visited(AppOptions.of(layer).domains)
     return next(iter(names), "") or spec.entry.visited_as or f"{host.address}:{port_of(layer)}"

@@ -6,16 +6,16 @@ from holdfast.components.app.containers import (
     IMAGE_CHECK,
     container_command,
     container_options,
-    linkless,
+    nosymfollow_mount,
     volume_check,
 )
 from holdfast.components.app.php import RUN, mounts
-from holdfast.components.app.recipes import INSTALLED
+from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.shared_folders import merge_command, shared_program
 from holdfast.components.app.spec import (
     PINNED,
     AppOptions,
-    called,
+    app_name,
     directory,
     environment_file,
     folders,
@@ -23,19 +23,19 @@ from holdfast.components.app.spec import (
     port_of,
     state,
 )
-from holdfast.components.app.writable import scratch, writable
+from holdfast.components.app.writable import scratch_folders, writable
 from holdfast.model.component import Context
 from holdfast.model.folders import ROOT
 from holdfast.model.parts import File, literal
 from holdfast.model.quoting import systemd_word
-from holdfast.model.recipe import contents
+from holdfast.model.recipe import split_release_name
 from holdfast.model.site_state import GATE, IN_CHARGE
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 
 # Within this time after a site switch, the old site has signalled its workers to stop.
-NOTICED_S = 3
+SWITCH_NOTICE_S = 3
 # For services and one-off commands alike: both run the same plugins.
 SANDBOX = (
     "NoNewPrivileges=yes",
@@ -67,13 +67,13 @@ SANDBOX = (
 def unit_file(context: Context, name: str, command: str, **overrides: object) -> str:
     """Return the unit for one of the application's programs. ``overrides`` are its differences from the web unit."""
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
-    has_dependencies = source is not None and contents(source.digest)[1]
+    has_dependencies = source is not None and split_release_name(source.digest)[1]
     container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     command = container_command(context, container, command) if container else command
     if context.spec.sites and "owner" in overrides:
         # Web servers run at both sites, but get requests at only one. Workers and jobs would act without requests.
         stop_s = float(str(overrides["stop_s"]))
-        command = f"{GATE} {stop_s + NOTICED_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
+        command = f"{GATE} {stop_s + SWITCH_NOTICE_S if 'single' in overrides else 0:g} {stop_s:g} {command}"
     title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
     # The web server may exit while its database is down, and visitors are waiting for its restart.
     defaults = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": ended_program(layer)}
@@ -85,7 +85,7 @@ def unit_file(context: Context, name: str, command: str, **overrides: object) ->
         sandbox=SANDBOX,
         image_check=IMAGE_CHECK,
         mounts=_mounts(context, f"{home(layer)}/current"),
-        scratch=scratch(layer),
+        scratch=scratch_folders(layer),
         sockets=RUN if AppOptions.of(layer).php else "",
         pins=_pins(context),
         pin=_pin_program(layer),
@@ -94,12 +94,12 @@ def unit_file(context: Context, name: str, command: str, **overrides: object) ->
         shared_root=ROOT,
         sites=bool(context.spec.sites),
         merge=merge_command(context),
-        command=literal(systemd_words(command)),
+        command=literal(quote_for_systemd(command)),
         directory=directory(layer),
         release=directory(layer) if source else "",
         environment=environment_file(layer),
-        user=called(layer),
-        programs=[f"{home(layer)}/current/{bin_dir}" for bin_dir in INSTALLED] if has_dependencies else [],
+        user=app_name(layer),
+        programs=[f"{home(layer)}/current/{bin_dir}" for bin_dir in DEPENDENCY_BIN_DIRS] if has_dependencies else [],
         **defaults | overrides,
     )
 
@@ -115,13 +115,13 @@ def ports_file(context: Context, name: str) -> File:
 
 def ended_program(layer: Layer) -> str:
     """Return the path of the program that runs when one of an application's units has stopped."""
-    return f"/usr/local/lib/holdfast/{called(layer)}-ended"
+    return f"/usr/local/lib/holdfast/{app_name(layer)}-ended"
 
 
 def run_file(context: Context) -> str:
     """Return the program that runs one command with the application's user, environment and programs."""
     layer = context.layer
-    template_vars: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
+    template_vars: dict[str, object] = {"user": app_name(layer), "environment": environment_file(layer)}
     template_vars |= {"pin": _pin_program(layer)}
     if AppOptions.of(layer).image:
         template_vars["volume_check"] = shlex.join(volume_check(layer))
@@ -130,7 +130,12 @@ def run_file(context: Context) -> str:
     template_vars |= {"shared": shared_program(context), "shared_root": ROOT, "sandbox": SANDBOX}
     mount_pairs = _mounts(context, "$directory")
     return render(
-        __package__, "run.sh.j2", installed=INSTALLED, mounts=mount_pairs, pins=_pins(context), **template_vars
+        __package__,
+        "run.sh.j2",
+        installed=DEPENDENCY_BIN_DIRS,
+        mounts=mount_pairs,
+        pins=_pins(context),
+        **template_vars,
     )
 
 
@@ -143,30 +148,30 @@ def _pins(context: Context) -> dict[str, str]:
     layer = context.layer
     inner_folders = (folder for folder, _ in _mounts(context, "") if folder.startswith(f"{state(layer)}/"))
     return {
-        folder: f"{PINNED}/{called(layer)}/{folder.removeprefix(f'{state(layer)}/').replace('/', '+')}.d"
+        folder: f"{PINNED}/{app_name(layer)}/{folder.removeprefix(f'{state(layer)}/').replace('/', '+')}.d"
         for folder in inner_folders
     }
 
 
 def _pin_program(layer: Layer) -> str:
-    return f"/usr/local/lib/holdfast/{called(layer)}-mounts"
+    return f"/usr/local/lib/holdfast/{app_name(layer)}-mounts"
 
 
 def pins_file(context: Context) -> tuple[File, ...]:
     """Return the program that pins the application's mounted folders, if there are any."""
     layer, pins = context.layer, _pins(context)
-    template_vars = {"name": called(layer), "pinned": f"{PINNED}/{called(layer)}"}
+    template_vars = {"name": app_name(layer), "pinned": f"{PINNED}/{app_name(layer)}"}
     if AppOptions.of(layer).image:
-        volume_vars = {"own": state(layer), "view": linkless(layer), "folders": folders(context.spec, layer)}
+        volume_vars = {"own": state(layer), "view": nosymfollow_mount(layer), "folders": folders(context.spec, layer)}
         return (
             File(
                 _pin_program(layer), render(__package__, "volume.sh.j2", **template_vars, **volume_vars), mode=0o755
             ),
         )
-    text = render(__package__, "mounts.sh.j2", pins=pins, scratch=scratch(layer), **template_vars)
+    text = render(__package__, "mounts.sh.j2", pins=pins, scratch=scratch_folders(layer), **template_vars)
     return (File(_pin_program(layer), text, mode=0o755),) if pins else ()
 
 
-def systemd_words(command: str) -> str:
+def quote_for_systemd(command: str) -> str:
     """Quote a command's arguments for ``ExecStart=``: no shell, no specifiers, no variables."""
     return " ".join(map(systemd_word, shlex.split(command)))

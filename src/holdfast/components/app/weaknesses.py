@@ -7,15 +7,15 @@ from holdfast.components.app.build import account
 from holdfast.components.app.command_check import command_weaknesses
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches
 from holdfast.model.component import Context
-from holdfast.model.fields import shown
+from holdfast.model.fields import quote_input
 from holdfast.model.folders import is_system_path
-from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
+from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, ShardedOptions, Spec
 from holdfast.model.storage import BackupOptions
 
 LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their login or cart"
 _DEVELOPMENT = "this is for development: error pages may show code and secrets to visitors"
-_USE_OURS = "have the application read DATABASE_URL or CACHE_URL"
+_USE_CLUSTER_URLS = "have the application read DATABASE_URL or CACHE_URL"
 # Patterns of NAME=value, their harm, and the remedy.
 _VARIABLES = (
     (r"((APP|DJANGO|FLASK|WP)_)?DEBUG=(1|on|true|yes)", _DEVELOPMENT, "set it to false"),
@@ -30,7 +30,7 @@ _VARIABLES = (
     (
         r"\w+=(?!http|ws|smtp)[\w+:]+://([^/]*@)?(localhost|127\.0\.0\.1)(:(3306|5432|6379))?(/.*)?",
         "the cluster's databases and caches do not answer at this address, or with this login",
-        _USE_OURS,
+        _USE_CLUSTER_URLS,
     ),
     (
         r"\w+=(.*[:/@])?\$\{?(?-i:[A-Z_]{3,})\}?([:/@].*)?",
@@ -52,7 +52,7 @@ _ON_SEVERAL_HOSTS = (
         "keep them in the database or the cache",
     ),
 )
-_ISSUED = re.compile(r"(AWS|MAILGUN|OPENAI|PAYPAL|SENDGRID|SENTRY|SMTP|STRIPE|TWILIO)_\w+")
+_PROVIDER_SECRET = re.compile(r"(AWS|MAILGUN|OPENAI|PAYPAL|SENDGRID|SENTRY|SMTP|STRIPE|TWILIO)_\w+")
 _SYSTEM_SETTINGS = re.compile(
     r"apparmor|apt|chrony|dbus-1|default|dpkg|holdfast|netplan|network|polkit-1|security|ss[hl]|systemd|udev|wireguard"
     r"|cron\..*|.*\.d"
@@ -63,14 +63,20 @@ _DATABASE_LOGIN = ("DB_HOST", "DB_NAME", "DB_PASSWORD", "DB_PORT", "DB_SSL_CA", 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return the weaknesses of an application's commands, variables, folders and placement."""
     file_findings = (
-        *_unsaved(spec, layer),
-        *_unshared(spec, layer),
-        *_not_folders(layer),
-        *_settings(layer),
-        *_php(spec, layer),
+        *_check_backup(spec, layer),
+        *_check_sharing(spec, layer),
+        *_check_folder_names(layer),
+        *_check_settings(layer),
+        *_check_php(spec, layer),
     )
-    runtime_findings = (*command_weaknesses(layer), *_environment(spec, layer))
-    return (*runtime_findings, *file_findings, *_alone(spec, layer), *_moving(layer), *_unasked(spec))
+    runtime_findings = (*command_weaknesses(layer), *_check_environment(spec, layer))
+    return (
+        *runtime_findings,
+        *file_findings,
+        *_check_redundancy(spec, layer),
+        *_check_image_tag(layer),
+        *_check_restore_queries(spec),
+    )
 
 
 def is_for_development(name: str, text: str) -> bool:
@@ -96,29 +102,31 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return the cost of losing members. Any survivor can serve, but unshared files are lost with their host."""
     options = AppOptions.of(context.layer)
     if not loss.left:
-        return Outage(LASTING, "no application answers")
+        return Outage(UNTIL_REPAIRED, "no application answers")
     if len(loss.left) < len(context.peers) and len(options.shared_files(context.spec)) < len(options.files):
-        return Outage(LASTING, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS)
-    return NONE
+        return Outage(
+            UNTIL_REPAIRED, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS
+        )
+    return NO_OUTAGE
 
 
-def _moving(layer: Layer) -> tuple[Finding, ...]:
+def _check_image_tag(layer: Layer) -> tuple[Finding, ...]:
     """Report an image without a version: an image is pulled only once for each name."""
     options = AppOptions.of(layer)
     name, _, version = options.image.rpartition("/")[2].partition(":")
     if options.source or not name or "@" in name or version not in ("", "latest"):
         return ()
-    message = f"{shown(options.image)} names no version: it is fetched once, and a newer one is never noticed"
+    message = f"{quote_input(options.image)} names no version: it is fetched once, and a newer one is never noticed"
     return (Finding(message, f"layers.{layer.name}.image", "give each release a version of its own"),)
 
 
-def _environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
+def _check_environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
     options, prefix = AppOptions.of(layer), f"layers.{layer.name}"
     for name, text in options.environment.items():
         for pattern, harm, remedy in (*_VARIABLES, *(_ON_SEVERAL_HOSTS if layer.hosts[1:] else ())):
             if re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE):
                 yield Finding(harm, f"{prefix}.environment.{name}", remedy)
-    for name in filter(_ISSUED.fullmatch, options.secrets):
+    for name in filter(_PROVIDER_SECRET.fullmatch, options.secrets):
         message = f"this generates a random {name}, which your provider will not accept"
         yield Finding(
             message, f"{prefix}.secrets", f"remove it, and run holdfast secret set {name} --app {layer.name}"
@@ -136,14 +144,14 @@ def _environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
                 )
 
 
-def _not_folders(layer: Layer) -> Iterator[Finding]:
+def _check_folder_names(layer: Layer) -> Iterator[Finding]:
     for name in AppOptions.of(layer).files:
         if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", name):
             message = f"{name} looks like a file, but would be created as a folder"
             yield Finding(message, f"layers.{layer.name}.files", "name folders only; keep data in the database")
 
 
-def _settings(layer: Layer) -> Iterator[Finding]:
+def _check_settings(layer: Layer) -> Iterator[Finding]:
     """Report files that configure something other than the application, or are this computer's system files."""
     options, prefix = AppOptions.of(layer), f"layers.{layer.name}.settings"
     for path, local_file in options.settings.items():
@@ -156,7 +164,7 @@ def _settings(layer: Layer) -> Iterator[Finding]:
             )
 
 
-def _php(spec: Spec, layer: Layer) -> Iterator[Finding]:
+def _check_php(spec: Spec, layer: Layer) -> Iterator[Finding]:
     options = AppOptions.of(layer)
     for folder in options.files:
         if folder != "." and f"{options.php}/".startswith(f"{folder}/"):
@@ -167,13 +175,13 @@ def _php(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(LOCAL_SESSIONS, f"layers.{layer.name}", remedy)
 
 
-def _unsaved(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def _check_backup(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if not AppOptions.of(layer).files or spec.of_kind("backup"):
         return ()
     return (Finding("nobody saves these files", f"layers.{layer.name}.files", "add backup: {} under layers"),)
 
 
-def _unshared(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def _check_sharing(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     options = AppOptions.of(layer)
     folders = ", ".join(folder for folder in options.files if folder not in (*options.local, "."))
     if not folders or len(layer.hosts) < 2 or spec.of_kind("files"):
@@ -188,12 +196,12 @@ def _unshared(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     return (Finding(message, f"layers.{layer.name}.files", remedy),)
 
 
-def _unasked(spec: Spec) -> tuple[Finding, ...]:
+def _check_restore_queries(spec: Spec) -> tuple[Finding, ...]:
     """Report restore-test queries for a database that no application has: the test would skip them."""
     known = sorted(map(account, spec.of_kind("app")))
     return tuple(
         Finding(
-            f"no application has a database called {shown(name)}: the restore test may never ask this",
+            f"no application has a database called {quote_input(name)}: the restore test may never ask this",
             f"layers.{layer.name}.check",
             f"write one of {', '.join(known)}",
         )
@@ -203,7 +211,7 @@ def _unasked(spec: Spec) -> tuple[Finding, ...]:
     )
 
 
-def _alone(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def _check_redundancy(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     hosts = layer.hosts
     if len(hosts) == 1:
         subject = f"application {layer.name}" if len(spec.of_kind(layer.kind)) > 1 else "the application"

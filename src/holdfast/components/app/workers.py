@@ -6,14 +6,14 @@ Single workers and jobs belong to one target, which the guard of one host starts
 import json
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import AppOptions, Job, Worker, called, directory, is_closed, unit
+from holdfast.components.app.spec import AppOptions, Job, Worker, app_name, directory, is_closed, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
-from holdfast.model.fields import seconds
+from holdfast.model.fields import duration_seconds
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value
 from holdfast.model.programs import digest
 from holdfast.model.spec import Layer
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LockTerms
 
 UNITS = "/etc/systemd/system"
@@ -24,7 +24,7 @@ JOB_STOP_S, RESTART_S = 30, 120
 PAUSE_MAX = "1min"
 
 
-def single(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
+def single_programs(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
     """Return the workers and the jobs that run on one host at a time."""
     options = AppOptions.of(layer)
     return {name: worker for name, worker in options.workers.items() if worker.single}, options.schedule
@@ -35,7 +35,7 @@ def needs(layer: Layer) -> tuple[Need, ...]:
     return (Need("lock"),) if AppOptions.of(layer).needs_dcs else ()
 
 
-def everywhere(layer: Layer) -> dict[str, Worker]:
+def per_host_workers(layer: Layer) -> dict[str, Worker]:
     """Return the workers that run on every host, keyed by their unit."""
     options = AppOptions.of(layer)
     return {service(layer, "worker", name): worker for name, worker in options.workers.items() if not worker.single}
@@ -43,12 +43,12 @@ def everywhere(layer: Layer) -> dict[str, Worker]:
 
 def service(layer: Layer, kind: str, name: str) -> str:
     """Return the service of a worker or a job."""
-    return f"{called(layer)}-{kind}-{name}.service"
+    return f"{app_name(layer)}-{kind}-{name}.service"
 
 
 def guard(layer: Layer) -> str:
     """Return the name of the service that decides whether this host runs the single workers and jobs."""
-    return f"{called(layer)}-single.service"
+    return f"{app_name(layer)}-single.service"
 
 
 def target(layer: Layer) -> str:
@@ -58,28 +58,28 @@ def target(layer: Layer) -> str:
 
 def guard_program(layer: Layer) -> str:
     """Return the path of the guard's program. Each application has its own, because members share no files."""
-    return f"/usr/local/lib/holdfast/{called(layer)}-single"
+    return f"/usr/local/lib/holdfast/{app_name(layer)}-single"
 
 
 def settings_file(layer: Layer) -> str:
     """Return the path of the guard's settings."""
-    return f"/etc/holdfast/{called(layer)}-single/settings.json"
+    return f"/etc/holdfast/{app_name(layer)}-single/settings.json"
 
 
 def restart_s(layer: Layer) -> float:
     """Return how long a restart of the application may take, including the wait for its slowest worker."""
     return RESTART_S + max(
-        (seconds(worker.stop_within) for worker in AppOptions.of(layer).workers.values()), default=0
+        (duration_seconds(worker.stop_within) for worker in AppOptions.of(layer).workers.values()), default=0
     )
 
 
 def worker_parts(context: Context) -> Iterator[Part]:
     """Yield the units of workers and jobs. Single workers and jobs are started by the guard."""
-    layer, (single_workers, jobs) = context.layer, single(context.layer)
-    for name, worker in everywhere(layer).items():
-        title = f"A worker of {called(layer)} (by Holdfast)"
+    layer, (single_workers, jobs) = context.layer, single_programs(context.layer)
+    for name, worker in per_host_workers(layer).items():
+        title = f"A worker of {app_name(layer)} (by Holdfast)"
         overrides: dict[str, object] = {"title": title, "owner": unit(layer), "pause_max": PAUSE_MAX}
-        overrides["stop_s"] = seconds(worker.stop_within)
+        overrides["stop_s"] = duration_seconds(worker.stop_within)
         text = unit_file(context, name, worker.command, **overrides)
         yield systemd_unit(name, text)
         yield ports_file(context, name)
@@ -88,8 +88,8 @@ def worker_parts(context: Context) -> Iterator[Part]:
     for kind, programs in (("worker", single_workers), ("job", jobs)):
         for short_name, definition in programs.items():
             name = service(layer, kind, short_name)
-            title = f"A {kind} of {called(layer)} (by Holdfast)"
-            stop_s = seconds(definition.stop_within) if kind == "worker" else JOB_STOP_S
+            title = f"A {kind} of {app_name(layer)} (by Holdfast)"
+            stop_s = duration_seconds(definition.stop_within) if kind == "worker" else JOB_STOP_S
             overrides = {"title": title, "owner": owner, "stop_s": stop_s, "single": True, "pause_max": PAUSE_MAX}
             overrides |= (
                 {"job": short_name, "record": f"{guard_program(layer)} {settings_file(layer)}"}
@@ -106,14 +106,18 @@ def worker_parts(context: Context) -> Iterator[Part]:
 
 def guard_parts(context: Context) -> Iterator[Part]:
     """Yield the guard, its target, and the timers of the jobs."""
-    layer, (workers, jobs) = context.layer, single(context.layer)
+    layer, (workers, jobs) = context.layer, single_programs(context.layer)
     if not workers and not jobs:
         return
     guard_unit, folder = guard(layer), settings_file(layer).rpartition("/")[0]
     timers = {name: _timer(layer, name) for name in jobs}
     units = [service(layer, "worker", name) for name in workers]
     guard_file = File(
-        guard_program(layer), program(__package__, "single"), mode=0o755, unit=guard_unit, effect=Effect.RESTART
+        guard_program(layer),
+        program_source(__package__, "single"),
+        mode=0o755,
+        unit=guard_unit,
+        effect=Effect.RESTART,
     )
     yield Package("python3")
     yield guard_file
@@ -125,13 +129,17 @@ def guard_parts(context: Context) -> Iterator[Part]:
         "lock": layer.name,
         "host": context.host.name,
         "tls": tls,
-        "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _nearest(context)],
+        "endpoints": [f"{broker.host.address}:{broker.offer.port}" for broker in _brokers_local_first(context)],
         "target": target(layer),
         # The guard restarts when a module that it imports changes.
         "program": digest((guard_file,)),
         "units": [*units, *(service(layer, "job", name) for name in jobs)],
         "jobs": {
-            name: {"at": job.at, "unit": service(layer, "job", name), "stop_within_s": seconds(job.stop_within)}
+            name: {
+                "at": job.at,
+                "unit": service(layer, "job", name),
+                "stop_within_s": duration_seconds(job.stop_within),
+            }
             for name, job in jobs.items()
         },
     }
@@ -139,7 +147,7 @@ def guard_parts(context: Context) -> Iterator[Part]:
     target_units = [*units, *timers.values()]
     texts = {
         target(layer): render(
-            __package__, "single.target.j2", name=called(layer), guard=guard_unit, units=target_units
+            __package__, "single.target.j2", name=app_name(layer), guard=guard_unit, units=target_units
         )
     }
     texts |= {
@@ -152,7 +160,7 @@ def guard_parts(context: Context) -> Iterator[Part]:
         __package__,
         "single.service.j2",
         release=release,
-        name=called(layer),
+        name=app_name(layer),
         command=command,
         units=settings["units"],
     )
@@ -174,5 +182,5 @@ def _certificates(host: str, folder: str) -> Iterator[Part]:
         yield File(f"{folder}/{name}", value(content), mode=0o600, sensitive=name.endswith("key"))
 
 
-def _nearest(context: Context) -> list[Binding[LockTerms]]:
+def _brokers_local_first(context: Context) -> list[Binding[LockTerms]]:
     return sorted(context.bound(LockTerms), key=lambda broker: broker.host != context.host)

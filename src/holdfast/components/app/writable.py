@@ -20,30 +20,30 @@ def writable(spec: Spec, layer: Layer) -> tuple[tuple[str, str], ...]:
     A path that ends in an entry of ``files`` gets that folder; any other gets a scratch folder.
     """
     shared_folders = shared(spec, layer)
-    entries = {path: _kept(layer, path) for path in AppOptions.of(layer).writable}
+    entries = {path: _files_entry(layer, path) for path in AppOptions.of(layer).writable}
     data_mounts = (
         (shared_folders.get(name, f"{state(layer)}/{name}"), path) for path, name in entries.items() if name
     )
-    return (*data_mounts, *scratch(layer).items())
+    return (*data_mounts, *scratch_folders(layer).items())
 
 
-def scratch(layer: Layer) -> dict[str, str]:
+def scratch_folders(layer: Layer) -> dict[str, str]:
     """Map the writable folders that are neither shared nor backed up to their mount points."""
-    paths = (path for path in AppOptions.of(layer).writable if not _kept(layer, path))
+    paths = (path for path in AppOptions.of(layer).writable if not _files_entry(layer, path))
     return {f"{state(layer)}/writable/{path[1:].replace('/', '+')}": path for path in paths}
 
 
-def in_code(layer: Layer) -> tuple[str, ...]:
+def folders_in_code(layer: Layer) -> tuple[str, ...]:
     """Return the folders under ``files`` that a PHP site finds in its release, or in its package's document root.
 
     A folder that ``writable`` places elsewhere is not among them: visitors could download its files.
     """
     options = AppOptions.of(layer)
-    placed = {_kept(layer, path) for path in options.writable}
+    placed = {_files_entry(layer, path) for path in options.writable}
     return tuple(folder for folder in options.files if options.php and folder != "." and folder not in placed)
 
 
-def _kept(layer: Layer, path: str) -> str:
+def _files_entry(layer: Layer, path: str) -> str:
     return max((folder for folder in AppOptions.of(layer).files if path.endswith(f"/{folder}")), key=len, default="")
 
 
@@ -72,13 +72,13 @@ def problems(spec: Spec, layer: Layer) -> Iterator[Problem]:
             hint = f"it must be in {', '.join(ROOTS[:-1])} or {ROOTS[-1]}, in a folder named after the package"
             yield Problem((*option_path[:2], key), f"{path} is no folder of package {options.package} alone", hint)
     public = [path for path in options.writable if options.php and path.startswith(f"{options.php}/")]
-    published = {_kept(layer, path): path for path in public if _kept(layer, path)}
+    published = {_files_entry(layer, path): path for path in public if _files_entry(layer, path)}
     for path in options.writable:
-        if path not in public and (twin := published.get(_kept(layer, path))):
+        if path not in public and (twin := published.get(_files_entry(layer, path))):
             message = f"{path} and {twin} would be the same folder, and visitors can read the second one"
             yield Problem(option_path, message, "give one of them its own entry under files, with more of its path")
     # The application could turn the path to the inner folder into a symlink, and root would mount at its target.
-    in_site = [f"{options.php}/{folder}" for folder in in_code(layer)]
+    in_site = [f"{options.php}/{folder}" for folder in folders_in_code(layer)]
     for outer, inner in permutations((*options.writable, *in_site), 2):
         if f"{inner}/".startswith(f"{outer}/") and {outer, inner} & {*options.writable}:
             yield Problem(option_path, f"{inner} is writable already, as part of {outer}", "name only one of them")

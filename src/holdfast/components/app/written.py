@@ -5,7 +5,7 @@ from collections.abc import Collection
 
 PAGE_CACHE = "wp-content/cache"
 # A file that identifies a program, and the folders that this program writes to.
-_PROGRAMS = {
+_FOLDERS_BY_MARKER = {
     "wp-config.php": ("wp-content/uploads",),
     "wp-settings.php": ("wp-content/uploads",),
     "wp-content/advanced-cache.php": (PAGE_CACHE,),
@@ -23,7 +23,7 @@ _PROGRAMS = {
     "app/ServiceProvider/DatabaseProvider.php": ("data",),
 }
 # A file in a folder that a WordPress plugin created, or in a folder that is named for uploads.
-_MADE = re.compile(
+_WRITTEN_FILE = re.compile(
     r"(wp-content/(?:ai1wm-backups|blogs\.dir|cache|et-cache|gallery|litespeed|updraft|uploads-webpc|wflogs))/"
     r"|((?:[^/]+/)??(?:attachments|uploads?|userfiles))/.*\.(?i:docx?|jpe?g|pdf|png|webp)$"
 )
@@ -35,10 +35,10 @@ def written_folders(names: Collection[str], root: str = ".") -> tuple[str, ...]:
     for prefix in {"", "" if root == "." else f"{root}/"}:
         written |= {
             prefix + folder
-            for marker, folders in _PROGRAMS.items()
+            for marker, folders in _FOLDERS_BY_MARKER.items()
             if prefix + marker in name_set
             for folder in folders
         }
-        matches = (_MADE.match(name, len(prefix)) for name in names if name.startswith(prefix))
+        matches = (_WRITTEN_FILE.match(name, len(prefix)) for name in names if name.startswith(prefix))
         written |= {prefix + (match[1] or match[2]) for match in matches if match}
     return tuple(sorted(folder for folder in written if not any(folder.startswith(f"{other}/") for other in written)))

@@ -22,7 +22,7 @@ from holdfast.model.parts import (
 from holdfast.model.programs import host_library, launcher
 from holdfast.model.spec import Host
 from holdfast.model.ssh import Ssh
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 PROBE = "/usr/local/lib/holdfast/base-probe"
 RESERVE = "/usr/local/lib/holdfast/base-reserve"
@@ -39,25 +39,25 @@ JOURNAL_UNIT, SYSCTL_UNIT, CLOCK_UNIT = "systemd-journald.service", "systemd-sys
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     return (
-        *_updates(),
+        *_update_policy_parts(),
         *host_library(),
-        *_memory(context),
+        *_memory_parts(context),
         *(Package(name) for name in PACKAGES),
-        *_names(context.spec.hosts),
-        *_clock(context.spec.time_servers),
-        *_journal(),
-        *_kernel(),
+        *_hosts_file_parts(context.spec.hosts),
+        *_clock_parts(context.spec.time_servers),
+        *_journal_parts(),
+        *_sysctl_parts(),
         # No reload: a socket-activated sshd may not survive one. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
-        *_operators(context.spec.ssh),
+        *_operator_key_parts(context.spec.ssh),
         File(PROBE, render(__package__, "probe.sh.j2", memory=PROGRAM, claims=CLAIMS_FILE), mode=0o755),
-        File(RESERVE, program(__package__, "reserve"), mode=0o755),
-        File(damaged_data.PROGRAM, program(__package__, "put_aside"), mode=0o755),
+        File(RESERVE, program_source(__package__, "reserve"), mode=0o755),
+        File(damaged_data.PROGRAM, program_source(__package__, "put_aside"), mode=0o755),
         Step("reserve of the disk", (RESERVE, "settle"), (RESERVE, "check")),
     )
 
 
-def _updates() -> tuple[Part, ...]:
+def _update_policy_parts() -> tuple[Part, ...]:
     """Return the files that keep package updates from restarting services. An apply restarts them in turn."""
     return (
         File(POLICY, render(__package__, "policy.sh.j2"), mode=0o755, early=True),
@@ -66,19 +66,19 @@ def _updates() -> tuple[Part, ...]:
     )
 
 
-def _memory(context: Context) -> tuple[Part, ...]:
+def _memory_parts(context: Context) -> tuple[Part, ...]:
     """Return the claims on the host's memory. A change restarts nothing: engines read them when they start."""
     claims = json.dumps(memory_claims(context.spec, context.host.name), indent=2) + "\n"
     return (File(CLAIMS_FILE, claims, early=True), launcher("memory", "holdfast.host.memory "))
 
 
-def _operators(ssh: Ssh) -> tuple[Part, ...]:
+def _operator_key_parts(ssh: Ssh) -> tuple[Part, ...]:
     if not ssh.operators:
         return ()
     keys = "".join(f"{key} {name}\n" for name, key in ssh.operators.items())
     return (
         File(KEYS, keys + value(LAB_KEY)),
-        File(OPERATORS, program(__package__, "operators"), mode=0o755),
+        File(OPERATORS, program_source(__package__, "operators"), mode=0o755),
         Step(
             f"SSH keys of {', '.join(ssh.operators)} only",
             (OPERATORS, "settle", ssh.user, KEYS),
@@ -87,14 +87,14 @@ def _operators(ssh: Ssh) -> tuple[Part, ...]:
     )
 
 
-def _names(hosts: tuple[Host, ...]) -> tuple[Part, ...]:
+def _hosts_file_parts(hosts: tuple[Host, ...]) -> tuple[Part, ...]:
     """Return the hosts file, and the unit that restores it at each boot."""
     text = render(__package__, "hosts.j2", hosts=hosts, own=value(OWN_NAMES))
     unit = render(__package__, "hosts.service.j2", hosts=HOSTS, copy=HOSTS_COPY)
     return (File(HOSTS_COPY, text), File(HOSTS, text), *running_unit("holdfast-hosts.service", unit))
 
 
-def _clock(servers: tuple[str, ...]) -> tuple[Part, ...]:
+def _clock_parts(servers: tuple[str, ...]) -> tuple[Part, ...]:
     drop_in = render(__package__, "chrony.conf.j2", chronyd=CHRONYD)
     sources = render(__package__, "chrony.sources.j2", servers=servers)
     return (
@@ -105,14 +105,14 @@ def _clock(servers: tuple[str, ...]) -> tuple[Part, ...]:
     )
 
 
-def _journal() -> tuple[Part, ...]:
+def _journal_parts() -> tuple[Part, ...]:
     content = render(__package__, "journald.conf.j2")
     path = "/etc/systemd/journald.conf.d/holdfast.conf"
     # No Unit part: the unit belongs to systemd, and we manage only its configuration.
     return (File(path, content, unit=JOURNAL_UNIT, effect=Effect.RESTART),)
 
 
-def _kernel() -> tuple[Part, ...]:
+def _sysctl_parts() -> tuple[Part, ...]:
     content = render(__package__, "sysctl.conf.j2")
     path = "/etc/sysctl.d/60-holdfast.conf"
     return (File(path, content, unit=SYSCTL_UNIT, effect=Effect.RESTART),)

@@ -7,10 +7,12 @@ from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN, Code, by_code
 # With less free space than this, engines soon stop. Releasing the reserve frees more than this.
 DISK_FULL_MB = 100
 CLOCK_OFFSET_MAX_S = 0.5
-_MAKE_ROOM = "holdfast apply says what fills the disk, and releases a reserve so that there is time to remove it"
-PASSWORDS = f"{PASSWORD_LOGIN}: {KEYS_ONLY}"
+_FULL_DISK_REMEDY = (
+    "holdfast apply says what fills the disk, and releases a reserve so that there is time to remove it"
+)
+PASSWORD_LOGIN_WARNING = f"{PASSWORD_LOGIN}: {KEYS_ONLY}"
 # chronyd does not correct the clock of a container: the container's host does.
-_CARRIED = "the clock is kept by the machine that carries this container"
+_CONTAINER_CLOCK = "the clock is kept by the machine that carries this container"
 
 
 def read_host(output: Output) -> Reading:
@@ -22,26 +24,32 @@ def read_host(output: Output) -> Reading:
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if facts.get("system") in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
-    nearly_full = (disk for disk in _disks(facts) if max(disk[1:3]) >= DISK_NEARLY_FULL_PERCENT)
-    disk_warnings = [(Code.DISK_NEARLY_FULL, _disk_in_words(disk)) for disk in nearly_full]
-    ssh_warnings = [(Code.SSH_PASSWORD_LOGIN, PASSWORDS)] if facts.get("ssh passwords") == "yes" else []
-    full_disks = [_disk_in_words(disk) for disk in _disks(facts) if _is_full(disk)]
-    if problems := [problem for problem in (_units(facts), _clock(facts), *full_disks) if problem]:
+    nearly_full = (disk for disk in _parse_disks(facts) if max(disk[1:3]) >= DISK_NEARLY_FULL_PERCENT)
+    disk_warnings = [(Code.DISK_NEARLY_FULL, _describe_disk(disk)) for disk in nearly_full]
+    ssh_warnings = [(Code.SSH_PASSWORD_LOGIN, PASSWORD_LOGIN_WARNING)] if facts.get("ssh passwords") == "yes" else []
+    full_disks = [_describe_disk(disk) for disk in _parse_disks(facts) if _is_full(disk)]
+    if problems := [
+        problem for problem in (_describe_failed_units(facts), _describe_clock_problem(facts), *full_disks) if problem
+    ]:
         # A unit that customers need belongs to a member, which reports the failure itself.
-        minor = tuple(facts["failed"].split()) if problems == [_units(facts)] else ()
-        remedy = _MAKE_ROOM if full_disks else ""
+        minor = tuple(facts["failed"].split()) if problems == [_describe_failed_units(facts)] else ()
+        remedy = _FULL_DISK_REMEDY if full_disks else ""
         return Reading(State.DEGRADED, reason="; ".join(problems), facts=facts, remedy=remedy, minor=minor)
     return Reading(
-        State.OK, "", _CARRIED if _in_container(facts) else "", facts, by_code([*disk_warnings, *ssh_warnings])
+        State.OK,
+        "",
+        _CONTAINER_CLOCK if _in_container(facts) else "",
+        facts,
+        by_code([*disk_warnings, *ssh_warnings]),
     )
 
 
-def _units(facts: dict[str, str]) -> str:
+def _describe_failed_units(facts: dict[str, str]) -> str:
     failed = facts.get("failed", "").split()
     return f"failed units: {', '.join(failed)}" if failed else ""
 
 
-def _disks(facts: dict[str, str]) -> list[tuple[str, int, int, int]]:
+def _parse_disks(facts: dict[str, str]) -> list[tuple[str, int, int, int]]:
     """Return mount point, used space (%), used inodes (%) and the space left (MB) of each disk with data."""
     entries = {tuple(entry.split(":")) for entry in facts.get("disk", "").split()}
     return [
@@ -57,7 +65,7 @@ def _is_full(disk: tuple[str, int, int, int]) -> bool:
     return is_full and mount != "/boot"
 
 
-def _disk_in_words(disk: tuple[str, int, int, int]) -> str:
+def _describe_disk(disk: tuple[str, int, int, int]) -> str:
     mount, space, inodes, left_mb = disk
     level = "full" if _is_full(disk) else "nearly full"
     return (
@@ -69,7 +77,7 @@ def _in_container(facts: dict[str, str]) -> bool:
     return facts.get("container", "none") != "none"
 
 
-def _clock(facts: dict[str, str]) -> str:
+def _describe_clock_problem(facts: dict[str, str]) -> str:
     if _in_container(facts):
         return ""
     # The fields of `chronyc -c tracking`: the fifth is the offset in seconds, the last the leap status.

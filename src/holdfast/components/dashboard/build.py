@@ -74,40 +74,40 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("libjs-chart.js"),
         User(NAME),
         Directory(FOLDER),
-        _restarting(f"{FOLDER}/ca.crt", value("pki/ca.crt")),
-        _own("client.pem", f"{value(f'pki/metrics/{host}.crt')}\n{value(f'pki/metrics/{host}.key')}\n"),
-        *(_certificate(context) if page.public else ()),
+        _restarting_file(f"{FOLDER}/ca.crt", value("pki/ca.crt")),
+        _private_file("client.pem", f"{value(f'pki/metrics/{host}.crt')}\n{value(f'pki/metrics/{host}.key')}\n"),
+        *(_certificate_parts(context) if page.public else ()),
         Secret(SESSIONS, length=48),
         *(Secret(password(user), length=24) for user in page.users),
-        _own("settings.json", _settings(context, page)),
+        _private_file("settings.json", _settings_json(context, page)),
         # These are not secret, but their diffs are not worth showing.
-        _own("topology.svg", value(PICTURE)),
-        _own("runbook.html", value(RUNBOOK)),
+        _private_file("topology.svg", value(PICTURE)),
+        _private_file("runbook.html", value(RUNBOOK)),
         *package(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
-        *(_restarting(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC),
-        *_units(page),
+        *(_restarting_file(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC),
+        *_unit_parts(page),
     )
 
 
-def _own(name: str, content: str) -> File:
+def _private_file(name: str, content: str) -> File:
     return File.private(f"{FOLDER}/{name}", content, NAME, SOCKET, Effect.RESTART)
 
 
-def _restarting(path: str, content: str) -> File:
+def _restarting_file(path: str, content: str) -> File:
     return File(path, content, unit=SOCKET, effect=Effect.RESTART)
 
 
-def _certificate(context: Context) -> Iterable[Part]:
+def _certificate_parts(context: Context) -> Iterable[Part]:
     """Yield the page's certificate, which is valid for each of its hosts and for the floating address."""
     spec = context.spec
     floating = (spec.entry.vip,) if spec.entry.vip else ()
     hosts = place(spec, context.layer)
     addresses = (*floating, *(spec.host(name).address for name in hosts))
     yield Certificate(CERTIFICATE, spec.name, (*hosts, *spec.domains), addresses, browsers=True)
-    yield _own("page.pem", f"{value(f'{CERTIFICATE}.crt')}\n{value(f'{CERTIFICATE}.key')}\n")
+    yield _private_file("page.pem", f"{value(f'{CERTIFICATE}.crt')}\n{value(f'{CERTIFICATE}.key')}\n")
 
 
-def _settings(context: Context, page: Page) -> str:
+def _settings_json(context: Context, page: Page) -> str:
     """Return the settings as JSON: what the page shows, and which servers it queries, local ones first."""
 
     def servers(kind: type[Terms]) -> list[str]:
@@ -133,7 +133,7 @@ def _settings(context: Context, page: Page) -> str:
     return json.dumps(settings, indent=1, ensure_ascii=False) + "\n"
 
 
-def _units(page: Page) -> Iterable[Part]:
+def _unit_parts(page: Page) -> Iterable[Part]:
     service = render(__package__, "dashboard.service.j2", name=NAME, library=LIBRARY, folder=FOLDER)
     yield File(f"/etc/systemd/system/{SERVICE}", service)
     ports = (PAGE_PORT,) if page.public else ()

@@ -18,8 +18,8 @@ from holdfast.model.parts import (
     running_unit,
     value,
 )
-from holdfast.model.programs import LIBRARY, launcher, package, shared
-from holdfast.model.quoting import sh
+from holdfast.model.programs import LIBRARY, launcher, package, shared_modules
+from holdfast.model.quoting import quote_shell
 from holdfast.model.spec import EntryOptions, Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import EntryTerms, PublicCertificateTerms
@@ -30,8 +30,8 @@ CERTIFICATE, KEY = f"{FOLDER}/edge.crt", f"{FOLDER}/edge.key"
 STATE = "/var/lib/dehydrated"
 CHALLENGES, FAILURE = f"{STATE}/challenges", f"{STATE}/failure"
 CONFIG = "/etc/dehydrated/holdfast.sh"
-OWN = "/etc/holdfast/acme"
-SETTINGS, DNS_KEY = f"{OWN}/settings.json", f"{OWN}/dns.key"
+ACME_FOLDER = "/etc/holdfast/acme"
+SETTINGS, DNS_KEY = f"{ACME_FOLDER}/settings.json", f"{ACME_FOLDER}/dns.key"
 NAME, PACKAGE = "edge-acme", "acme_tool"
 PROGRAM, HOOK = f"{LIBRARY}/{NAME}", f"{LIBRARY}/{NAME}-hook"
 SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
@@ -61,16 +61,16 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         *map(Package, ("dehydrated", "openssl", "python3")),
         *map(Directory, ("/etc/dehydrated", STATE, CHALLENGES, FOLDER)),
-        Directory(OWN, mode=0o700),
-        *_identity(context.host),
+        Directory(ACME_FOLDER, mode=0o700),
+        *_identity_parts(context.host),
         *package(__package__, PACKAGE),
-        *shared("holdfast.model.domains"),
+        *shared_modules("holdfast.model.domains"),
         launcher(NAME, f"{PACKAGE} {SETTINGS} "),
-        *(_dns(options.acme_dns) if options.acme_dns else ()),
-        File(CONFIG, _config(options)),
-        _tried(SETTINGS, text),
+        *(_dns_parts(options.acme_dns) if options.acme_dns else ()),
+        File(CONFIG, _render_config(options)),
+        _renewal_trigger_file(SETTINGS, text),
         Step("a certificate to begin with", (PROGRAM, "begin"), exists_check, timeout_s=180.0),
-        *_units(context.host),
+        *_unit_parts(context.host),
     )
 
 
@@ -83,7 +83,7 @@ def settings(context: Context) -> dict[str, object]:
         "host": context.host.name,
         "peers": {host.name: host.address for host in hosts if host != context.host},
         "port": PORT,
-        "tls": OWN,
+        "tls": ACME_FOLDER,
         "names": spec.domains,
         "authority": options.acme_server,
         "generation": "",
@@ -100,32 +100,35 @@ def settings(context: Context) -> dict[str, object]:
     }
 
 
-def _config(options: EntryOptions) -> str:
-    variables = {"mail": literal(sh(options.acme)), "server": literal(sh(options.acme_server or "letsencrypt"))}
+def _render_config(options: EntryOptions) -> str:
+    variables = {
+        "mail": literal(quote_shell(options.acme)),
+        "server": literal(quote_shell(options.acme_server or "letsencrypt")),
+    }
     hook = HOOK if options.acme_dns else ""
     return render(__package__, "config.sh.j2", state=STATE, challenges=CHALLENGES, hook=hook, **variables)
 
 
-def _identity(host: Host) -> Iterator[Part]:
-    yield File(f"{OWN}/ca.crt", value(f"pki/ca/{PURPOSE}.crt"))
-    yield File(f"{OWN}/host.crt", value(f"pki/{PURPOSE}/{host.name}.crt"))
-    yield File.private(f"{OWN}/host.key", value(f"pki/{PURPOSE}/{host.name}.key"), "root")
+def _identity_parts(host: Host) -> Iterator[Part]:
+    yield File(f"{ACME_FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt"))
+    yield File(f"{ACME_FOLDER}/host.crt", value(f"pki/{PURPOSE}/{host.name}.crt"))
+    yield File.private(f"{ACME_FOLDER}/host.key", value(f"pki/{PURPOSE}/{host.name}.key"), "root")
 
 
-def _dns(dns: AcmeDns) -> Iterator[Part]:
+def _dns_parts(dns: AcmeDns) -> Iterator[Part]:
     yield from map(Package, dict.fromkeys(("bind9-dnsutils", *dns.packages)))
     if dns.key:
         yield Secret(SECRET, file=dns.key)
-    yield _tried(DNS_KEY, value(SECRET) if dns.key else "", sensitive=True)
+    yield _renewal_trigger_file(DNS_KEY, value(SECRET) if dns.key else "", sensitive=True)
     yield launcher(f"{NAME}-hook", f"{PACKAGE} {SETTINGS} hook ")
 
 
-def _tried(path: str, content: str, sensitive: bool = False) -> File:
+def _renewal_trigger_file(path: str, content: str, sensitive: bool = False) -> File:
     """Return a file that triggers a renewal run when it changes."""
     return File(path, content, mode=0o600, unit=TIMER, effect=Effect.RESTART, sensitive=sensitive)
 
 
-def _units(host: Host) -> Iterator[Part]:
+def _unit_parts(host: Host) -> Iterator[Part]:
     for unit, template in ((SERVICE, "acme.service.j2"), (f"{NAME}-peers@.service", "peers@.service.j2")):
         text = render(__package__, template, program=PROGRAM, writable=(STATE, FOLDER))
         yield File(f"/etc/systemd/system/{unit}", text)

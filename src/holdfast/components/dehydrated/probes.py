@@ -6,9 +6,9 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
 # The public certificate is linked by a bare file name, the one from the cluster's own CA by a path.
-_ASK = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE} 2>/dev/null; true"
+_PROBE_SCRIPT = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE} 2>/dev/null; true"
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return a probe that reports which certificate is installed, and why the last renewal failed."""
-    return (Probe("public", ("sh", "-c", _ASK), read_public, units=(SERVICE,)),)
+    return (Probe("public", ("sh", "-c", _PROBE_SCRIPT), read_public, units=(SERVICE,)),)

@@ -3,7 +3,7 @@
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
 
-_AGAIN = "it is tried again every hour; systemctl start edge-acme on that host does so now"
+_RETRY_REMEDY = "it is tried again every hour; systemctl start edge-acme on that host does so now"
 
 
 def read_public(output: Output) -> Reading:
@@ -16,4 +16,4 @@ def read_public(output: Output) -> Reading:
         return Reading(State.OK)
     problem = "browsers do not trust the certificate yet" if is_internal else "the public certificate was not renewed"
     text = f"{problem}: {reason or 'a public one has not been requested yet'}"
-    return Reading(State.OK, warnings={Code.CERTIFICATE_NOT_ISSUED: text}, remedy=_AGAIN)
+    return Reading(State.OK, warnings={Code.CERTIFICATE_NOT_ISSUED: text}, remedy=_RETRY_REMEDY)

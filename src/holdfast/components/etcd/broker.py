@@ -7,14 +7,14 @@ from holdfast.model.component import Context
 from holdfast.model.parts import Directory, File, Part, running_unit, value
 from holdfast.model.programs import LIBRARY, digest
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LockTerms
 
 PORT, PURPOSE = 2378, LockTerms.kind
 UNIT, FOLDER = "etcd-locks.service", "/etc/etcd/locks"
 
 
-def clients(spec: Spec) -> tuple[Layer, ...]:
+def client_layers(spec: Spec) -> tuple[Layer, ...]:
     """Return the application layers that use a lock."""
     return tuple(layer for layer in spec.of_kind("app") if layer.options.needs_dcs)
 
@@ -22,16 +22,16 @@ def clients(spec: Spec) -> tuple[Layer, ...]:
 def parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
     """Yield the broker's parts for one host; none of them restarts etcd. ``member``: the local etcd endpoint."""
     spec, certificate_secret = context.spec, f"pki/{PURPOSE}/{context.host.name}"
-    if not clients(spec):
+    if not client_layers(spec):
         return
     settings = {
         "listen": (context.host.address, PORT),
         "tls": FOLDER,
         "member": member,
         "member_tls": member_tls,
-        "locks": {layer.name: _grant(spec, layer) for layer in clients(spec)},
+        "locks": {layer.name: _build_grant(spec, layer) for layer in client_layers(spec)},
     }
-    program_file = File(f"{LIBRARY}/etcd-locks", program(__package__, "locks"), mode=0o755)
+    program_file = File(f"{LIBRARY}/etcd-locks", program_source(__package__, "locks"), mode=0o755)
     yield program_file
     yield Directory(FOLDER)
     # The broker picks up changes to these files without a restart.
@@ -45,7 +45,7 @@ def parts(context: Context, member: str, member_tls: str) -> Iterator[Part]:
     )
 
 
-def _grant(spec: Spec, layer: Layer) -> dict[str, object]:
+def _build_grant(spec: Spec, layer: Layer) -> dict[str, object]:
     # Guards of older versions take this key directly in etcd. With another key, an upgrade would run workers twice.
     name = "app" if layer.name == "app" else f"app-{layer.name}"
     hosts = {spec.host(host).address: host for host in sorted(layer.hosts)}

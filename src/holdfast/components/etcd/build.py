@@ -6,7 +6,7 @@ from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import Survival
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import DcsTerms, LockTerms
 
 CLIENT_PORT = 2379
@@ -21,7 +21,7 @@ TERMS = DcsTerms(protocol="etcd3", client_package="python3-etcd", gateway="/v3")
 
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Offer ``dcs`` to databases and ``lock`` to applications, and declare the ports that peers use."""
-    lock_offers = (Offer(LockTerms(), broker.PORT),) if broker.clients(spec) else ()
+    lock_offers = (Offer(LockTerms(), broker.PORT),) if broker.client_layers(spec) else ()
     return Declaration(
         offers=(Offer(TERMS, CLIENT_PORT), *lock_offers),
         peers=(Peer(PEER_PORT, "Raft", twice=True), Peer(CLIENT_PORT, "joining and leaving")),
@@ -37,20 +37,20 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("python3"),
         Directory("/etc/etcd"),
         Directory(TLS, owner="etcd", group="etcd", mode=0o700),
-        *_certificates(context.host.name),
-        File("/etc/default/etcd", _settings(context), unit=UNIT, effect=Effect.RESTART),
+        *_certificate_parts(context.host.name),
+        File("/etc/default/etcd", _render_settings(context), unit=UNIT, effect=Effect.RESTART),
         Directory("/usr/local/lib/holdfast"),
-        File(START, program(__package__, "start"), mode=0o755),
-        File(MEMBERS, program(__package__, "members"), mode=0o755),
-        File(STOP, program(__package__, "stop"), mode=0o755),
-        systemd_drop_in(UNIT, _drop_in(context)),
+        File(START, program_source(__package__, "start"), mode=0o755),
+        File(MEMBERS, program_source(__package__, "members"), mode=0o755),
+        File(STOP, program_source(__package__, "stop"), mode=0o755),
+        systemd_drop_in(UNIT, _render_drop_in(context)),
         File("/etc/profile.d/holdfast-etcd.sh", render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS)),
         Unit(UNIT),
         *broker.parts(context, f"127.0.0.1:{CLIENT_PORT}", TLS),
     )
 
 
-def _certificates(host: str) -> tuple[Part, ...]:
+def _certificate_parts(host: str) -> tuple[Part, ...]:
     # etcd rereads its certificate and key at every handshake, so rotating them needs no restart. It reads the CA
     # only at startup.
     return (
@@ -60,7 +60,7 @@ def _certificates(host: str) -> tuple[Part, ...]:
     )
 
 
-def _settings(context: Context) -> str:
+def _render_settings(context: Context) -> str:
     return render(
         __package__,
         "etcd.j2",
@@ -94,7 +94,7 @@ def _client_url(host: Host) -> str:
     return f"https://{host.address}:{CLIENT_PORT}"
 
 
-def _drop_in(context: Context) -> str:
+def _render_drop_in(context: Context) -> str:
     return render(
         __package__,
         "etcd.service.j2",

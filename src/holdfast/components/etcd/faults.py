@@ -4,14 +4,14 @@ import json
 
 from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, data_folder
 from holdfast.components.etcd.probes import TLS_OPTIONS, curl_options
-from holdfast.components.injections import expire_certificate, on_each_member, said
+from holdfast.components.injections import expect_output, expire_certificate, on_each_member
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
-from holdfast.model.quoting import python, shell
+from holdfast.model.quoting import python_argv, shell_argv
 
 # Raise the alarm as a member does when its quota is used up. All members refuse writes until it is disarmed.
-_RAISE = """
+_RAISE_ALARM_SCRIPT = """
 import json, ssl, sys, urllib.request
 url, tls = sys.argv[1:]
 context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
@@ -24,7 +24,7 @@ member = ask("/v3/maintenance/status", {})["header"]["member_id"]
 ask("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": member})
 """
 # Ask the current leader to transfer the leadership to the local member, and wait until that has happened.
-_LEAD = """
+_TAKE_LEADERSHIP_SCRIPT = """
 import json, ssl, sys, time, urllib.request
 url, tls = sys.argv[1:]
 context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
@@ -48,7 +48,7 @@ while time.monotonic() < end:
 sys.exit("the dcs leader did not switch over within 10 s")
 """
 # Overwrite the first pages of the store with random bytes, as a failing disk might.
-_DAMAGE = """
+_DAMAGE_STORE_SCRIPT = """
 set -e
 systemctl stop "$1"
 dd if=/dev/urandom of="$2/member/snap/db" bs=4096 count=4 conv=notrunc status=none
@@ -66,7 +66,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_leader",
             "the leader of the database goes on, as long as all members confirm it",
             "the store is full (alarm NOSPACE): compact and defragment it, then disarm the alarm",
-            on_each_member(context_by_host, _nospace),
+            on_each_member(context_by_host, _inject_nospace),
             ("E3",),
         ),
         Fault(
@@ -75,7 +75,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "leader",
             "nobody notices",
             "the dcs was led on {hosts}: losing that host costs an election of the dcs, too",
-            on_each_member(context_by_host, _lead),
+            on_each_member(context_by_host, _inject_leadership),
         ),
         Fault(
             "etcd-store",
@@ -83,7 +83,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_follower",
             "the member puts its store aside and rejoins; nobody notices",
             "the store of etcd on {hosts} was damaged; it rejoined the others, without it",
-            on_each_member(context_by_host, _damage),
+            on_each_member(context_by_host, _inject_damage),
             ("D7",),
         ),
         Fault(
@@ -92,47 +92,57 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_follower",
             "the other members keep the quorum; nobody notices",
             "the certificate of etcd on {hosts} has expired, so new connections to it are refused",
-            on_each_member(context_by_host, _expire),
+            on_each_member(context_by_host, _inject_expired_certificate),
             ("E6",),
         ),
     )
 
 
-def _nospace(context: Context) -> Injection:
+def _inject_nospace(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
     alarm_argv = ("etcdctl", "--endpoints", url, *TLS_OPTIONS, "alarm")
     evidence = Evidence(
-        (*alarm_argv, "list"), said("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes")
+        (*alarm_argv, "list"), expect_output("NOSPACE", "the alarm NOSPACE is raised: the store refuses writes")
     )
-    return Injection(context.host.name, (python(_RAISE, url, TLS),), ((*alarm_argv, "disarm"),), (evidence,))
+    return Injection(
+        context.host.name, (python_argv(_RAISE_ALARM_SCRIPT, url, TLS),), ((*alarm_argv, "disarm"),), (evidence,)
+    )
 
 
-def _lead(context: Context) -> Injection:
+def _inject_leadership(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
     status_argv = ("curl", *curl_options(), "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
-    return Injection(context.host.name, (python(_LEAD, url, TLS),), (), (Evidence(status_argv, read_lead),))
+    return Injection(
+        context.host.name,
+        (python_argv(_TAKE_LEADERSHIP_SCRIPT, url, TLS),),
+        (),
+        (Evidence(status_argv, read_leadership_evidence),),
+    )
 
 
-def read_lead(output: Output) -> str:
+def read_leadership_evidence(output: Output) -> str:
     """Return a message if the member's status shows that it is the leader, otherwise ""."""
     status = json.loads(output.stdout) if output.exit_code == 0 else {}
     member_id = status.get("header", {}).get("member_id")
     return "the member leads the dcs" if member_id and member_id == status.get("leader") else ""
 
 
-def _damage(context: Context) -> Injection:
+def _inject_damage(context: Context) -> Injection:
     evidence = Evidence(
-        ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s", f"--unit={UNIT}"), read_damage
+        ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s", f"--unit={UNIT}"),
+        read_damage_evidence,
     )
-    return Injection(context.host.name, (shell(_DAMAGE, UNIT, data_folder(context)),), (), (evidence,))
+    return Injection(
+        context.host.name, (shell_argv(_DAMAGE_STORE_SCRIPT, UNIT, data_folder(context)),), (), (evidence,)
+    )
 
 
-def read_damage(output: Output) -> str:
+def read_damage_evidence(output: Output) -> str:
     """Return the journal line in which the member reports its damaged store before it rejoins, or ""."""
     return next((line for line in output.stdout.splitlines() if "is damaged: put aside" in line), "")
 
 
-def _expire(context: Context) -> Injection:
+def _inject_expired_certificate(context: Context) -> Injection:
     # etcd rereads its certificate at every handshake, so no reload is needed.
     certificate_files = f"{TLS}/host.crt", f"{TLS}/host.key"
     return expire_certificate(context.host.name, *certificate_files, (), f"{context.host.address}:{CLIENT_PORT}")

@@ -28,7 +28,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     )
     member_probe = Probe("etcd", argv, read_etcd, units=(UNIT,))
     broker_probe = Probe("locks", ("systemctl", "is-active", broker.UNIT), read_broker, units=(broker.UNIT,))
-    return (member_probe, broker_probe) if broker.clients(context.spec) else (member_probe,)
+    return (member_probe, broker_probe) if broker.client_layers(context.spec) else (member_probe,)
 
 
 def curl_options() -> tuple[str, ...]:

@@ -7,7 +7,7 @@ from holdfast.model.probes import Output, Reading, State, object_in
 from holdfast.model.warnings import Code
 
 QUOTA_BYTES = 2 * 1024**3
-_MAKE_ROOM = "on that host, as root: etcdctl defrag --cluster, then etcdctl alarm disarm"
+_DEFRAG_REMEDY = "on that host, as root: etcdctl defrag --cluster, then etcdctl alarm disarm"
 
 
 def read_etcd(output: Output) -> Reading:
@@ -23,9 +23,9 @@ def read_etcd(output: Output) -> Reading:
     if health.get("health") != "true":
         return Reading(State.DOWN, role, f"no quorum: {health.get('reason') or 'no leader answers'}", facts)
     if errors := status.get("errors"):
-        return Reading(State.DEGRADED, role, f"alarm: {', '.join(errors)}", facts, remedy=_MAKE_ROOM)
+        return Reading(State.DEGRADED, role, f"alarm: {', '.join(errors)}", facts, remedy=_DEFRAG_REMEDY)
     if int(facts.get("db_bytes", "0")) > 0.8 * QUOTA_BYTES:
-        return Reading(State.DEGRADED, role, "the store is over 80 % of its quota", facts, remedy=_MAKE_ROOM)
+        return Reading(State.DEGRADED, role, "the store is over 80 % of its quota", facts, remedy=_DEFRAG_REMEDY)
     return Reading(State.OK, role, facts=facts)
 
 

@@ -3,34 +3,38 @@
 from collections.abc import Iterable, Iterator
 
 from holdfast.model.component import Context
-from holdfast.model.grouping import grouped
-from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
+from holdfast.model.grouping import group_by_key
+from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import exposed_hosts
 
-_SMALL, _LARGE = 3, 5
+_SMALL_CLUSTER_SIZE, _LARGE_CLUSTER_SIZE = 3, 5
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the layer's hosts. If the cluster file lists none, derive them from the layers that need a dcs."""
     if layer.hosts:
         return layer.hosts
-    client_hosts = sorted({host for client in _wanting(spec) for host in client.hosts})
+    client_hosts = sorted({host for client in _client_layers(spec) for host in client.hosts})
     if len(client_hosts) == 2:
         # A third member breaks ties.
-        return spec.spread(client_hosts, (host.name for host in spec.hosts), _SMALL)
-    return _in_turns(spec, client_hosts, _SMALL if len(client_hosts) == _SMALL + 1 else _LARGE)
+        return spec.spread(client_hosts, (host.name for host in spec.hosts), _SMALL_CLUSTER_SIZE)
+    return _spread_over_zones(
+        spec,
+        client_hosts,
+        _SMALL_CLUSTER_SIZE if len(client_hosts) == _SMALL_CLUSTER_SIZE + 1 else _LARGE_CLUSTER_SIZE,
+    )
 
 
-def _wanting(spec: Spec) -> tuple[Layer, ...]:
+def _client_layers(spec: Spec) -> tuple[Layer, ...]:
     """Return the database layers that need a dcs or, if there are none, the applications that do."""
     layers = tuple(layer for layer in spec.layers.values() if layer.options.needs_dcs)
     return tuple(layer for layer in layers if layer.kind == "database") or layers
 
 
-def _in_turns(spec: Spec, hosts: Iterable[str], count: int) -> tuple[str, ...]:
+def _spread_over_zones(spec: Spec, hosts: Iterable[str], count: int) -> tuple[str, ...]:
     """Return ``count`` hosts, sorted, taking one from every zone before a second from any."""
-    zones = grouped((spec.host(name).zone, name) for name in hosts)
+    zones = group_by_key((spec.host(name).zone, name) for name in hosts)
     ranked_hosts = sorted(ranked_host for zone_hosts in zones.values() for ranked_host in enumerate(zone_hosts))
     return tuple(sorted(name for _, name in ranked_hosts[:count]))
 
@@ -49,14 +53,17 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     else:
         # The hosts were derived from another layer, so report the problem there.
         hint = "add a third host (a small one will do) to break ties, or list 1, 3 or 5 under layers.dcs.hosts"
-        yield Problem(("layers", _wanting(spec)[0].name, "hosts"), message, hint)
+        yield Problem(("layers", _client_layers(spec)[0].name, "hosts"), message, hint)
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report a single member, a zone that holds the majority, and members that expose the databases to attack."""
     members = place(spec, layer)
     if len(members) == 1:
-        message = f"etcd has one member ({members[0]}): losing it ends every automatic failover of {_led(spec)}"
+        message = (
+            f"etcd has one member ({members[0]}): "
+            f"losing it ends every automatic failover of {_describe_clients(spec)}"
+        )
         yield Finding(
             message, members[0], "give the database three hosts, or list three hosts under layers.dcs.hosts"
         )
@@ -65,7 +72,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         message = f"{' and '.join(names)} share zone {zone}: losing it loses the etcd quorum"
         yield Finding(message, zone, "spread the dcs members over three zones, so that no zone holds a majority")
     exposed = ", ".join(sorted(exposed_hosts(spec).intersection(members)))
-    if exposed and any(client.kind == "database" for client in _wanting(spec)):
+    if exposed and any(client.kind == "database" for client in _client_layers(spec)):
         message = f"root on {exposed} can take over the databases, which trust every member of etcd"
         yield Finding(message, "layers.dcs.hosts", "name only hosts with a database, or a small host for etcd alone")
 
@@ -73,10 +80,14 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that losing members causes: without a majority, failover is impossible."""
     if len(loss.left) > len(context.peers) // 2:
-        return NONE
-    return Outage(LASTING, f"{_led(context.spec)} cannot fail over", impact=Impact.NOBODY)
+        return NO_OUTAGE
+    return Outage(UNTIL_REPAIRED, f"{_describe_clients(context.spec)} cannot fail over", impact=Impact.NOBODY)
 
 
-def _led(spec: Spec) -> str:
+def _describe_clients(spec: Spec) -> str:
     """Return a phrase for the services that cannot fail over without a dcs."""
-    return "the database" if any(layer.kind == "database" for layer in _wanting(spec)) else "single workers and jobs"
+    return (
+        "the database"
+        if any(layer.kind == "database" for layer in _client_layers(spec))
+        else "single workers and jobs"
+    )

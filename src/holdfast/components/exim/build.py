@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from holdfast.model.component import Context, Declaration, Offer
 from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailService, MailTerms
 from holdfast.model.mail_queue import HOST_ITSELF, MAX_MAILS, MAX_MIB
-from holdfast.model.mailing import PROGRAM, mail_of, sender_domains
+from holdfast.model.mailing import PROGRAM, mail_mode_of, sender_domains
 from holdfast.model.parts import (
     Effect,
     File,
@@ -19,15 +19,15 @@ from holdfast.model.parts import (
     systemd_unit,
     value,
 )
-from holdfast.model.programs import LIBRARY, launcher, package, shared
+from holdfast.model.programs import LIBRARY, launcher, package, shared_modules
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import HEAD, render
+from holdfast.model.templates import MANAGED_HEADER, render
 
 USER, BINARY, SPOOL, FOLDER = "Debian-exim", "/usr/sbin/exim4", "/var/spool/exim4", "/etc/exim4"
 RELAY, RUNNER = "holdfast-mail", "holdfast-mail-queue"
 ADMIT, SENDMAIL = f"{LIBRARY}/mail-admit", f"{LIBRARY}/sendmail"
 # The paths at which programs expect sendmail.
-USUAL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
+SENDMAIL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -36,7 +36,7 @@ def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
         staging.host for name, staging in spec.stagings.items() if staging.host in spec.layers[name].hosts
     }
     return tuple(
-        staging_hosts | {host for layer in spec.layers.values() if mail_of(spec, layer) for host in layer.hosts}
+        staging_hosts | {host for layer in spec.layers.values() if mail_mode_of(spec, layer) for host in layer.hosts}
     )
 
 
@@ -59,15 +59,15 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("exim4-daemon-light", relay),
         *map(Package, ("ca-certificates", "iproute2", "msmtp", "python3")),
-        *_unprivileged(),
-        *(_account(service) if service else ()),
-        File(f"{FOLDER}/sender-domains", _sender_table(context.spec)),
-        File(f"{FOLDER}/exim4.conf", _configuration(context), unit=relay, effect=Effect.RESTART),
+        *_unprivileged_steps(),
+        *(_account_parts(service) if service else ()),
+        File(f"{FOLDER}/sender-domains", _render_sender_table(context.spec)),
+        File(f"{FOLDER}/exim4.conf", _render_configuration(context), unit=relay, effect=Effect.RESTART),
         # Run for each mail, so adding or removing an application needs no restart.
-        File(ADMIT, _admission(context), mode=0o755),
+        File(ADMIT, _render_admission_script(context), mode=0o755),
         File(SENDMAIL, render(__package__, "sendmail.sh.j2", port=SMTP_PORT), mode=0o755),
-        *(Link(path, SENDMAIL) for path in USUAL_PATHS),
-        *shared("holdfast.model.mail_queue"),
+        *(Link(path, SENDMAIL) for path in SENDMAIL_PATHS),
+        *shared_modules("holdfast.model.mail_queue"),
         *package(__package__, "mail_relay"),
         launcher("mail", "mail_relay.queues "),
         Unit("exim4.service", running=False),
@@ -80,16 +80,16 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
-def _unprivileged() -> Iterator[Step]:
+def _unprivileged_steps() -> Iterator[Step]:
     """Yield the steps that remove Exim's setuid bit and divert its sendmail. Both survive package updates."""
     override = ("dpkg-statoverride", "--force-statoverride-add", "--update", "--add", "root", "root", "0755", BINARY)
     yield Step("take the setuid bit from Exim", override, ("test", "!", "-u", BINARY), ahead=True)
-    for path in USUAL_PATHS:
+    for path in SENDMAIL_PATHS:
         divert = ("dpkg-divert", "--quiet", "--local", "--rename", "--add", path)
         yield Step(f"make room at {path}", divert, ("test", "-L", f"{path}.distrib"), ahead=True)
 
 
-def _account(service: MailService) -> Iterator[Part]:
+def _account_parts(service: MailService) -> Iterator[Part]:
     """Yield the credentials and the CA for the mail service. Exim reads them for each delivery."""
     if service.user:
         yield File.private(f"{FOLDER}/service.user", literal(service.user), USER)
@@ -98,7 +98,7 @@ def _account(service: MailService) -> Iterator[Part]:
         yield File.private(f"{FOLDER}/service.{option}", value(secret.name), USER)
 
 
-def _configuration(context: Context) -> str:
+def _render_configuration(context: Context) -> str:
     service = context.spec.mail
     text = render(
         __package__,
@@ -113,17 +113,19 @@ def _configuration(context: Context) -> str:
     return literal(text)
 
 
-def _sender_table(spec: Spec) -> str:
+def _render_sender_table(spec: Spec) -> str:
     """Return the table of domains allowed in From, by queue. Exim reads it for each delivery."""
     rows = {layer.name: sender_domains(spec, layer) for layer in spec.of_kind("app")}
     rows[HOST_ITSELF] = spec.mail.domains if spec.mail else ()
-    return HEAD + "".join(f"send.{name}: {':'.join(domains)}\n" for name, domains in rows.items() if domains)
+    return MANAGED_HEADER + "".join(
+        f"send.{name}: {':'.join(domains)}\n" for name, domains in rows.items() if domains
+    )
 
 
-def _admission(context: Context) -> str:
+def _render_admission_script(context: Context) -> str:
     """Return the script that identifies the application behind a connection."""
     users = (reach.untrusted for reach in context.outgoing.reaches if MailTerms.kind in reach.untrusted.uses)
-    modes = {name: mail_of(context.spec, layer) for name, layer in context.spec.layers.items()}
+    modes = {name: mail_mode_of(context.spec, layer) for name, layer in context.spec.layers.items()}
     # A staging copy is not a layer in the cluster file; its mail is caught.
     senders = [(user, modes.get(user.layer, "catch")) for user in users]
     return render(

@@ -11,14 +11,14 @@ from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
 UNIT = "holdfast-firewall.service"
-RULES, TWICE = "/etc/holdfast/firewall.nft", "/etc/holdfast/twice.nft"
+RULES, DUPLICATION_RULES = "/etc/holdfast/firewall.nft", "/etc/holdfast/twice.nft"
 OUTGOING, OUTGOING_TABLE = "/etc/holdfast/outgoing.nft", "holdfast_outgoing"
 NFT = "/usr/sbin/nft"
 IN_FORCE = "/usr/local/lib/holdfast/firewall-in-force"
 REPAIR, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
 COMMENT_MAX_BYTES = 127
 # Enough for a heartbeat, a vote or a log entry, but not for a snapshot.
-SMALL_BYTES = 1000
+SMALL_PACKET_BYTES = 1000
 _UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
 
 
@@ -28,13 +28,15 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("nftables"),
         # The rules name these users, so they must exist first.
         *(reach.untrusted.user for reach in context.outgoing.reaches),
-        *_trusted(context),
-        File(RULES, rules(context), unit=UNIT, effect=Effect.RELOAD),
-        File(TWICE, said_twice(context), unit=UNIT, effect=Effect.RELOAD),
-        File(OUTGOING, outgoing(context), unit=UNIT, effect=Effect.RELOAD),
+        *_trusted_users(context),
+        File(RULES, render_incoming_table(context), unit=UNIT, effect=Effect.RELOAD),
+        File(DUPLICATION_RULES, render_duplication_table(context), unit=UNIT, effect=Effect.RELOAD),
+        File(OUTGOING, render_outgoing_table(context), unit=UNIT, effect=Effect.RELOAD),
         File(
             f"/etc/systemd/system/{UNIT}",
-            render(__package__, "firewall.service.j2", nft=NFT, rules=RULES, twice=TWICE, outgoing=OUTGOING),
+            render(
+                __package__, "firewall.service.j2", nft=NFT, rules=RULES, twice=DUPLICATION_RULES, outgoing=OUTGOING
+            ),
             unit=UNIT,
             # A reload has the same result as a restart, but never leaves the host unprotected.
             effect=Effect.RELOAD,
@@ -44,18 +46,24 @@ def build(context: Context) -> tuple[Part, ...]:
             render(__package__, "nftables.conf.j2", nft=NFT, rules=RULES, outgoing=OUTGOING),
         ),
         Unit(UNIT, verify=(NFT, "--check", "--file", RULES)),
-        *_outgoing_loaded(context),
+        *_outgoing_load_steps(context),
         File(IN_FORCE, render(__package__, "in_force.sh.j2", nft=NFT, rules=RULES), mode=0o755),
         # The unit stays "active" if someone flushes all tables or adds a rule, so check the kernel.
         Step("load the table", ("systemctl", "restart", UNIT), unless=(IN_FORCE,)),
-        *_repair(),
+        *_repair_parts(),
         *lockout_parts(context),
     )
 
 
-def _repair() -> tuple[Part, ...]:
+def _repair_parts() -> tuple[Part, ...]:
     """Return the script that reloads flushed tables, and the socket that starts it whenever rules change."""
-    paths = {"rules": RULES, "twice": TWICE, "outgoing": OUTGOING, "more": FIREWALL_TABLES, "reloaded": RELOADED}
+    paths = {
+        "rules": RULES,
+        "twice": DUPLICATION_RULES,
+        "outgoing": OUTGOING,
+        "more": FIREWALL_TABLES,
+        "reloaded": RELOADED,
+    }
     script = render(__package__, "repair.sh.j2", nft=NFT, unit=UNIT, outgoing_table=OUTGOING_TABLE, **paths)
     service = render(__package__, "repair.service.j2", unit=UNIT, program=REPAIR)
     return (
@@ -65,14 +73,14 @@ def _repair() -> tuple[Part, ...]:
     )
 
 
-def _trusted(context: Context) -> tuple[User, ...]:
+def _trusted_users(context: Context) -> tuple[User, ...]:
     """Return the users that may connect to unauthenticated ports. The rules need them before their engines exist."""
     untrusted = {reach.untrusted.user.name for reach in context.outgoing.reaches}
     trusted = {name for trusting_port in context.outgoing.trusting for name in trusting_port.users}
     return tuple(User(name) for name in sorted(trusted - untrusted))
 
 
-def rules(context: Context) -> str:
+def render_incoming_table(context: Context) -> str:
     """Return one host's table for incoming traffic, in nft syntax."""
     incoming = sorted(
         {flow for flow in context.flows if flow.source != context.host.name and not _is_ssh(context.spec, flow)},
@@ -86,11 +94,11 @@ def rules(context: Context) -> str:
         others=[host.address for host in context.spec.hosts if host.name != context.host.name],
         tunnel=TUNNEL,
         tunnelled=[str(site.network) for site in context.spec.sites or (context.spec,) if context.spec.wireguard],
-        flows=[flow_rule for flow in incoming for flow_rule in rules_of(context.spec, flow)],
+        flows=[flow_rule for flow in incoming for flow_rule in format_flow_rules(context.spec, flow)],
     )
 
 
-def said_twice(context: Context) -> str:
+def render_duplication_table(context: Context) -> str:
     """Return the table that duplicates the small packets of flows marked ``twice``, in nft syntax."""
     twice = [flow for flow in context.flows if flow.twice]
     members = [host.address for host in context.spec.hosts if host.name != context.host.name]
@@ -100,11 +108,11 @@ def said_twice(context: Context) -> str:
         members=members,
         ports=sorted({flow.port for flow in twice if not flow.sender}),
         senders=sorted({(flow.sender, flow.port) for flow in twice if flow.sender}),
-        small_bytes=SMALL_BYTES,
+        small_bytes=SMALL_PACKET_BYTES,
     )
 
 
-def outgoing(context: Context) -> str:
+def render_outgoing_table(context: Context) -> str:
     """Return the table that restricts the outgoing connections of one host's programs, in nft syntax."""
     rules = context.outgoing
     return render(
@@ -112,13 +120,13 @@ def outgoing(context: Context) -> str:
         "outgoing.nft.j2",
         table=OUTGOING_TABLE,
         rules=rules,
-        members=_addresses(context.spec),
+        members=_trusted_addresses(context.spec),
         # The mark for each untrusted user's connections. A checksum of the name is stable when the file changes.
         marks={reach.untrusted.user.name: crc32(reach.untrusted.user.name.encode()) for reach in rules.reaches},
     )
 
 
-def _addresses(spec: Spec) -> list[str]:
+def _trusted_addresses(spec: Spec) -> list[str]:
     """Return the addresses at both sites that hosts trust as peers. With a tunnel, public ones are excluded."""
     addresses: list[str | None] = []
     for site in (spec, spec.other) if spec.other else (spec,):
@@ -127,7 +135,7 @@ def _addresses(spec: Spec) -> list[str]:
     return list(dict.fromkeys(filter(None, addresses)))
 
 
-def _outgoing_loaded(context: Context) -> tuple[Part, ...]:
+def _outgoing_load_steps(context: Context) -> tuple[Part, ...]:
     loaded_check = (NFT, "list", "table", "inet", OUTGOING_TABLE)
     load_step = Step("keep applications apart", ("systemctl", "reload", UNIT), unless=loaded_check)
     return (load_step,) if context.outgoing.reaches else ()
@@ -138,20 +146,20 @@ def _is_ssh(spec: Spec, flow: Flow) -> bool:
     return not flow.source and flow.protocol == "tcp" and flow.port == spec.ssh.port
 
 
-def rule(spec: Spec, flow: Flow) -> str:
+def format_rule(spec: Spec, flow: Flow) -> str:
     """Return the rule that admits one flow, with the flow's reason as its comment."""
     host = spec.host(flow.source) if flow.source else None
     source = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
     traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
-    return f'{source}{traffic} accept comment "{comment(flow.reason)}"'
+    return f'{source}{traffic} accept comment "{sanitize_comment(flow.reason)}"'
 
 
-def rules_of(spec: Spec, flow: Flow) -> tuple[str, ...]:
+def format_flow_rules(spec: Spec, flow: Flow) -> tuple[str, ...]:
     """Return the rules of a flow: one for each network that it is limited to, or a single one if it has none."""
     sources = [f"{'ip6' if ':' in network else 'ip'} saddr {network} " for network in flow.networks] or [""]
-    return tuple(source + rule(spec, flow) for source in sources)
+    return tuple(source + format_rule(spec, flow) for source in sources)
 
 
-def comment(reason: str) -> str:
+def sanitize_comment(reason: str) -> str:
     """Return a text that nft accepts between double quotes: printable, without quotes, at most 127 bytes."""
     return _UNPRINTABLE.sub("'", reason)[:COMMENT_MAX_BYTES]

@@ -8,7 +8,7 @@ from holdfast.model.parts import Effect, File, Part, Secret, running_unit, value
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.survivor import TOKENS
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
@@ -52,15 +52,15 @@ def lockout_parts(context: Context) -> Iterator[Part]:
     yield Secret(GROWN_TOKEN, kept="old snapshots of a server must recognise it; it opens nothing")
     yield File.private("/etc/holdfast/lockout.json", text, "root", notifier, effect)
     yield File("/etc/holdfast/lockout.nft", render(__package__, "lockout.nft.j2", ssh_port=spec.ssh.port))
-    yield File(PROGRAM, program(__package__, "lockout"), mode=0o755)
-    yield File(f"/etc/systemd/system/{NAME}@.service", _service("answer"))
+    yield File(PROGRAM, program_source(__package__, "lockout"), mode=0o755)
+    yield File(f"/etc/systemd/system/{NAME}@.service", _render_service("answer"))
     yield from running_unit(f"{NAME}.socket", render(__package__, "lockout.socket.j2", port=PORT))
-    yield from running_unit(f"{NAME}-check.service", _service("check"))
+    yield from running_unit(f"{NAME}-check.service", _render_service("check"))
     if notifier:
-        yield from running_unit(notifier, _service("notify"))
+        yield from running_unit(notifier, _render_service("notify"))
 
 
-def _service(verb: str) -> str:
+def _render_service(verb: str) -> str:
     return render(__package__, f"lockout-{verb}.service.j2", program=PROGRAM)
 
 

@@ -19,7 +19,7 @@ def read_table(output: Output) -> Reading:
         return Reading(State.DOWN, reason=reason)
     if output.exit_code:
         return Reading(
-            State.DOWN, reason=f"the table is not in the kernel: every port is open ({_first(output.stderr)})"
+            State.DOWN, reason=f"the table is not in the kernel: every port is open ({_first_line(output.stderr)})"
         )
     if "policy drop" not in output.stdout:
         return Reading(State.DOWN, reason="the input chain does not drop by default")
@@ -41,10 +41,10 @@ def _reload_warning(stdout: str) -> Warnings:
 def read_outgoing(output: Output) -> Reading:
     """Read the listing of the chain that isolates applications."""
     if output.exit_code or "jump of-" not in output.stdout:
-        detail = f" ({_first(output.stderr)})" if output.exit_code else ""
+        detail = f" ({_first_line(output.stderr)})" if output.exit_code else ""
         return Reading(State.DEGRADED, reason=f"applications reach ports of each other and of the cluster{detail}")
     return Reading(State.OK)
 
 
-def _first(text: str) -> str:
+def _first_line(text: str) -> str:
     return text.strip().splitlines()[0] if text.strip() else "no answer"

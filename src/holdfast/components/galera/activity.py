@@ -4,13 +4,14 @@ import json
 import re
 from collections import Counter
 
-from holdfast.model.activity import Activity, ActivityProbe, plain
+from holdfast.model.activity import Activity, ActivityProbe, redact_statement
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
-PAUSE_S = 0.1
+SAMPLE_INTERVAL_S = 0.1
 # Clients connect from an address and port; the cluster's own sessions use the Unix socket.
-_LOOK = """SELECT JSON_ARRAY(LEFT(INFO, 1000), CONCAT_WS(' ', STATE, trx_state)) FROM information_schema.PROCESSLIST
+_SAMPLE_QUERY = """SELECT JSON_ARRAY(LEFT(INFO, 1000), CONCAT_WS(' ', STATE, trx_state)) \
+FROM information_schema.PROCESSLIST
 LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID WHERE HOST LIKE '%:%' AND INFO IS NOT NULL;"""
 _WAITS = {
     r"\block\b": "another session's lock",
@@ -23,8 +24,8 @@ _VALUE = re.compile(r"""(['"])(?:\\.?|\1\1|(?!\1).)*\1?|(?<![\w$])\d[\w.]*""", r
 
 def activity(_context: Context, seconds: float) -> ActivityProbe:
     """Return a probe that samples all client sessions ten times a second."""
-    sample_count = max(1, round(seconds / PAUSE_S))
-    script = f"{_LOOK} DO SLEEP({PAUSE_S});" * sample_count
+    sample_count = max(1, round(seconds / SAMPLE_INTERVAL_S))
+    script = f"{_SAMPLE_QUERY} DO SLEEP({SAMPLE_INTERVAL_S});" * sample_count
     argv = ("mariadb", "--batch", "--raw", "--skip-column-names", "--execute", script)
     return ActivityProbe(argv, lambda output: read_activity(output, sample_count))
 
@@ -32,9 +33,9 @@ def activity(_context: Context, seconds: float) -> ActivityProbe:
 def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
     """Return the average number of sessions for each statement and wait, the most frequent first."""
     sessions = [json.loads(line) for line in output.stdout.split("\n") if line.startswith("[")]
-    counts = Counter((plain(statement, _VALUE), _waits_for(state)) for statement, state in sessions)
+    counts = Counter((redact_statement(statement, _VALUE), _describe_wait(state)) for statement, state in sessions)
     return tuple(Activity(*statement_and_wait, count / looks) for statement_and_wait, count in counts.most_common())
 
 
-def _waits_for(state: str) -> str:
+def _describe_wait(state: str) -> str:
     return next((description for pattern, description in _WAITS.items() if re.search(pattern, state.lower())), "")

@@ -7,7 +7,9 @@ from holdfast.model.monitoring import Chart, Limit
 _ALIVE = "* on (job, host) up"
 _CONNECTIONS = "mysql_global_status_threads_connected / mysql_global_variables_max_connections"
 _PAUSED = "rate(mysql_global_status_wsrep_flow_control_paused_ns[{}]) / 1e9"
-_FIND = "SELECT trx_mysql_thread_id, trx_started, trx_query FROM information_schema.INNODB_TRX ORDER BY trx_started"
+_OPEN_TRANSACTIONS_QUERY = (
+    "SELECT trx_mysql_thread_id, trx_started, trx_query FROM information_schema.INNODB_TRX ORDER BY trx_started"
+)
 
 ALERTS = (
     Alert(
@@ -53,7 +55,7 @@ ALERTS = (
         "DatabaseTransactionOpen",
         "galera_longest_transaction_seconds > 3600",
         "a transaction on {{ $labels.host }} has been open for {{ $value | humanizeDuration }}: the undo log grows",
-        f"find it, and KILL its thread: {_FIND}",
+        f"find it, and KILL its thread: {_OPEN_TRANSACTIONS_QUERY}",
     ),
 )
 CHARTS = (Chart("Time paused by flow control", "%", f"100 * {_PAUSED.format('$range')}"),)

@@ -20,7 +20,7 @@ from holdfast.components.galera.names import (
     USER,
     tool,
 )
-from holdfast.model.backup import Backups, Copy, Inventory, full_backup, listing_options, time_of
+from holdfast.model.backup import Backups, Copy, Inventory, from_unix_time, listing_options, parse_full_backup
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
 from holdfast.model.component import Context
@@ -76,18 +76,18 @@ def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:
     """Parse the list of backups in each repository."""
     if output.exit_code:
         return ()
-    return tuple(_backups(database, listing) for listing in json.loads(output.stdout))
+    return tuple(_parse_backups(database, listing) for listing in json.loads(output.stdout))
 
 
-def _backups(database: str, listing: dict[str, Any]) -> Backups:
-    full_backups = tuple(map(full_backup, listing["backups"]))
+def _parse_backups(database: str, listing: dict[str, Any]) -> Backups:
+    full_backups = tuple(map(parse_full_backup, listing["backups"]))
     return Backups(
         database,
         listing["place"],
         full_backups,
-        newest=time_of(listing["newest"]) if full_backups else None,
-        gaps=tuple((time_of(begin), time_of(end)) for begin, end in listing["gaps"]),
-        proven=time_of(listing["proven"]) if listing["proven"] else None,
+        newest=from_unix_time(listing["newest"]) if full_backups else None,
+        gaps=tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in listing["gaps"]),
+        proven=from_unix_time(listing["proven"]) if listing["proven"] else None,
         problem=listing["problem"],
         is_cut=listing.get("is_cut", False),
         fault=listing.get("fault", ""),

@@ -10,6 +10,7 @@ from holdfast.components.galera.names import (
     ACCOUNTS,
     ARBITRATOR_FOLDER,
     ARBITRATOR_UNIT,
+    ARCHIVE_STATE_FOLDER,
     CONFIGURATION,
     DATA,
     FACTS,
@@ -19,7 +20,6 @@ from holdfast.components.galera.names import (
     INIT_FILE,
     IST_PORT,
     LEAVING,
-    NOTE_FOLDER,
     PAM_TOOL_FOLDER,
     PARAMETERS,
     PORT,
@@ -37,11 +37,11 @@ from holdfast.components.galera.names import (
     secret,
     tool,
 )
-from holdfast.components.galera.offers import sql
+from holdfast.components.galera.offers import build_sql_terms
 from holdfast.components.galera.settings import copy_options, parameters
 from holdfast.components.galera.sites import SITE_MODULES, domain_of, report_of, site_parts
 from holdfast.components.galera.spec import GaleraOptions, is_arbitrator
-from holdfast.model.alert import at_two_sites
+from holdfast.model.alert import alerts_for_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.egress import UntrustedUser
 from holdfast.model.monitoring import MetricsTerms
@@ -64,8 +64,8 @@ from holdfast.model.parts import (
 from holdfast.model.programs import LIBRARY, digest, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions
-from holdfast.model.task import Task, leaves
-from holdfast.model.templates import program, render, submodules
+from holdfast.model.task import Task, until_role_left
+from holdfast.model.templates import program_source, render, submodules
 
 PACKAGE = "galera_tool"
 # The name of `service/switchover.py` on servers. It must not change: apply also runs it on hosts with older files.
@@ -80,10 +80,10 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offer ``sql`` and declare the four ports that peers use. An arbitrator needs only one of the ports."""
     if host.name == GaleraOptions.of(layer).arbitrator:
         return Declaration(peers=(Peer(GROUP_PORT, "replication"),), identities=("sql",))
-    alerts = at_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
+    alerts = alerts_for_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
     return Declaration(
         offers=(
-            Offer(sql(GaleraOptions.of(layer)), PORT),
+            Offer(build_sql_terms(GaleraOptions.of(layer)), PORT),
             Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, to_all=True), STATUS_PORT),
         ),
         peers=(
@@ -107,13 +107,13 @@ def build(context: Context) -> tuple[Part, ...]:
     excluded = {"relay", "switchover", *(() if context.spec.sites else SITE_MODULES)}
     programs = (
         *package(__package__, PACKAGE, ("__init__", *sorted(modules - excluded))),
-        File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program(__package__, "switchover")),
+        File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program_source(__package__, "switchover")),
     )
-    tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _facts(context)))
-    return (_arbitrator if is_arbitrator(context) else _server)(context, tools, digest(programs))
+    tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _render_facts(context)))
+    return (_arbitrator_parts if is_arbitrator(context) else _server_parts)(context, tools, digest(programs))
 
 
-def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
+def _arbitrator_parts(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
     service = render(
         __package__,
         "arbitrator.service.j2",
@@ -128,7 +128,7 @@ def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[
         "garbd.cnf.j2",
         cluster=context.spec.name,
         host=context.host,
-        peers=[f"{address}:{GROUP_PORT}" for address in _servers(context).values()],
+        peers=[f"{address}:{GROUP_PORT}" for address in _data_member_addresses(context).values()],
         group_options=_group_options(context.host),
     )
     return (
@@ -136,28 +136,28 @@ def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[
         Package("python3"),
         User(USER),
         Directory(CONFIGURATION),
-        *certificates(context.host.name, ARBITRATOR_UNIT, Effect.RESTART),
+        *certificate_parts(context.host.name, ARBITRATOR_UNIT, Effect.RESTART),
         *tools,
         File(f"{CONFIGURATION}/garbd.cnf", settings, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
         *running_unit(ARBITRATOR_UNIT, service),
     )
 
 
-def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
-    passwords = {name: context.spec.rotation.accepted(secret(name)) for name in accounts(context)}
+def _server_parts(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
+    passwords = {name: context.spec.rotation.accepted(secret(name)) for name in account_names(context)}
     startup_parameters, dynamic_parameters = parameters(GaleraOptions.of(context.layer))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
         *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl")),
         *(Package(name) for name in ("python3", "python3-pymysql")),
-        *(Secret(secret(name)) for name in accounts(context)),
+        *(Secret(secret(name)) for name in account_names(context)),
         Directory(CONFIGURATION),
-        *certificates(context.host.name, UNIT, Effect.RELOAD),
+        *certificate_parts(context.host.name, UNIT, Effect.RELOAD),
         *tools,
-        *_wrappers(),
+        *_wrapper_parts(),
         File.private(ACCOUNTS, json.dumps(passwords) + "\n", USER),
         File(INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {domain_of(context.spec)};\n"),
-        File(SETTINGS, _settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
+        File(SETTINGS, _render_settings(context, startup_parameters), unit=UNIT, effect=Effect.RESTART),
         File(
             PARAMETERS,
             render(__package__, "parameters.cnf.j2", parameters=dynamic_parameters),
@@ -171,7 +171,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
                 "status.service.j2",
                 user=USER,
                 digest=version,
-                servers=_servers(context),
+                servers=_data_member_addresses(context),
                 status=tool("status"),
                 folder=SEEN_FOLDER,
             ),
@@ -196,11 +196,15 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         Step("global variables", tool("drift", "reset"), tool("drift", "check")),
         Step("accounts and databases", tool("accounts", "apply"), tool("accounts", "check"), timeout_s=120.0),
         *site_parts(context, version),
-        *((Directory(NOTE_FOLDER), *archive_units(context), *seed_parts(context)) if store_of(context) else ()),
+        *(
+            (Directory(ARCHIVE_STATE_FOLDER), *archive_units(context), *seed_parts(context))
+            if store_of(context)
+            else ()
+        ),
     )
 
 
-def _wrappers() -> Iterable[Part]:
+def _wrapper_parts() -> Iterable[Part]:
     """Yield the wrapper scripts for MariaDB's own programs."""
     values = {"programs": SST_PROGRAMS, "hints": HINTS, "clear": tool("datadir", "transfer")}
     yield Directory(SST_PROGRAMS)
@@ -209,12 +213,12 @@ def _wrappers() -> Iterable[Part]:
     yield File(f"{LIBRARY}/galera-log-filter", render(__package__, "log-filter.sh.j2", **values), mode=0o755)
 
 
-def accounts(context: Context) -> tuple[str, ...]:
+def account_names(context: Context) -> tuple[str, ...]:
     """Return the account names. Each account has its own database of the same name."""
     return tuple(sorted({ACCOUNT, *context.accounts, *((REPLICATOR,) if context.spec.sites else ())}))
 
 
-def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
+def certificate_parts(host: str, unit: str, effect: Effect) -> Iterable[Part]:
     """Yield the certificates that a member presents to clients, and those that authenticate members to each other."""
     for folder, authority, identity in (
         (TLS, "pki/ca.crt", f"pki/host/{host}"),
@@ -230,7 +234,7 @@ def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
         yield File.private(f"{folder}/host.key", value(f"{identity}.key"), USER, unit, effect)
 
 
-def _servers(context: Context) -> dict[str, str]:
+def _data_member_addresses(context: Context) -> dict[str, str]:
     """Return name → address of the members that keep data."""
     arbitrator = GaleraOptions.of(context.layer).arbitrator
     return {peer.name: peer.address for peer in context.peers if peer.name != arbitrator}
@@ -257,14 +261,14 @@ def _group_options(host: Host) -> str:
     return ";".join(f"{name}={setting}" for name, setting in options.items())
 
 
-def _facts(context: Context) -> str:
+def _render_facts(context: Context) -> str:
     """Return the settings for a member's programs as JSON; `service/facts.py` documents the fields."""
     store = store_of(context)
     options = BackupOptions.of(next(iter(context.spec.of_kind("backup")), context.layer))
     facts = {
         "own": context.host.name,
         "layer": context.layer.name,
-        "members": _servers(context),
+        "members": _data_member_addresses(context),
         "port": PORT,
         "status_port": STATUS_PORT,
         "tls": TLS,
@@ -279,13 +283,15 @@ def _facts(context: Context) -> str:
         "store": store.program if store else "",
         "places": store.places if store else (),
         "schedule": options.schedule,
-        "questions": {name: literal(query) for name, query in options.check.items() if name in accounts(context)},
+        "questions": {
+            name: literal(query) for name, query in options.check.items() if name in account_names(context)
+        },
         "copy_options": copy_options(GaleraOptions.of(context.layer)),
     }
     return json.dumps(facts, indent=2) + "\n"
 
 
-def _settings(context: Context, startup_parameters: Mapping[str, str]) -> str:
+def _render_settings(context: Context, startup_parameters: Mapping[str, str]) -> str:
     return render(
         __package__,
         "galera.cnf.j2",
@@ -318,5 +324,5 @@ def switchover(context: Context, to_host: str) -> Task:
         what=f"switchover: {context.member.name} gives the writes to {to_host or 'another member'}",
         why="every member has all changes, so routers only lead clients to another one",
         interrupts="sessions end after what they are at, 2.5 s later at the most, and are reopened",
-        pending=leaves(context.member, "writer"),
+        pending=until_role_left(context.member, "writer"),
     )

@@ -7,7 +7,7 @@ So each statement is rewritten in a form that all clients split alike, regardles
 import re
 from collections.abc import Iterable, Iterator
 
-from holdfast.components.galera.dump_text import SANDBOX, STRING, statements
+from holdfast.components.galera.dump_text import SANDBOX, STRING, split_statements
 from holdfast.model.dump import DumpError
 
 # By default mariadb-dump accepts smaller rows than the server does.
@@ -32,11 +32,11 @@ _SQL = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|
 _UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
 
 
-def portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def make_portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the export for the output of `DUMP_COMMAND`. Raises DumpError if a statement cannot be made safe."""
     yield SANDBOX + b"\n"
     has_escapes = True
-    for statement in statements(chunks):
+    for statement in split_statements(chunks):
         text = statement.text
         if text.startswith((b"--", b"#")):
             yield text + b"\n"
@@ -46,7 +46,7 @@ def portable(chunks: Iterable[bytes]) -> Iterator[bytes]:
                 text = re.sub(rb"NO_AUTO_CREATE_USER,|,?NO_AUTO_CREATE_USER", b"", text)
             if not text.startswith(b"INSERT INTO ") or b"/*" in text:
                 text = _NOT_PORTABLE.sub(_portable_token, text)
-            yield _delimited(_without_escaped_quotes(text, has_escapes))
+            yield _add_delimiter(_double_escaped_quotes(text, has_escapes))
 
 
 def _portable_token(token: re.Match[bytes]) -> bytes:
@@ -58,7 +58,7 @@ def _portable_token(token: re.Match[bytes]) -> bytes:
     return b"" if token["definer"] else token[0]
 
 
-def _without_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
+def _double_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
     """Replace backslash-escaped quotes, whose meaning depends on ``sql_mode``, by doubled ones. Raises DumpError."""
 
     def double(token: re.Match[bytes]) -> bytes:
@@ -67,23 +67,23 @@ def _without_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
             return literal
         doubled = rb"\\".join(part.replace(b"\\" + quote, 2 * quote) for part in literal.split(rb"\\"))
         if doubled != literal and (quote == b"`" or not has_escapes):
-            raise _refusal(text)
+            raise _unsafe_statement_error(text)
         return doubled
 
     return _OPAQUE.sub(double, text) if b"\\" in text else text
 
 
-def _delimited(text: bytes) -> bytes:
+def _add_delimiter(text: bytes) -> bytes:
     """Return a statement with its delimiter. Raises DumpError if a client could find more than SQL in it."""
     # Append the delimiter first, to verify that no comment or string swallows it.
     code = _MARIADB_ONLY.sub(b"", _OPAQUE.sub(b"?", text + b";"))
     code, end = code[:-1], code[-1:]
     if end != b";" or not _SQL.match(code) or _UNSAFE.search(code) or any(quote in code for quote in b"'\"`"):
-        raise _refusal(text)
+        raise _unsafe_statement_error(text)
     return b"DELIMITER ;;\n" + text + b";;\nDELIMITER ;\n" if b";" in code else text + b";\n"
 
 
-def _refusal(text: bytes) -> DumpError:
+def _unsafe_statement_error(text: bytes) -> DumpError:
     return DumpError(
         f"nothing was exported: a client could find a command of its own in {text[:160].decode(errors='replace')!r}. "
         "Drop that object, or write it without a backslash before a quote. If it is not yours, the site was hacked"

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
 from holdfast.components.galera.dump_end import EndCheck
-from holdfast.components.galera.dump_text import STRING, statements, texts_in, with_texts
-from holdfast.model.dump import Contents, DumpError, Edit, Fits, Statement
+from holdfast.components.galera.dump_text import STRING, extract_strings, replace_strings, split_statements
+from holdfast.model.dump import DumpContents, DumpError, Edit, Fits, Statement
 
 # Galera identifies rows by primary key, so a table without one gets this column. It is invisible unless named.
-ROW = "holdfast_row"
+ROW_ID_COLUMN = "holdfast_row"
 SERVER_COLLATION = "utf8mb4_uca1400_ai_ci"
-_ADDED = f"`{ROW}` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY, ".encode()
-_DROPPED = f"DROP COLUMN `{ROW}`, ".encode()
+_ROW_ID_DEFINITION = f"`{ROW_ID_COLUMN}` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY, ".encode()
+_DROP_ROW_ID = f"DROP COLUMN `{ROW_ID_COLUMN}`, ".encode()
 
 _TABLE = rb"(?:`(?P<quoted>[^`]+)`|(?P<bare>[\w$]+))"
 _INSERT = re.compile(rb"\s*(?:INSERT|REPLACE)\s+(?:\w+\s+)*?INTO\s+" + _TABLE, re.IGNORECASE)
@@ -25,33 +25,45 @@ _USE = re.compile(rb"(?:USE|CREATE\s+(?:DATABASE|SCHEMA)(?:\W+IF\s+NOT\s+EXISTS\
 _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _PRIMARY = re.compile(rb"\bPRIMARY\s+KEY\b", re.IGNORECASE)
-_NUMBERED = re.compile(rb"`([^`]+)`[^`,]*?\bAUTO_INCREMENT\b(?!\s*=)", re.IGNORECASE)
+_AUTO_INCREMENT_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\bAUTO_INCREMENT\b(?!\s*=)", re.IGNORECASE)
 # The first column of a key. InnoDB allows AUTO_INCREMENT only there; MyISAM also in a later one, counting per group.
-_LEADING = re.compile(
+_FIRST_KEY_COLUMN = re.compile(
     rb"(?<!FOREIGN )\b(?:KEY|INDEX|UNIQUE)\b\s*(?:`[^`]*`\s*)?(?:USING \w+\s*)?\(\s*`([^`]+)`", re.IGNORECASE
 )
-_OWN_KEY = re.compile(rb"`([^`]+)`[^`,]*?\b(?:PRIMARY\s+KEY|UNIQUE)\b", re.IGNORECASE)
+_INLINE_KEY_COLUMN = re.compile(rb"`([^`]+)`[^`,]*?\b(?:PRIMARY\s+KEY|UNIQUE)\b", re.IGNORECASE)
 _COLUMN = re.compile(rb"(?:^|,)\s*`([^`]+)`\s+(\w+)(?:\((\d+))?")
 _COLUMN_LIST = re.compile(rb"\s*\(([^)]+)\)")
 _TYPE_BYTES = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
 _KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
 
 # Clauses that are removed before a statement is classified by its first two words.
-_WHO = rb"(?:`[^`]*`|'[^']*'|[\w.%-]+)"
-_DEFINER = re.compile(rb"\bDEFINER\s*=\s*" + _WHO + rb"(?:\s*@\s*" + _WHO + rb")?", re.IGNORECASE)
-_BESIDES = re.compile(
+_ACCOUNT_PART = rb"(?:`[^`]*`|'[^']*'|[\w.%-]+)"
+_DEFINER = re.compile(rb"\bDEFINER\s*=\s*" + _ACCOUNT_PART + rb"(?:\s*@\s*" + _ACCOUNT_PART + rb")?", re.IGNORECASE)
+_MODIFIERS = re.compile(
     rb"/\*M?!\d*|\*/|\bALGORITHM\s*=\s*\w+|\bSQL\s+SECURITY\s+\w+|\bOR\s+REPLACE\b|\bAGGREGATE\b|\bTEMPORARY\b",
     re.IGNORECASE,
 )
 # These objects refer to tables but do not move with them, so they are created again in the target database.
-CODE = {"VIEW", "TRIGGER", "PROCEDURE", "FUNCTION", "EVENT"}
+CODE_OBJECT_TYPES = {"VIEW", "TRIGGER", "PROCEDURE", "FUNCTION", "EVENT"}
 # Statements about privileges or the whole server.
-_OF_SERVER = {"GRANT", "REVOKE", "FLUSH", "CHANGE", "START", "STOP", "RESET", "PURGE", "INSTALL", "UNINSTALL", "KILL"}
-_OF_SESSION = {"LOCK", "UNLOCK", "BEGIN", "COMMIT", "ROLLBACK"}
+_SERVER_VERBS = {
+    "GRANT",
+    "REVOKE",
+    "FLUSH",
+    "CHANGE",
+    "START",
+    "STOP",
+    "RESET",
+    "PURGE",
+    "INSTALL",
+    "UNINSTALL",
+    "KILL",
+}
+_SESSION_VERBS = {"LOCK", "UNLOCK", "BEGIN", "COMMIT", "ROLLBACK"}
 _SERVER_SETTING = re.compile(rb"\b(?:GLOBAL|PERSIST|PERSIST_ONLY|GTID_\w+|SQL_LOG_BIN|WSREP_\w+)\b", re.IGNORECASE)
 _AUTOCOMMIT = re.compile(rb"SET\s+AUTOCOMMIT\b", re.IGNORECASE)
 
-_SETTINGS = re.compile(
+_TABLE_OPTIONS = re.compile(
     rb"(?P<kept>" + STRING + rb"|`[^`]*`)"
     rb"|\b(?:ENGINE|TYPE)\s*=\s*(?P<engine>\w+)"
     rb"|\b(?:ROW_FORMAT|KEY_BLOCK_SIZE)\s*=\s*\w+"
@@ -68,17 +80,17 @@ _TABLE_COLLATION = re.compile(rb"\bCOLLATE=(\w+)", re.IGNORECASE)
 _DISPUTED_COMMENT = re.compile(rb"(/\*M?)(!0?99997)")
 
 
-def default_of(collation: str) -> str:
+def format_default_collation(collation: str) -> str:
     """Return the value of ``character_set_collations`` that makes a collation the default of its character set."""
     return f"{collation.partition('_')[0]}={collation}"
 
 
-def name_in(match: re.Match[bytes]) -> str:
+def matched_name(match: re.Match[bytes]) -> str:
     """Return the quoted or bare name that a pattern matched."""
     return (match["quoted"] or match["bare"]).decode(errors="replace")
 
 
-def rows_in(insert: bytes) -> int:
+def count_insert_rows(insert: bytes) -> int:
     """Return the number of rows in an INSERT statement."""
     return len(_BETWEEN_ROWS.findall(_STRING.sub(b"", insert))) + 1
 
@@ -88,14 +100,14 @@ def _fits(column_type: bytes, width: bytes, text: bytes) -> bool:
     return size <= int(width or _TYPE_BYTES.get(column_type, size))
 
 
-def texts(chunks: Iterable[bytes], table: str) -> Iterator[bytes]:
+def extract_table_strings(chunks: Iterable[bytes], table: str) -> Iterator[bytes]:
     """Yield the string values in the rows of a table. Raises DumpError."""
-    for statement in statements(chunks):
-        if (match := _INSERT.match(statement.text)) and name_in(match) == table:
-            yield from texts_in(statement.text)
+    for statement in split_statements(chunks):
+        if (match := _INSERT.match(statement.text)) and matched_name(match) == table:
+            yield from extract_strings(statement.text)
 
 
-def _without_disputed_comment(statement: Statement) -> Statement:
+def _reject_disputed_comment(statement: Statement) -> Statement:
     """Raise DumpError for a disputed comment. A real import is replicated, so privileges cannot confine one."""
     # The backslash changes nothing inside a string. If the server sees no string there, it makes a plain comment.
     text, escaped = _DISPUTED_COMMENT.subn(rb"\1\\\2", statement.text)
@@ -109,7 +121,7 @@ class Translation:
 
     def __init__(self, *, counts: bool = True, edit: Edit | None = None) -> None:
         self._counts, self._edit = counts, edit
-        self.contents = Contents()
+        self.contents = DumpContents()
         self._database = ""
         self._without_key: set[str] = set()
         self._leading: dict[str, set[bytes]] = {}
@@ -124,31 +136,31 @@ class Translation:
     def steps(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
         """Yield the statements to run. Raises DumpError if the dump is incomplete or has more than one database."""
         end_check = EndCheck()
-        for statement in statements(chunks):
+        for statement in split_statements(chunks):
             end_check.feed(statement)
             if not statement.text.startswith((b"--", b"#")) and (text := self._translated(statement)):
-                yield _without_disputed_comment(Statement(text, statement.line))
+                yield _reject_disputed_comment(Statement(text, statement.line))
         end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
-            parameter = f'parameters: {{character_set_collations: "{default_of(self.collation)}"}}'
+            parameter = f'parameters: {{character_set_collations: "{format_default_collation(self.collation)}"}}'
             message = f"the database's collation (new tables that name only a character set get it with {parameter})"
             self.contents.note(message, self.collation)
         for table in sorted(self._without_key):
-            self.contents.note(f"had no primary key and got one, the invisible column {ROW}", table)
+            self.contents.note(f"had no primary key and got one, the invisible column {ROW_ID_COLUMN}", table)
 
     def _translated(self, statement: Statement) -> bytes:
         """Return a statement as it should be run, or b"" to skip it."""
         text = statement.text
         if match := _INSERT.match(text):
-            self.contents.add(name_in(match), rows_in(text) if self._counts else 0)
+            self.contents.add(matched_name(match), count_insert_rows(text) if self._counts else 0)
             return self._edited(match, self._edit) if self._edit else text
-        verb, object_type = words(text)
+        verb, object_type = classify_statement(text)
         if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or object_type in ("DATABASE", "SCHEMA")):
             self._choose(statement)
             return b""
-        if verb in _OF_SESSION or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
+        if verb in _SESSION_VERBS or (verb, object_type) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
             return b""
-        if verb in _OF_SERVER or object_type in ("USER", "ROLE", "SERVER", "TABLESPACE"):
+        if verb in _SERVER_VERBS or object_type in ("USER", "ROLE", "SERVER", "TABLESPACE"):
             self.contents.note("left out, as the application has its own user", f"{verb} {object_type}")
             return b""
         if (verb, object_type) == ("CREATE", "EVENT"):
@@ -156,24 +168,26 @@ class Translation:
                 "loaded, but no scheduler runs them: give the application a job with schedule", "events"
             )
         if (verb, object_type) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
-            self.contents.views.add(name_in(view))
+            self.contents.views.add(matched_name(view))
         if verb == "SET":
             return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._sorted(text)
-        text = self._sorted(_DEFINER.sub(b"", text) if object_type in CODE else text)
+        text = self._sorted(_DEFINER.sub(b"", text) if object_type in CODE_OBJECT_TYPES else text)
         return self._table(verb, text) if object_type == "TABLE" else text
 
     def _edited(self, insert: re.Match[bytes], edit: Edit) -> bytes:
-        table, column_list = name_in(insert), _COLUMN_LIST.match(insert.string, insert.end())
+        table, column_list = matched_name(insert), _COLUMN_LIST.match(insert.string, insert.end())
         column_checks = self._columns.get(table, {})
         names = (
             [name.strip().strip(b"`") for name in column_list[1].split(b",")] if column_list else list(column_checks)
         )
         fits = {position: column_checks[name] for position, name in enumerate(names) if name in column_checks}
-        return with_texts(insert.string, lambda text, position: edit(table, text, fits.get(position, lambda _: True)))
+        return replace_strings(
+            insert.string, lambda text, position: edit(table, text, fits.get(position, lambda _: True))
+        )
 
     def _choose(self, statement: Statement) -> None:
-        match = _USE.search(_BESIDES.sub(b" ", statement.text))
-        name = name_in(match) if match else self._database
+        match = _USE.search(_MODIFIERS.sub(b" ", statement.text))
+        name = matched_name(match) if match else self._database
         if self._database and name != self._database:
             problem = f"the dump has several databases, {self._database} and {name} (line {statement.line})"
             raise DumpError(f"{problem}: make one of the application's database alone")
@@ -186,7 +200,7 @@ class Translation:
     def _collation(self, match: re.Match[bytes]) -> bytes:
         replacement = b"utf8mb4_0900_" + match[1]
         self.contents.note(
-            "sorting that MariaDB lacks, and what takes its place", f"{_text(match[0])} → {_text(replacement)}"
+            "sorting that MariaDB lacks, and what takes its place", f"{_decode(match[0])} → {_decode(replacement)}"
         )
         return replacement
 
@@ -194,18 +208,18 @@ class Translation:
         """Rewrite a statement that creates, alters or drops a table."""
         if verb == "DROP":
             if match := _DROP.search(text):
-                self.contents.rows.pop(name_in(match), None)
-                self._without_key.discard(name_in(match))
+                self.contents.rows.pop(matched_name(match), None)
+                self._without_key.discard(matched_name(match))
             return text
         if verb == "ALTER":
             match = _ALTER.search(text)
             return b"" if _KEYS.search(text) else self._altered(text, match) if match else text
         if not (match := _CREATE.search(text)):
             return text
-        name = name_in(match)
+        name = matched_name(match)
         self.contents.add(name, 0)
-        self._collations.update(map(_text, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
-        head, text = text[: match.end()], _SETTINGS.sub(self._setting(name), text[match.end() :])
+        self._collations.update(map(_decode, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
+        head, text = text[: match.end()], _TABLE_OPTIONS.sub(self._setting(name), text[match.end() :])
         self._leading[name], self._columns[name] = set(), {}
         for column, column_type, width in _COLUMN.findall(_STRING.sub(b"", text)):
             self._columns[name].setdefault(column, partial(_fits, column_type.lower(), width))
@@ -227,18 +241,19 @@ class Translation:
         without_strings = _STRING.sub(b"", columns)
         if _PRIMARY.search(without_strings):
             return b""
-        if match := _NUMBERED.search(without_strings):
+        if match := _AUTO_INCREMENT_COLUMN.search(without_strings):
             return b"PRIMARY KEY (`" + match[1] + b"`), "
         self._without_key.add(table)
-        return _ADDED
+        return _ROW_ID_DEFINITION
 
     def _counter_key(self, table: str, clauses: bytes, verb: bytes) -> bytes:
         """Return the key that InnoDB needs for an AUTO_INCREMENT column, if the table has none yet."""
         without_strings, leading = _STRING.sub(b"", clauses), self._leading.setdefault(table, set())
         leading.update(
-            column.lower() for column in (*_LEADING.findall(without_strings), *_OWN_KEY.findall(without_strings))
+            column.lower()
+            for column in (*_FIRST_KEY_COLUMN.findall(without_strings), *_INLINE_KEY_COLUMN.findall(without_strings))
         )
-        if not (match := _NUMBERED.search(without_strings)) or match[1].lower() in leading:
+        if not (match := _AUTO_INCREMENT_COLUMN.search(without_strings)) or match[1].lower() in leading:
             return b""
         leading.add(match[1].lower())
         self.contents.note("got a key on its AUTO_INCREMENT column, which now counts through the whole table", table)
@@ -246,32 +261,32 @@ class Translation:
 
     def _altered(self, text: bytes, match: re.Match[bytes]) -> bytes:
         """Return an ALTER TABLE statement with the key changes that it needs."""
-        name = name_in(match)
+        name = matched_name(match)
         clauses = self._instead_of_ours(name, text[match.end() :])
         return text[: match.end()] + self._counter_key(name, clauses, b"ADD KEY") + clauses
 
     def _instead_of_ours(self, name: str, clauses: bytes) -> bytes:
-        """Return the clauses of an ALTER TABLE, dropping the added `ROW` column if they supply a primary key."""
+        """Return the clauses of an ALTER TABLE, dropping the added `ROW_ID_COLUMN` if they supply a primary key."""
         if name not in self._without_key:
             return clauses
         without_strings = _STRING.sub(b"", clauses)
-        numbered = _NUMBERED.search(without_strings)
+        numbered = _AUTO_INCREMENT_COLUMN.search(without_strings)
         if not _PRIMARY.search(without_strings) and not numbered:
             return clauses
         self._without_key.discard(name)
         key_clause = (
             b"" if _PRIMARY.search(without_strings) or not numbered else b"ADD PRIMARY KEY (`" + numbered[1] + b"`), "
         )
-        return _DROPPED + key_clause + clauses
+        return _DROP_ROW_ID + key_clause + clauses
 
 
-def words(text: bytes) -> tuple[str, str]:
+def classify_statement(text: bytes) -> tuple[str, str]:
     """Return a statement's verb and object type: its first two words apart from modifiers, in upper case."""
     # A view or trigger may be long, and only its beginning matters.
-    tokens = re.findall(rb"\w+", _BESIDES.sub(b" ", _DEFINER.sub(b" ", text[:2000])))[:2]
-    verb, object_type = (*(_text(token).upper() for token in tokens), "", "")[:2]
+    tokens = re.findall(rb"\w+", _MODIFIERS.sub(b" ", _DEFINER.sub(b" ", text[:2000])))[:2]
+    verb, object_type = (*(_decode(token).upper() for token in tokens), "", "")[:2]
     return verb, object_type
 
 
-def _text(text: bytes) -> str:
+def _decode(text: bytes) -> str:
     return text.decode(errors="replace")

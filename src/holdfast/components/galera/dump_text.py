@@ -7,40 +7,40 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 
-from holdfast.model.dump import Statement, Text
+from holdfast.model.dump import DumpBuffer, Statement
 
 # Avoid possessive groups such as (…)*+: Python 3.11.2 on Debian 12 matches them incorrectly.
 STRING = rb"""'[^'\\]*+(?:\\.[^'\\]*+)*'|"[^"\\]*+(?:\\.[^"\\]*+)*\""""
 _NAME = rb"`[^`]*+`"
 _DELIMITER = re.compile(rb"delimiter[ \t]+(\S+)", re.IGNORECASE)
 # Comments that some servers execute as code.
-_CODE = (b"/*!", b"/*M!")
+_VERSIONED_COMMENT_STARTS = (b"/*!", b"/*M!")
 # The first line of mariadb-dump, which disables client commands. It has no delimiter; older versions omit the M.
 SANDBOX = rb"/*M!999999\- enable the sandbox mode */"
 _SANDBOXES = (SANDBOX, SANDBOX.replace(b"M!", b"!"))
 # This many bytes are needed to identify the token at which the scan stopped.
-_SIGN = 4
+_LOOKAHEAD_BYTES = 4
 # A string value in a row; or a name or double-quoted string, which may contain a single quote.
 _LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'|" + STRING, re.DOTALL)
 _ROW = re.compile(rb"(?:\)\s*,|\bVALUES?)\s*\(", re.IGNORECASE)
 _ESCAPED = re.compile(rb"\\.|''", re.DOTALL)
 _SPECIAL = re.compile(rb"[\\'\0\n\r\x1a]")
 _ESCAPES = {b"\\": rb"\\", b"'": rb"\'", b"\0": rb"\0", b"\n": rb"\n", b"\r": rb"\r", b"\x1a": rb"\Z"}
-_MEANINGS = {escape: char for char, escape in _ESCAPES.items()} | {rb"\t": b"\t", rb"\b": b"\b"}
-_MEANINGS |= {escape: escape for escape in (rb"\%", rb"\_")}
+_UNESCAPES = {escape: char for char, escape in _ESCAPES.items()} | {rb"\t": b"\t", rb"\b": b"\b"}
+_UNESCAPES |= {escape: escape for escape in (rb"\%", rb"\_")}
 
 
 @cache
-def _plain(delimiter_start: bytes) -> re.Pattern[bytes]:
+def _compile_skip_pattern(delimiter_start: bytes) -> re.Pattern[bytes]:
     """Return a pattern for text that can be skipped: up to a possible comment or the delimiter's first byte."""
     slash = rb"" if delimiter_start == b"/" else rb"|/(?=[^*])"
     parts = rb"[^'\"`/#" + re.escape(delimiter_start) + rb"-]++", STRING, _NAME, rb"-(?=[^-])" + slash
     return re.compile(rb"(?:" + rb"|".join(parts) + rb"){0,9999}", re.DOTALL)
 
 
-def statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
+def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
     """Yield a dump's statements and line comments, without delimiters. Raises DumpError if the last is cut off."""
-    text, delimiter = Text(chunks), b";"
+    text, delimiter = DumpBuffer(chunks), b";"
     while True:
         text.skip_blanks()
         while len(text) < len(SANDBOX) and text.more():
@@ -53,21 +53,23 @@ def statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
         elif head.lower() == b"delimiter":
             match = _DELIMITER.match(text.take_line())
             delimiter = match[1] if match else delimiter
-        elif text.buffer.startswith(_SANDBOXES, text.at) or (head.startswith(b"/*") and not head.startswith(_CODE)):
+        elif text.buffer.startswith(_SANDBOXES, text.at) or (
+            head.startswith(b"/*") and not head.startswith(_VERSIONED_COMMENT_STARTS)
+        ):
             text.take_to(text.behind(b"*/", 2))
         else:
-            statement = text.take_to(_end(text, delimiter))
+            statement = text.take_to(_find_statement_end(text, delimiter))
             text.take(len(delimiter))
             if statement:
                 yield Statement(statement, line)
 
 
-def texts_in(insert: bytes) -> Iterator[bytes]:
+def extract_strings(insert: bytes) -> Iterator[bytes]:
     """Yield the string values of a statement, unescaped as the database would store them."""
-    return (_unescaped(match[1]) for match in _LITERAL.finditer(insert) if match[1] is not None)
+    return (_unescape(match[1]) for match in _LITERAL.finditer(insert) if match[1] is not None)
 
 
-def with_texts(insert: bytes, change: Callable[[bytes, int], bytes]) -> bytes:
+def replace_strings(insert: bytes, change: Callable[[bytes, int], bytes]) -> bytes:
     """Return a statement with each string value replaced by ``change(value, column index)``."""
     column = offset = 0
 
@@ -75,30 +77,30 @@ def with_texts(insert: bytes, change: Callable[[bytes, int], bytes]) -> bytes:
         nonlocal column, offset
         *rows, gap = _ROW.split(insert[offset : match.start()])
         column, offset = (0 if rows else column) + gap.count(b","), match.end()
-        if not match[1] or (new_value := change(old_value := _unescaped(match[1]), column)) == old_value:
+        if not match[1] or (new_value := change(old_value := _unescape(match[1]), column)) == old_value:
             return match[0]
         return b"'" + _SPECIAL.sub(lambda special: _ESCAPES[special[0]], new_value) + b"'"
 
     return _LITERAL.sub(replace_literal, insert)
 
 
-def _unescaped(text: bytes) -> bytes:
-    return _ESCAPED.sub(lambda match: _MEANINGS.get(match[0], match[0][1:]), text)
+def _unescape(text: bytes) -> bytes:
+    return _ESCAPED.sub(lambda match: _UNESCAPES.get(match[0], match[0][1:]), text)
 
 
-def _end(text: Text, delimiter: bytes) -> int:
+def _find_statement_end(text: DumpBuffer, delimiter: bytes) -> int:
     """Return the length of the first statement in ``text``, or -1 if it is not terminated."""
-    skip_pattern, offset = _plain(delimiter[:1]), 0
+    skip_pattern, offset = _compile_skip_pattern(delimiter[:1]), 0
     while True:
         offset = text.pass_over(skip_pattern, offset)
-        if len(text) - offset < _SIGN and text.more():
+        if len(text) - offset < _LOOKAHEAD_BYTES and text.more():
             continue
-        lookahead = text.buffer[text.at + offset : text.at + offset + max(_SIGN, len(delimiter))]
+        lookahead = text.buffer[text.at + offset : text.at + offset + max(_LOOKAHEAD_BYTES, len(delimiter))]
         if lookahead.startswith(delimiter):
             return offset
         if not lookahead or (lookahead[:1] in b"'\"`" and not text.more()):
             return -1
-        if lookahead.startswith(b"/*") and not lookahead.startswith(_CODE):
+        if lookahead.startswith(b"/*") and not lookahead.startswith(_VERSIONED_COMMENT_STARTS):
             offset = text.behind(b"*/", offset + 2)
         elif lookahead.startswith(b"#") or _is_comment(lookahead):
             offset = text.find(b"\n", offset)

@@ -2,10 +2,10 @@
 
 from holdfast.components.galera.names import STATUS_UNIT, UNIT
 from holdfast.components.galera.spec import is_arbitrator
-from holdfast.components.injections import kill_unit, on_each_host, said
+from holdfast.components.injections import expect_output, kill_unit, on_each_host
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 
 MILESTONES = (
     Milestone("detect", UNIT, r"suspecting node"),
@@ -13,7 +13,7 @@ MILESTONES = (
     Milestone("promote", STATUS_UNIT, r"asked to be the next"),
 )
 # The server restarts without data, and receives a state transfer.
-_EMPTY = """
+_DELETE_DATA_SCRIPT = """
 systemctl kill --kill-whom=all --signal=KILL "$1"
 find /var/lib/mysql -mindepth 1 -delete
 """
@@ -23,7 +23,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
     data_hosts = {context.host.name for context in contexts if not is_arbitrator(context)}
     journal_argv = ("journalctl", "--quiet", "--output=cat", "--since=-60s", f"--unit={UNIT}")
-    evidence = Evidence(journal_argv, said("has position -1", "the server found no data"), timeout_s=30.0)
+    evidence = Evidence(journal_argv, expect_output("has position -1", "the server found no data"), timeout_s=30.0)
     return (
         Fault(
             "galera-crash",
@@ -40,7 +40,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "sync_standby",
             "it gets a copy from another member; customers notice nothing of that",
             "all data of MariaDB on {hosts} were deleted",
-            on_each_host(data_hosts, lambda host: Injection(host, (shell(_EMPTY, UNIT),), (), (evidence,))),
+            on_each_host(
+                data_hosts, lambda host: Injection(host, (shell_argv(_DELETE_DATA_SCRIPT, UNIT),), (), (evidence,))
+            ),
             is_drill=True,
         ),
     )

@@ -4,21 +4,23 @@ from holdfast.model.probes import Output, Probe, Reading, State
 
 # The rate at which ALTER TABLE … MODIFY copies a table's file on a small server with two processors.
 COPIED_BYTES_PER_S = 10 * 2**20
-MOST_NAMED = 3
-_STOPS = "before_release: while it changes a table, all writes of all applications wait, and nothing aborts it"
+MAX_LISTED_TABLES = 3
+_STALL_WARNING = (
+    "before_release: while it changes a table, all writes of all applications wait, and nothing aborts it"
+)
 
 
 def migration_stall(database: str) -> Probe:
     """Return a probe for a database's largest tables. It uses file sizes, because statistics lag behind."""
     query = f"""SELECT SUBSTRING_INDEX(NAME, '/', -1), FILE_SIZE FROM information_schema.INNODB_SYS_TABLESPACES
-        WHERE SUBSTRING_INDEX(NAME, '/', 1) = '{database}' ORDER BY FILE_SIZE DESC LIMIT {MOST_NAMED}"""  # noqa: S608
+        WHERE SUBSTRING_INDEX(NAME, '/', 1) = '{database}' ORDER BY FILE_SIZE DESC LIMIT {MAX_LISTED_TABLES}"""  # noqa: S608
     return Probe("largest tables", ("mariadb", "--batch", "--skip-column-names", "--execute", query), read_stall)
 
 
 def read_stall(output: Output) -> Reading:
     """Parse lines of table name and size in bytes. The reading's reason estimates the time to alter each table."""
     if output.exit_code:
-        return Reading(State.UNKNOWN, reason=f"{_STOPS}. The sizes of the tables are unknown")
+        return Reading(State.UNKNOWN, reason=f"{_STALL_WARNING}. The sizes of the tables are unknown")
     sizes = [(name, int(size)) for name, size in (line.split("\t") for line in output.stdout.splitlines())]
     estimates = [
         f"{size / COPIED_BYTES_PER_S:.0f} s for {name} ({size // 2**20} MB)"
@@ -26,4 +28,4 @@ def read_stall(output: Output) -> Reading:
         if size >= COPIED_BYTES_PER_S
     ]
     duration = f"about {', '.join(estimates)}" if estimates else "less than a second for any table"
-    return Reading(State.OK, reason=f"{_STOPS}. A change that copies a table takes {duration}")
+    return Reading(State.OK, reason=f"{_STALL_WARNING}. A change that copies a table takes {duration}")

@@ -31,8 +31,8 @@ ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archi
 PROOF_TIMER, PROOF_UNIT = "galera-proof.timer", "galera-proof.service"
 # The units that seed an empty database from its backups; `service/facts.py` explains the files.
 SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
-NOTE_FOLDER = "/var/lib/galera-archive"
-NOTE, SEEDED = f"{NOTE_FOLDER}/archive.json", f"{NOTE_FOLDER}/seeded"
+ARCHIVE_STATE_FOLDER = "/var/lib/galera-archive"
+ARCHIVE_STATE_FILE, SEEDED = f"{ARCHIVE_STATE_FOLDER}/archive.json", f"{ARCHIVE_STATE_FOLDER}/seeded"
 DATA = "/var/lib/mysql"
 PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
 COPY_SOCKET = f"{DATA}/.copies/open/socket"
@@ -53,11 +53,11 @@ def tool(name: str, *arguments: str) -> tuple[str, ...]:
     return (TOOL, name, FACTS, *arguments)
 
 
-def replaced(database: str) -> str:
+def replaced_database_name(database: str) -> str:
     """Return the name of the database that receives the old tables when a dump replaces them."""
     return f"{database}-replaced"
 
 
-def beside(database: str) -> str:
+def import_database_name(database: str) -> str:
     """Return the name of the database that dumps are loaded into. It is unique: application names have no ``-``."""
     return f"{database}-import"

@@ -9,7 +9,7 @@ from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT, tool
 from holdfast.components.galera.settings import copy_options, parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 
 def environment(login: SqlLogin) -> Mapping[str, str]:
@@ -26,7 +26,7 @@ def _url(login: SqlLogin, port: int) -> str:
     return f"mysql://{login.account}:{login.password}@{login.host}:{port}/{login.account}{tls}"
 
 
-def sql(options: GaleraOptions) -> SqlTerms:
+def build_sql_terms(options: GaleraOptions) -> SqlTerms:
     """Return the terms for clients and their routers."""
     all_write = options.writers == "all"
     return SqlTerms(
@@ -36,17 +36,17 @@ def sql(options: GaleraOptions) -> SqlTerms:
         account=ACCOUNT,
         secrets=SECRETS,
         dialect=DIALECT,
-        relay=program(__package__, "relay"),
+        relay=program_source(__package__, "relay"),
         dumps=DUMPS,
         dump_command=DUMP_COMMAND,
         import_account=tool("import_account"),
         max_sessions=int(parameters(options)[1]["max_connections"]),
         all_write=all_write,
-        standalone=_standalone(options),
+        standalone=_render_standalone_script(options),
     )
 
 
-def _standalone(options: GaleraOptions) -> str:
+def _render_standalone_script(options: GaleraOptions) -> str:
     """Return the script that runs a staging copy's server, with the parameters that affect SQL semantics."""
     configured = {name: text.strip("'") for group in parameters(options) for name, text in group.items()}
     semantic_prefixes = (

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from holdfast.components.galera.parameters import plain, written
-from holdfast.model.parameters import Risk, Scalar, above, below, one_of, other_than, risky
+from holdfast.components.galera.parameters import format_value, normalize_name
+from holdfast.model.parameters import Risk, Scalar, above, below, find_risky_parameters, one_of, other_than
 from holdfast.model.spec import Finding, Layer
 
 _ON, _OFF, _SET = one_of("on"), one_of("off"), other_than("", "off")
@@ -96,5 +96,8 @@ _STALE_READS = Risk("wsrep_sync_wait", one_of("0"), "with several writers, a rea
 
 def parameter_risks(layer: Layer, parameters: Mapping[str, Scalar], all_write: bool) -> Iterator[Finding]:
     """Yield a finding for each harmful parameter value. The parameters must already be valid."""
-    values = {plain(name): (written(name, value) or "").strip("'").lower() for name, value in parameters.items()}
-    return risky(layer, values, (*RISKS, _STALE_READS) if all_write else RISKS)
+    values = {
+        normalize_name(name): (format_value(name, value) or "").strip("'").lower()
+        for name, value in parameters.items()
+    }
+    return find_risky_parameters(layer, values, (*RISKS, _STALE_READS) if all_write else RISKS)

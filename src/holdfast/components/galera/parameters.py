@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 
-from holdfast.model.parameters import Scalar, Wrong, meant
-from holdfast.model.templates import table
+from holdfast.model.parameters import ParameterProblem, Scalar, suggest_spelling
+from holdfast.model.templates import read_table
 
 _INTEGER = re.compile(r"([-+]?[0-9]+)([KMGTPE]?)", re.IGNORECASE)
 _REAL = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)")
@@ -20,14 +20,14 @@ _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 # Why Holdfast manages a variable itself, and the hint for a user who sets it.
 _ADDRESSES = ("members and routers find each other by it", "remove it")
 _FILES = ("the programs that start the server look there", "remove it")
-_FIRST = ("it must be the same since the first start on all members", "remove it")
+_FIXED_AT_FIRST_START = ("it must be the same since the first start on all members", "remove it")
 _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
 _DURABILITY = ("no commit may be lost when all servers lose their power", "remove it")
 _REPLICATION = ("replication depends on it", "remove it")
 _BINLOG = ("point-in-time recovery depends on the binlog as it is", "remove it")
 _MEMORY = ("it has an option of its own", "give the size as buffer_pool, beside parameters")
 _LOGIN = ("nobody would have to log in, or nobody could", "remove it")
-_OWNED = {
+_MANAGED_VARIABLES = {
     "auto_increment_increment": _REPLICATION,
     "auto_increment_offset": _REPLICATION,
     "basedir": _FILES,
@@ -44,19 +44,19 @@ _OWNED = {
     "init_file": _BINLOG,
     "innodb_autoinc_lock_mode": _REPLICATION,
     "innodb_buffer_pool_size": _MEMORY,
-    "innodb_data_file_path": _FIRST,
+    "innodb_data_file_path": _FIXED_AT_FIRST_START,
     "innodb_data_home_dir": _FILES,
     "innodb_doublewrite": _DURABILITY,
     "innodb_flush_log_at_trx_commit": _DURABILITY,
     "innodb_force_recovery": _DURABILITY,
     "log_bin_compress": ("point-in-time recovery reads the binlog", "remove it: backups compress it"),
     "innodb_log_group_home_dir": _FILES,
-    "innodb_page_size": _FIRST,
+    "innodb_page_size": _FIXED_AT_FIRST_START,
     "innodb_read_only": _REPLICATION,
     "innodb_undo_directory": _FILES,
     "log_error": _FILES,
     "log_slave_updates": _BINLOG,
-    "lower_case_table_names": _FIRST,
+    "lower_case_table_names": _FIXED_AT_FIRST_START,
     "pid_file": _FILES,
     "port": _ADDRESSES,
     "read_only": _REPLICATION,
@@ -70,7 +70,7 @@ _OWNED = {
     "transaction_read_only": _REPLICATION,
 }
 # Galera's own variables that users may set: neither failover nor the other members depend on them.
-_FREE = {
+_ALLOWED_WSREP_VARIABLES = {
     "wsrep_log_conflicts",
     "wsrep_max_ws_rows",
     "wsrep_max_ws_size",
@@ -99,59 +99,63 @@ def catalogue() -> Mapping[str, Parameter]:
     """Return every MariaDB variable that an option file can set, by name."""
     return {
         parameter.name: parameter
-        for parameter in (_entry(*line.split(" ", 3)) for line in table(__package__, "settings"))
+        for parameter in (_parse_entry(*line.split(" ", 3)) for line in read_table(__package__, "settings"))
     }
 
 
-def _entry(name: str, kind: str, takes_effect: str, constraints: str = "") -> Parameter:
+def _parse_entry(name: str, kind: str, takes_effect: str, constraints: str = "") -> Parameter:
     if kind in ("enum", "set"):
         return Parameter(name, kind, takes_effect == "restart", tuple(constraints.split(",")))
     minimum, maximum = map(float, constraints.split() or (0, 0))
     return Parameter(name, kind, takes_effect == "restart", (), minimum, maximum)
 
 
-def plain(name: str) -> str:
+def normalize_name(name: str) -> str:
     """Return a variable's name as the catalogue spells it: in lower case, with underscores."""
     return name.lower().replace("-", "_")
 
 
-def fault_of(name: str, value: Scalar) -> Wrong | None:
+def validate_parameter(name: str, value: Scalar) -> ParameterProblem | None:
     """Return the error if MariaDB would refuse a parameter or Holdfast manages it, otherwise None."""
-    parameter = catalogue().get(plain(name))
+    parameter = catalogue().get(normalize_name(name))
     if parameter is None:
-        return Wrong(f"MariaDB 11.8 has no variable {name[:60]!r} for files", meant(name, catalogue()), on_key=True)
-    if parameter.name.startswith("wsrep_") and parameter.name not in _FREE:
+        return ParameterProblem(
+            f"MariaDB 11.8 has no variable {name[:60]!r} for files", suggest_spelling(name, catalogue()), on_key=True
+        )
+    if parameter.name.startswith("wsrep_") and parameter.name not in _ALLOWED_WSREP_VARIABLES:
         reason, hint = _REPLICATION
     else:
-        reason, hint = _CERTIFICATES if parameter.name.startswith("ssl_") else _OWNED.get(parameter.name, ("", ""))
+        reason, hint = (
+            _CERTIFICATES if parameter.name.startswith("ssl_") else _MANAGED_VARIABLES.get(parameter.name, ("", ""))
+        )
     if reason:
-        return Wrong(f"{parameter.name} is set by Holdfast: {reason}", hint, on_key=True)
-    return None if written(name, value) is not None else _refusal(parameter, str(value))
+        return ParameterProblem(f"{parameter.name} is set by Holdfast: {reason}", hint, on_key=True)
+    return None if format_value(name, value) is not None else _describe_invalid_value(parameter, str(value))
 
 
-def written(name: str, value: Scalar) -> str | None:
+def format_value(name: str, value: Scalar) -> str | None:
     """Format a value for option files and SQL statements. Returns None if MariaDB would refuse it."""
-    parameter = catalogue()[plain(name)]
+    parameter = catalogue()[normalize_name(name)]
     text = ("ON" if value else "OFF") if isinstance(value, bool) else str(value)
     if parameter.kind in ("integer", "real"):
-        return _number(parameter, text)
+        return _format_number(parameter, text)
     canonical: str | None = text
     if parameter.kind == "bool":
         canonical = _BOOLEANS.get(text.lower())
     elif parameter.kind == "enum":
         canonical = next((choice for choice in parameter.values if choice.lower() == text.lower()), None)
     elif parameter.kind == "set":
-        canonical = None if _strange(parameter, text) else text
+        canonical = None if _find_unknown_items(parameter, text) else text
     return None if canonical is None or _UNSAFE.search(canonical) else f"'{canonical}'"
 
 
-def _strange(parameter: Parameter, text: str) -> list[str]:
+def _find_unknown_items(parameter: Parameter, text: str) -> list[str]:
     """Return the items of a list that the variable does not accept. An item may have a switch: ``mrr=on``."""
     items = (entry.partition("=")[0].strip() for entry in text.split(","))
     return [item for item in items if item and item.lower() not in {choice.lower() for choice in parameter.values}]
 
 
-def _number(parameter: Parameter, text: str) -> str | None:
+def _format_number(parameter: Parameter, text: str) -> str | None:
     """Return a number with its suffix expanded, as SQL has no suffixes. None if it is invalid or out of range."""
     if parameter.kind == "real":
         return text if _REAL.fullmatch(text) and parameter.least <= float(text) <= parameter.most else None
@@ -162,19 +166,23 @@ def _number(parameter: Parameter, text: str) -> str | None:
     return str(number) if parameter.least <= number <= parameter.most else None
 
 
-def _refusal(parameter: Parameter, text: str) -> Wrong:
+def _describe_invalid_value(parameter: Parameter, text: str) -> ParameterProblem:
     """Return an error that states which values the variable accepts."""
     if parameter.kind in ("integer", "real"):
         hint = "units are K, M, G and T" if parameter.kind == "integer" and parameter.most > 1024**2 else ""
-        return Wrong(
+        return ParameterProblem(
             f"{parameter.name} must be a number from {parameter.least:.15g} to {parameter.most:.15g}, "
             f"not {text[:60]!r}",
             hint,
         )
     if parameter.kind == "string":
-        return Wrong(f"{parameter.name} must be one line without ' and \\", 'write " instead')
+        return ParameterProblem(f"{parameter.name} must be one line without ' and \\", 'write " instead')
     if parameter.kind == "set":
-        unknown_item = next(iter(_strange(parameter, text)), text)
-        return Wrong(f"{parameter.name} knows no {unknown_item[:60]!r}", meant(unknown_item, parameter.values))
+        unknown_item = next(iter(_find_unknown_items(parameter, text)), text)
+        return ParameterProblem(
+            f"{parameter.name} knows no {unknown_item[:60]!r}", suggest_spelling(unknown_item, parameter.values)
+        )
     choices = "ON or OFF" if parameter.kind == "bool" else ", ".join(parameter.values)
-    return Wrong(f"{parameter.name} must be {choices}; not {text[:60]!r}", meant(text, parameter.values))
+    return ParameterProblem(
+        f"{parameter.name} must be {choices}; not {text[:60]!r}", suggest_spelling(text, parameter.values)
+    )

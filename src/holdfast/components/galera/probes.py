@@ -6,9 +6,9 @@ from functools import partial
 from holdfast.components.galera.archive import store_of
 from holdfast.components.galera.names import (
     ARBITRATOR_UNIT,
+    ARCHIVE_STATE_FILE,
     ARCHIVE_UNIT,
     BACKUP_UNIT,
-    NOTE,
     SEED_UNIT,
     SITE_UNIT,
     STATUS_PORT,
@@ -24,8 +24,11 @@ from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import REQUEST_S, Held, Probe, Reading, Watch
 
-SERVING = ("writer", "replica")
-NOTED = f"""printf '{{"now": %s, "note": ' "$(date +%s)"; cat {NOTE} 2>/dev/null | grep . || echo '{{}}'; echo '}}'"""
+SERVING_ROLES = ("writer", "replica")
+READ_ARCHIVE_PROGRESS = (
+    """printf '{"now": %s, "note": ' "$(date +%s)"; """
+    f"cat {ARCHIVE_STATE_FILE} 2>/dev/null | grep . || echo '{{}}'; echo '}}'"
+)
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -51,7 +54,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
         return (member_probe,)
     return (
         member_probe,
-        Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)),
+        Probe(
+            "archive", ("sh", "-c", READ_ARCHIVE_PROGRESS), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)
+        ),
     )
 
 
@@ -71,7 +76,7 @@ def watches(context: Context) -> tuple[Watch, ...]:
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Report a split brain: pairs of serving members of which neither lists the other."""
     serving = {
-        member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING
+        member.host: reading.facts["members"] for member, reading in readings.items() if reading.role in SERVING_ROLES
     }
     split_pairs = sorted(
         {
@@ -88,6 +93,6 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
     """Return why a member cannot be replaced, or "". Only a serving member is certain to have all data."""
-    if any(reading.role in SERVING for reading in others.values()):
+    if any(reading.role in SERVING_ROLES for reading in others.values()):
         return ""
     return "no other member serves, so the newest data may be on its disk alone"

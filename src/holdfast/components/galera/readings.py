@@ -44,7 +44,7 @@ def _read_member(output: Output, state: dict[str, Any], force: str, convert: str
             State.DOWN, reason=f"does not tell how it is: {error_lines[0] if error_lines else 'no answer'}"
         )
     if state["phase"] == "ready":
-        return _waiting(state, force)
+        return _read_waiting_member(state, force)
     if state["phase"] != "runs":
         is_starting = str(state["why"]).startswith("starts")
         return Reading(State.STARTING if is_starting else State.DOWN, reason=state["why"], lasting=is_starting)
@@ -56,7 +56,12 @@ def _read_member(output: Output, state: dict[str, Any], force: str, convert: str
     if problems := "; ".join(filter(None, (state.get("trouble"), applying))):
         remedy = "it stands aside by itself if the others are well; a change that all have to make cannot be ended"
         return Reading(State.DEGRADED, state["role"], problems, facts, remedy=remedy)
-    return Reading(State.OK, state["role"], facts=facts, warnings=by_code(_unsafe(state.get("tables", {}), convert)))
+    return Reading(
+        State.OK,
+        state["role"],
+        facts=facts,
+        warnings=by_code(_warn_of_unsafe_tables(state.get("tables", {}), convert)),
+    )
 
 
 def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_alone: bool) -> Reading:
@@ -85,7 +90,7 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_
     return replace(reading, warnings=warnings)
 
 
-def _unsafe(tables: Mapping[str, Any], convert: str) -> Iterator[Warned]:
+def _warn_of_unsafe_tables(tables: Mapping[str, Any], convert: str) -> Iterator[Warned]:
     remedy = f"as root on the writer: {convert}"
     if names := tables.get("unreplicated"):
         yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {remedy}"
@@ -112,12 +117,14 @@ def read_archive(output: Output) -> Reading:
     progress = document["note"]
     tests = [(f"on {place}", test) for place, test in progress.get("proofs", {}).items()]
     facts = {name: str(progress[name]) for name in ("newest_backup", "given", "opened") if progress.get(name)}
-    warnings = by_code((*_backups(progress, float(document["now"])), *status.failed_restore_tests(tests)))
+    warnings = by_code(
+        (*_warn_of_backup_problems(progress, float(document["now"])), *status.restore_test_warnings(tests))
+    )
     return Reading(State.OK, facts=facts | status.proven(tests), warnings=warnings)
 
 
-def _backups(progress: Mapping[str, Any], now: float) -> Iterator[Warned]:
-    yield from status.stalled(progress.get("at", 0), now)
+def _warn_of_backup_problems(progress: Mapping[str, Any], now: float) -> Iterator[Warned]:
+    yield from status.stalled_timer_warnings(progress.get("at", 0), now)
     if (places := progress.get("places")) and not any(
         archived["backup"] or archived["why"] for archived in places.values()
     ):
@@ -125,27 +132,29 @@ def _backups(progress: Mapping[str, Any], now: float) -> Iterator[Warned]:
     for place, archived in progress.get("places", {}).items():
         if archived["why"]:
             destination = f"the repository on {place}"
-            yield from status.not_archived("the binlog", destination, archived.get("since", 0), now, archived["why"])
+            yield from status.archiving_warnings(
+                "the binlog", destination, archived.get("since", 0), now, archived["why"]
+            )
         if archived.get("gap"):
             problem = f"the binlog on {place} has a gap, and nothing after it can be restored from there"
             yield Code.ARCHIVING_FAILING, f"{problem} until the next backup: holdfast backup run makes one"
-        yield from status.overdue(f"on {place}", archived["backup"], now)
+        yield from status.overdue_backup_warnings(f"on {place}", archived["backup"], now)
     for place, reason in progress.get("backup", {}).get("wrong", {}).items():
-        yield from status.failed(f"on {place}", reason)
+        yield from status.failed_backup_warnings(f"on {place}", reason)
 
 
-def _seeded(seeding: Mapping[str, Any], reason: str) -> Reading:
+def _read_seeding(seeding: Mapping[str, Any], reason: str) -> Reading:
     """Return the reading of a member that is seeding an empty cluster from the backups."""
     if "failed" in seeding:
         return Reading(State.DOWN, reason=reason, remedy="it tries again by itself, until the backups answer")
     return Reading(State.STARTING, reason=reason, lasting="restores" in seeding)
 
 
-def _waiting(state: dict[str, Any], force: str) -> Reading:
+def _read_waiting_member(state: dict[str, Any], force: str) -> Reading:
     """Return the reading of a member that waits to start, with a remedy if another member does not answer."""
     facts = {"position": str(state["position"])}
     if "seed" in state:
-        return _seeded(state["seed"], state["why"])
+        return _read_seeding(state["seed"], state["why"])
     remedy = f"bring it back; if it is gone for good, as root on this host: {force}, which says what would be lost"
     is_member_missing = "which does not answer" in state["why"]
     return Reading(

@@ -5,14 +5,14 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.components.databases import restored_first
+from holdfast.components.databases import choose_first_restore_host
 from holdfast.components.galera.names import tool
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
-from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Pending, Task
 
@@ -22,21 +22,21 @@ HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
 HELD, RESTORED, DONE = "restores", "restored", "done"
 
 
-def search(_context: Context, wanted: str) -> Search:
+def search(_context: Context, wanted: str) -> TargetSearch:
     """Return the search for a recovery target. ``wanted`` is an ISO time, or a keyword of `model.restore`."""
-    return Search(tool("recovery_target", wanted), read_moments)
+    return TargetSearch(tool("recovery_target", wanted), read_recovery_targets)
 
 
-def read_moments(output: Output) -> tuple[RecoveryTarget, ...]:
+def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
     """Parse the output of `service/recovery_target.py`. Raises NoRecoveryTargetError."""
     if output.exit_code:
         raise NoRecoveryTargetError(
             output.stderr.strip() or "no recovery target was found; does holdfast plan show changes?"
         )
-    return tuple(_moment(job) for job in json.loads(output.stdout))
+    return tuple(_to_recovery_target(job) for job in json.loads(output.stdout))
 
 
-def _moment(job: dict[str, Any]) -> RecoveryTarget:
+def _to_recovery_target(job: dict[str, Any]) -> RecoveryTarget:
     begun = datetime.fromtimestamp(float(job.get("until", job["since"])), UTC) if job["phase"] else None
     at = datetime.fromtimestamp(job["at"], UTC) if job["at"] else None
     target = () if job.get("given_up") else (json.dumps(job["goal"]),)
@@ -53,22 +53,24 @@ def restore(
     contexts = tuple(context for context in contexts if not is_arbitrator(context))
     job = json.loads(moment.note)
     writer = next((context.host.name for context in contexts if readings[context.member].role == "writer"), "")
-    job = {"host": restored_first(contexts, readings, writer)} | job
+    job = {"host": choose_first_restore_host(contexts, readings, writer)} | job
     restorer = next((context for context in contexts if context.host.name == job["host"]), contexts[0])
     if job.get("given_up"):
-        return (_undo(restorer, job),)
-    last_host = _last_to_stop({context.host.name: readings[context.member] for context in contexts}, job)
+        return (_undo_task(restorer, job),)
+    last_host = _find_last_to_stop({context.host.name: readings[context.member] for context in contexts}, job)
     # The last host of an earlier attempt archives too: after a power cut its position is not known yet.
     archiving_hosts, job = {last_host, job.get("former")}, job | {"former": last_host}
     ordered = sorted(contexts, key=lambda context: (context is not restorer, context.host.name == last_host))
     holds = (
-        _hold(context, restorer, job | {"former": context.host.name} if context.host.name in archiving_hosts else job)
+        _hold_task(
+            context, restorer, job | {"former": context.host.name} if context.host.name in archiving_hosts else job
+        )
         for context in ordered
     )
-    return (_prepare(restorer, job), *holds, _finish(restorer, job, contexts))
+    return (_prepare_task(restorer, job), *holds, _finish_task(restorer, job, contexts))
 
 
-def _last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
+def _find_last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> str:
     """Return the host whose binlog will have the last commit. That may change while a restore is interrupted."""
     if serving := [name for name, reading in readings.items() if reading.role]:
         # The restoring host stops first, and another one takes the writes then.
@@ -82,15 +84,15 @@ def _last_to_stop(readings: Mapping[str, Reading], job: Mapping[str, Any]) -> st
     return max(positions, key=lambda name: (positions[name], name == former), default=former)
 
 
-def _phase(reading: Reading, job: Mapping[str, Any]) -> str:
+def _read_phase(reading: Reading, job: Mapping[str, Any]) -> str:
     """Return the phase of this restore on the restoring host, or "" if it has not begun there."""
     since, _, phase = reading.facts.get("restore", "").partition(" ")
     return phase if since == job["since"] else ""
 
 
-def _prepare(restorer: Context, job: Mapping[str, Any]) -> Task:
+def _prepare_task(restorer: Context, job: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        return [] if _phase(readings[restorer.member], job) else [restorer.member]
+        return [] if _read_phase(readings[restorer.member], job) else [restorer.member]
 
     return Task(
         restorer.member,
@@ -103,11 +105,11 @@ def _prepare(restorer: Context, job: Mapping[str, Any]) -> Task:
     )
 
 
-def _hold(context: Context, restorer: Context, job: Mapping[str, Any]) -> Task:
+def _hold_task(context: Context, restorer: Context, job: Mapping[str, Any]) -> Task:
     is_last = context.host.name == job["former"]
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        phase, reading = _phase(readings[restorer.member], job), readings[context.member]
+        phase, reading = _read_phase(readings[restorer.member], job), readings[context.member]
         # A power cut also stops a member, with binlog that no other has. A host that is down cannot archive.
         owes_binlog = is_last and reading.facts.get("handed_over", job["since"]) != job["since"]
         # A server that was stopped by hand must be started: the restored member waits for its answer.
@@ -125,33 +127,33 @@ def _hold(context: Context, restorer: Context, job: Mapping[str, Any]) -> Task:
     )
 
 
-def _finish(restorer: Context, job: Mapping[str, Any], contexts: tuple[Context, ...]) -> Task:
+def _finish_task(restorer: Context, job: Mapping[str, Any], contexts: tuple[Context, ...]) -> Task:
     return Task(
         restorer.member,
         tool("restore", "finish", json.dumps(job)),
         what=f"{restorer.member.name} starts the cluster with the restored data; the others get a copy from it",
         why="what they had before counts for nothing from then on",
         interrupts="",
-        pending=_not_there(restorer, job, [context.member for context in contexts]),
+        pending=_pending_until_serving(restorer, job, [context.member for context in contexts]),
         timeout_s=FINISH_TIMEOUT_S,
     )
 
 
-def _not_there(restorer: Context, job: Mapping[str, Any], members: list[Member]) -> Pending:
+def _pending_until_serving(restorer: Context, job: Mapping[str, Any], members: list[Member]) -> Pending:
     """Return the check for members that do not serve the restored data yet. A long state transfer counts as done."""
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        if _phase(readings[restorer.member], job) != DONE:
+        if _read_phase(readings[restorer.member], job) != DONE:
             return [restorer.member]
         return [member for member in members if not readings[member].role and not readings[member].lasting]
 
     return pending
 
 
-def _undo(restorer: Context, job: Mapping[str, Any]) -> Task:
+def _undo_task(restorer: Context, job: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         reading = readings[restorer.member]
-        return [restorer.member] if reading.timed_out or _phase(reading, job) not in ("", DONE) else []
+        return [restorer.member] if reading.timed_out or _read_phase(reading, job) not in ("", DONE) else []
 
     return Task(
         restorer.member,

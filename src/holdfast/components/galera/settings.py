@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 
-from holdfast.components.galera.parameters import catalogue, plain, written
+from holdfast.components.galera.parameters import catalogue, format_value, normalize_name
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.parts import literal
 from holdfast.model.thresholds import connection_limit
@@ -34,7 +34,7 @@ _SYNC_WAIT = {"one": "0", "all": "7"}
 # Parameters that affect the result or success of a replayed statement, and are not in its binlog event. Excluded
 # are those that only reject statements, such as innodb_force_primary_key, which may have been off when they ran; and
 # memory, logs and timeouts, which a copy sets itself.
-_SHAPES_DATA = re.compile(
+_AFFECTS_REPLAY = re.compile(
     r"aria_block_size|block_encryption_mode|(character_set|collation)_(server|collations)|column_compression_.*"
     r"|default_(regex_flags|week_format)|div_precision_increment|explicit_defaults_for_timestamp|ft_m.._word_len"
     r"|innodb_(compression_.*|default_row_format|file_per_table|ft_.*(stopword.*|token_size)|undo_tablespaces)"
@@ -48,11 +48,11 @@ def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, 
     derived = {"wsrep_sync_wait": _SYNC_WAIT[options.writers]}
     if options.sets_buffer_pool:
         derived["innodb_buffer_pool_size"] = options.buffer_pool_size
-    merged = {**DEFAULTS, **derived, **{plain(name): value for name, value in options.parameters.items()}}
+    merged = {**DEFAULTS, **derived, **{normalize_name(name): value for name, value in options.parameters.items()}}
     if options.mutual_trust:
-        max_connections = int(written("max_connections", merged["max_connections"]) or 0)
+        max_connections = int(format_value("max_connections", merged["max_connections"]) or 0)
         merged.setdefault("max_user_connections", connection_limit(max_connections))
-    texts = {name: literal(written(name, value) or "") for name, value in sorted(merged.items())}
+    texts = {name: literal(format_value(name, value) or "") for name, value in sorted(merged.items())}
     at_start = {name: text for name, text in texts.items() if catalogue()[name].at_start}
     return at_start, {name: text for name, text in texts.items() if name not in at_start}
 
@@ -60,4 +60,4 @@ def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, 
 def copy_options(options: GaleraOptions) -> tuple[str, ...]:
     """Return the parameters that a restored copy shares with the members, as options of its server."""
     all_parameters = (parameter for group in parameters(options) for parameter in group.items())
-    return tuple(f"--{name}=" + text.strip("'") for name, text in all_parameters if _SHAPES_DATA.fullmatch(name))
+    return tuple(f"--{name}=" + text.strip("'") for name, text in all_parameters if _AFFECTS_REPLAY.fullmatch(name))

@@ -6,19 +6,19 @@ from typing import Annotated, Literal
 from pydantic import Field, PlainValidator
 
 from holdfast.components.galera.parameter_risks import parameter_risks
-from holdfast.components.galera.parameters import fault_of, plain
+from holdfast.components.galera.parameters import normalize_name, validate_parameter
 from holdfast.model.component import Context
-from holdfast.model.fields import size, size_form
-from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
-from holdfast.model.parameters import Scalar, Wrong
+from holdfast.model.fields import size_schema, size_validator
+from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
+from holdfast.model.parameters import ParameterProblem, Scalar
 from holdfast.model.spec import Finding, Layer, Options, Problem, Spec
 
 # Time from the loss of the writer's host until the next writer accepts writes.
 FAILOVER_S = 8.0
-LEAST_HOSTS = 3
+MIN_HOSTS = 3
 _UNITS = {"mb": "M", "gb": "G"}
 
-Memory = Annotated[str, PlainValidator(size("256mb", tuple(_UNITS))), size_form(*_UNITS)]
+Memory = Annotated[str, PlainValidator(size_validator("256mb", tuple(_UNITS))), size_schema(*_UNITS)]
 
 
 class GaleraOptions(Options):
@@ -80,7 +80,7 @@ def is_arbitrator(context: Context) -> bool:
 def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Reject two hosts, which have no majority after a split, a misplaced arbitrator, and invalid parameters."""
     host_count, path = len(layer.hosts), ("layers", layer.name)
-    if host_count == LEAST_HOSTS - 1:
+    if host_count == MIN_HOSTS - 1:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
         yield Problem((*path, "hosts"), message, "give it three hosts; one may be its arbitrator")
     arbitrator = GaleraOptions.of(layer).arbitrator
@@ -92,16 +92,16 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     elif arbitrator and host_count == 1:
         message = "an arbitrator keeps no data, and there is no other host"
         yield Problem((*path, "arbitrator"), message, "give the layer three hosts")
-    yield from _parameters(layer)
+    yield from _check_parameters(layer)
 
 
-def _parameters(layer: Layer) -> Iterator[Problem]:
+def _check_parameters(layer: Layer) -> Iterator[Problem]:
     seen_names: set[str] = set()
     for name, value in GaleraOptions.of(layer).parameters.items():
-        mistake = fault_of(name, value)
-        if plain(name) in seen_names:
-            mistake = Wrong(f"{name} is given twice: MariaDB minds no capitals", "remove one", on_key=True)
-        seen_names.add(plain(name))
+        mistake = validate_parameter(name, value)
+        if normalize_name(name) in seen_names:
+            mistake = ParameterProblem(f"{name} is given twice: MariaDB minds no capitals", "remove one", on_key=True)
+        seen_names.add(normalize_name(name))
         if mistake:
             yield Problem(("layers", layer.name, "parameters", name), mistake.message, mistake.hint, mistake.on_key)
 
@@ -118,7 +118,7 @@ def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes. A majority keeps running."""
     if len(loss.left) == len(context.peers):
-        return NONE
+        return NO_OUTAGE
     if 2 * len(loss.left) <= len(context.peers):
-        return Outage(LASTING, "the database has no quorum", impact=Impact.DATABASE)
+        return Outage(UNTIL_REPAIRED, "the database has no quorum", impact=Impact.DATABASE)
     return Outage(FAILOVER_S, "the database fails over", impact=Impact.DATABASE)

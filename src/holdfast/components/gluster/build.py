@@ -7,7 +7,7 @@ from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.components.gluster.spec import FolderOptions
 from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.folders import ROOT, mounted, owner, shared, users
+from holdfast.model.folders import ROOT, application_uid, applications_using, mount_point, shared
 from holdfast.model.parts import (
     Directory,
     Effect,
@@ -51,7 +51,7 @@ VOLUMES, RUN = "/var/lib/glusterd/vols", "/run/gluster"
 # The engine runs them on every server: one before the volume gets a new brick, one some seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
 PURPOSE = SharedFolderTerms.kind
-MADE_WITHIN_S = 240.0
+STEP_TIMEOUT_S = 240.0
 
 OPTIONS = {
     # Any certificate is accepted, because this purpose has its own authority.
@@ -97,7 +97,7 @@ CACHES = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch",
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts that store the files, and the hosts of the applications that use them."""
-    return tuple(sorted({*layer.hosts, *(host for app in users(spec, layer) for host in app.hosts)}))
+    return tuple(sorted({*layer.hosts, *(host for app in applications_using(spec, layer) for host in app.hosts)}))
 
 
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
@@ -107,7 +107,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     terms = SharedFolderTerms(MOUNT, bulk_load=(BRICK_PROGRAM, "load"))
     if has_brick:
         brick, is_current = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
-        terms = replace(terms, local_copy=brick, mounted=mounted(layer.name), is_current=is_current)
+        terms = replace(terms, local_copy=brick, mounted=mount_point(layer.name), is_current=is_current)
     return Declaration(
         offers=(Offer(terms, PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
@@ -119,7 +119,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     has_brick = context.host.name in context.layer.hosts
     facts = File(FACTS, _facts(context))
-    check_argv = (PROGRAM, "has", mounted(context.layer.name))
+    check_argv = (PROGRAM, "has", mount_point(context.layer.name))
     return (
         Package("glusterfs-client", MOUNT),
         Package("python3"),
@@ -136,7 +136,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_server() if has_brick else ()),
         *_mount(context),
         *(_steps(context) if has_brick else ()),
-        Step("mount the shared folder", (PROGRAM, "mount", MOUNT), check_argv, timeout_s=MADE_WITHIN_S),
+        Step("mount the shared folder", (PROGRAM, "mount", MOUNT), check_argv, timeout_s=STEP_TIMEOUT_S),
         *_folders(context),
     )
 
@@ -160,7 +160,7 @@ def _facts(context: Context) -> str:
         "own": context.host.name,
         "servers": {host: str(uuid5(NAMESPACE_DNS, f"{host}.{layer.name}.{name}")) for host in layer.hosts},
         "copy": f"{BRICKS}/{layer.name}",
-        "mounted": mounted(layer.name),
+        "mounted": mount_point(layer.name),
         "options": options,
     }
     return json.dumps(facts, indent=2, sort_keys=True) + "\n"
@@ -216,7 +216,7 @@ def _mount(context: Context) -> Iterator[Part]:
     yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
     text = render(__package__, "relay.socket.j2", socket=SOCKET)
     yield from running_unit(listener, text)
-    variables = {"volume": volume, "relay": listener, "socket": SOCKET, "path": mounted(volume)}
+    variables = {"volume": volume, "relay": listener, "socket": SOCKET, "path": mount_point(volume)}
     text = render(__package__, "mount.service.j2", locking=FolderOptions.of(context.layer).locking, **variables)
     yield from running_unit(MOUNT, text)
 
@@ -225,17 +225,17 @@ def _steps(context: Context) -> Iterator[Part]:
     """Yield the steps that create the volume, on the first host only, and this host's brick."""
     if context.host.name == context.layer.hosts[0]:
         argv = (PROGRAM, "volume")
-        yield Step("the volume of shared files", argv, (*argv, "--is-made"), timeout_s=MADE_WITHIN_S)
+        yield Step("the volume of shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
     argv = (PROGRAM, "copy")
-    yield Step("the copy of shared files", argv, (*argv, "--is-made"), timeout_s=MADE_WITHIN_S)
+    yield Step("the copy of shared files", argv, (*argv, "--is-made"), timeout_s=STEP_TIMEOUT_S)
 
 
 def _folders(context: Context) -> Iterator[Part]:
     """Yield the steps that create each application's folders. A shared folder stores only the owner's UID."""
-    for app in users(context.spec, context.layer):
+    for app in applications_using(context.spec, context.layer):
         for name, path in shared(context.spec, app).items() if context.host.name in app.hosts else ():
-            argv, check_argv = (PROGRAM, "folder", MOUNT, path, str(owner(app))), (PROGRAM, "has", path)
-            yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=MADE_WITHIN_S)
+            argv, check_argv = (PROGRAM, "folder", MOUNT, path, str(application_uid(app))), (PROGRAM, "has", path)
+            yield Step(f"the shared folder {name} of {app.name}", argv, check_argv, timeout_s=STEP_TIMEOUT_S)
 
 
 def data(context: Context) -> tuple[str, ...]:

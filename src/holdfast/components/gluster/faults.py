@@ -5,8 +5,8 @@ from holdfast.components.gluster.spec import MAJORITY
 from holdfast.components.injections import HEADROOM_PERCENT, fill_disk, keep_down, on_each_host
 from holdfast.model.component import Context
 from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
-from holdfast.model.folders import mounted
-from holdfast.model.quoting import shell
+from holdfast.model.folders import mount_point
+from holdfast.model.quoting import shell_argv
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
 _UPLOAD = """
@@ -25,8 +25,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         return tuple(keep_down(host, SERVER) for host in brick_hosts[:MAJORITY])
 
     def flood(host: str) -> Injection:
-        folder = f"{mounted(contexts[0].layer.name)}/.drill-{host}"
-        upload, remove = shell(_UPLOAD, folder), ("rm", "--force", "--recursive", folder)
+        folder = f"{mount_point(contexts[0].layer.name)}/.drill-{host}"
+        upload, remove = shell_argv(_UPLOAD, folder), ("rm", "--force", "--recursive", folder)
         percent = UPLOADS_REFUSED_PERCENT - HEADROOM_PERCENT
         return fill_disk(host, percent, upload, "No space left", "uploads are refused", remove)
 

@@ -41,7 +41,7 @@ def read_folder(output: Output, own: str) -> Reading:
         return Reading(State.DOWN, reason=reason, facts=facts)
     if own and own not in reachable:
         return Reading(State.DEGRADED, reason="its own copy of the files is out of reach", facts=facts)
-    space_warning = _room_warning(answer.get("used_percent", 0))
+    space_warning = _space_warning(answer.get("used_percent", 0))
     paused = PAUSED if answer.get("paused") else ""
     if waiting and not unreachable:
         reason = paused or f"{waiting} files are being copied to a server that was away"
@@ -60,7 +60,7 @@ def read_folder(output: Output, own: str) -> Reading:
     return Reading(State.OK, facts=facts, warnings={**warnings, **space_warning})
 
 
-def _room_warning(used_percent: float) -> Warnings:
+def _space_warning(used_percent: float) -> Warnings:
     text = f"its brick takes no uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full: remove something"
     return {Code.UPLOADS_REFUSED: text} if used_percent >= UPLOADS_REFUSED_PERCENT else {}
 

@@ -5,16 +5,16 @@ from collections.abc import Iterator
 from pydantic import Field
 
 from holdfast.model.component import Context
-from holdfast.model.folders import SharedFolderOptions, owner, users
+from holdfast.model.folders import SharedFolderOptions, application_uid, applications_using
 from holdfast.model.note import Note, Topic
-from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
+from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 # A quorum is two of three, so only one side of a network partition accepts writes.
 COPIES = 3
 MAJORITY = 2
 # Time from the death of a server until the others continue without it: measured 5.2 s.
-SILENCE_S = 6.0
+FAILOVER_S = 6.0
 
 
 class FolderOptions(SharedFolderOptions):
@@ -29,16 +29,16 @@ class FolderOptions(SharedFolderOptions):
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return the problems that make the folder unsafe or unusable."""
-    return (*_hosts(spec, layer), *_users(spec, layer), *_write_behind(layer))
+    return (*_check_hosts(spec, layer), *_check_users(spec, layer), *_check_write_behind(layer))
 
 
-def _write_behind(layer: Layer) -> Iterator[Problem]:
+def _check_write_behind(layer: Layer) -> Iterator[Problem]:
     options, path = FolderOptions.of(layer), ("layers", layer.name, "write_behind")
     if options.write_behind and options.locking:
         yield Problem(path, "the next holder of a lock would miss delayed writes", "leave it or locking out")
 
 
-def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
     message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
     if len(layer.hosts) > COPIES:
         suggested_hosts = ", ".join(spec.spread((), layer.hosts, COPIES))
@@ -48,14 +48,14 @@ def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield Problem(("layers", layer.name), message, "two alone could not tell which of them is cut off")
 
 
-def _users(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    apps = users(spec, layer)
+def _check_users(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    apps = applications_using(spec, layer)
     if layer.hosts and not apps:
         hint = "name a folder under `files` of one, and not under `local`: files: [uploads]"
         yield Problem(("layers", layer.name), f"no application uses the folder {layer.name}", hint, on_key=True)
     for app in apps:
         for other in spec.of_kind(app.kind):
-            if other != app and owner(other) == owner(app):
+            if other != app and application_uid(other) == application_uid(app):
                 message = f"the system users of {other.name} and {app.name} would have the same number"
                 hint = "it follows from the name: give the new one another"
                 yield Problem(("layers", app.name), message, hint, on_key=True)
@@ -73,11 +73,11 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes."""
     surviving_hosts = loss.left & set(context.layer.hosts)
     if 2 * len(surviving_hosts) <= len(context.layer.hosts):
-        return Outage(LASTING, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
+        return Outage(UNTIL_REPAIRED, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
     return (
-        Outage(SILENCE_S, "access to shared files pauses", impact=Impact.UPLOADS)
+        Outage(FAILOVER_S, "access to shared files pauses", impact=Impact.UPLOADS)
         if len(surviving_hosts) < len(context.layer.hosts)
-        else NONE
+        else NO_OUTAGE
     )
 
 

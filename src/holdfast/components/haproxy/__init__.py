@@ -6,7 +6,7 @@ from holdfast.components.haproxy.probes import probes
 from holdfast.components.haproxy.symptoms import SYMPTOMS
 from holdfast.components.haproxy.web import drain, drain_host
 from holdfast.model.contract import Component, Diagnostics, Drills, Rules
-from holdfast.model.outage import while_one_is_left
+from holdfast.model.outage import outage_if_all_fail
 
 component = Component(
     name="haproxy",
@@ -17,7 +17,7 @@ component = Component(
     probes=probes,
     drain=drain,
     drain_host=drain_host,
-    rules=Rules(check=check, notes=notes, outage=while_one_is_left("no request reaches an application")),
+    rules=Rules(check=check, notes=notes, outage=outage_if_all_fail("no request reaches an application")),
     drills=Drills(milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
 )

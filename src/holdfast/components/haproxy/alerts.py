@@ -6,10 +6,10 @@ from holdfast.model.monitoring import Chart
 _LEADER = 'proxy=~"sql_leader.*"'
 # A router counts whole seconds (0.5 s are lost), and starts when its checks notice: 1.25 s after a failure.
 _UNCOUNTED_S = 1.75
-_DOWN = f"increase(haproxy_backend_downtime_seconds_total{{{_LEADER}}}[2m])"
-_TIMES = f"increase(haproxy_backend_check_up_down_total{{{_LEADER}}}[2m])"
+_DOWNTIME = f"increase(haproxy_backend_downtime_seconds_total{{{_LEADER}}}[2m])"
+_DOWN_COUNT = f"increase(haproxy_backend_check_up_down_total{{{_LEADER}}}[2m])"
 # Other components use this recording rule to report how long customers could not write.
-RECORDS = {"holdfast_interruption_seconds": f"max({_DOWN} + {_UNCOUNTED_S} * ({_TIMES} > bool 0))"}
+RECORDS = {"holdfast_interruption_seconds": f"max({_DOWNTIME} + {_UNCOUNTED_S} * ({_DOWN_COUNT} > bool 0))"}
 ALERTS = (
     Alert(
         "DatabaseUnreachable",

@@ -16,11 +16,11 @@ from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms, Ter
 
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # A database with a custom name gets one of these pairs of ports, derived from the name.
-FIRST_PORT, PAIRS = 7000, 200
+FIRST_PORT, PORT_PAIRS = 7000, 200
 # The same for its relay, if it has one.
 RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # The same for caches, each with one port.
-FIRST_CACHE_PORT, CACHES = 20000, 6000
+FIRST_CACHE_PORT, CACHE_PORTS = 20000, 6000
 # The limit for visitors, which leaves capacity for database and cache sessions.
 WEB_CONNECTIONS = 16384
 UNIT = "haproxy.service"
@@ -40,7 +40,7 @@ WAIT_MS = 5000
 # Left on each database server for its own programs, backups and administrators.
 RESERVED_SESSIONS = 10
 # A lower limit for a host would not fit a typical connection pool.
-LEAST_SESSIONS = 10
+MIN_SESSIONS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,19 +91,19 @@ def ports_of(layer: Layer) -> tuple[int, int]:
     """Return the local ports for the leader of a database, and for its replicas."""
     if layer.name == layer.kind:
         return LEADER_PORT, REPLICA_PORT
-    leader_port = FIRST_PORT + 2 * layer.number_below(PAIRS)
+    leader_port = FIRST_PORT + 2 * layer.number_below(PORT_PAIRS)
     return leader_port, leader_port + 1
 
 
 def relay_ports_of(layer: Layer) -> tuple[int, int]:
     """Return the local leader and replica ports for clients without TLS."""
-    leader_port = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.number_below(PAIRS)
+    leader_port = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.number_below(PORT_PAIRS)
     return leader_port, leader_port + 1
 
 
 def cache_port_of(layer: Layer) -> int:
     """Return the local port for the primary of a cache."""
-    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.number_below(CACHES)
+    return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.number_below(CACHE_PORTS)
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
@@ -153,7 +153,7 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     ports: list[int] = []
     for layer in _used_databases(spec, host.name):
         leader_port, replica_port = ports_of(layer)
-        relay_ports = relay_ports_of(layer) if layer in relays.relayed(spec, host.name) else ()
+        relay_ports = relay_ports_of(layer) if layer in relays.relayed_databases(spec, host.name) else ()
         offers.append(Offer(LocalSqlTerms(replica_port, relay_ports), leader_port, layer=layer.name))
         needs.append(Need("sql", layer.name, optional=True))
         if spec.sites:
@@ -182,10 +182,10 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("curl"),
         Directory(TLS, mode=0o700),
         _tls_file("ca.crt", value("pki/ca.crt")),
-        *(_for_metrics(context.host.name) if context.spec.of_kind("metrics") else ()),
-        File(SESSIONS_PROGRAM, _sessions(context.spec), unit=UNIT, effect=Effect.RELOAD),
+        *(_metrics_tls_files(context.host.name) if context.spec.of_kind("metrics") else ()),
+        File(SESSIONS_PROGRAM, _sessions_program(context.spec), unit=UNIT, effect=Effect.RELOAD),
         *((_servers_program(context),) if context.spec.of_kind("edge") else ()),
-        *(_for_visitors() if is_edge else ()),
+        *(_drain_parts() if is_edge else ()),
         File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(
             UNIT,
@@ -194,15 +194,15 @@ def build(context: Context) -> tuple[Part, ...]:
             ),
         ),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
-        *_relays(context),
+        *_relay_parts(context),
         # An interrupted apply may have left a server drained; the next apply undrains it first.
         *((Step("all servers in use", (web.DRAIN, "back-all"), (web.DRAIN, "none-out")),) if is_edge else ()),
     )
 
 
-def _relays(context: Context) -> Iterator[Part]:
+def _relay_parts(context: Context) -> Iterator[Part]:
     programs = {binding.need.layer: binding.offer.terms.relay for binding in context.bound(SqlTerms)}
-    if layers := relays.relayed(context.spec, context.host.name):
+    if layers := relays.relayed_databases(context.spec, context.host.name):
         yield User(relays.USER)
     for layer in layers:
         routes = dict(zip(relay_ports_of(layer), ports_of(layer), strict=True))
@@ -219,7 +219,7 @@ def _servers_program(context: Context) -> File:
     return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
 
 
-def _for_visitors() -> tuple[Part, ...]:
+def _drain_parts() -> tuple[Part, ...]:
     """Return the programs that drain application servers."""
     return (
         # For waiting until connections have ended.
@@ -234,13 +234,13 @@ def _tls_file(name: str, content: str, *, secret: bool = False) -> File:
     return File(f"{TLS}/{name}", content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=secret)
 
 
-def _for_metrics(host: str) -> tuple[File, ...]:
+def _metrics_tls_files(host: str) -> tuple[File, ...]:
     """Return the certificate of the metrics endpoint, and the CA of its clients. Health checks need neither."""
     pem = f"{value(f'pki/host/{host}.crt')}\n{value(f'pki/host/{host}.key')}\n"
     return _tls_file("host.pem", pem, secret=True), _tls_file("clients.crt", value("pki/ca/metrics.crt"))
 
 
-def _sessions(spec: Spec) -> str:
+def _sessions_program(spec: Spec) -> str:
     # By then a connection attempt that began just before has failed, too.
     connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
     # A server that is not the leader is checked once per connect timeout.
@@ -264,13 +264,13 @@ def _configuration(context: Context) -> str:
         quoted=_quoted,
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],
         servers_program=SERVERS_PROGRAM,
-        spellings=web.SPELLINGS,
+        spellings=web.HEADER_SPELLINGS,
         web_connections=WEB_CONNECTIONS if web.is_edge(context.spec, context.host) else 0,
-        web=_web(context) if context.spec.of_kind("edge") else "",
+        web=_web_configuration(context) if context.spec.of_kind("edge") else "",
     )
 
 
-def _web(context: Context) -> str:
+def _web_configuration(context: Context) -> str:
     applications = web.applications(context)
     return render(
         __package__,
@@ -306,15 +306,15 @@ def routed_databases(context: Context) -> Iterator[Database]:
                 bindings.sort(key=lambda binding: binding.host != context.host)
             servers = _servers(binding for binding in bindings if binding.host.site == context.host.site)
             far = _servers(binding for binding in bindings if binding.host.site != context.host.site)
-            session_limit = share(terms.max_sessions, len(context.spec.hosts_of("app")))
+            session_limit = sessions_per_host(terms.max_sessions, len(context.spec.hosts_of("app")))
             yield Database(
                 suffix, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write, far, session_limit
             )
 
 
-def share(max_sessions: int, host_count: int) -> int:
+def sessions_per_host(max_sessions: int, host_count: int) -> int:
     """Return the session limit of each host, so that all hosts together do not exhaust a server."""
-    return max(LEAST_SESSIONS, (max_sessions - RESERVED_SESSIONS) // host_count)
+    return max(MIN_SESSIONS, (max_sessions - RESERVED_SESSIONS) // host_count)
 
 
 def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:

@@ -4,7 +4,7 @@ from functools import partial
 
 from holdfast.components.haproxy.build import STATISTICS, UNIT, routed_databases
 from holdfast.components.haproxy.readings import read_drained, read_haproxy, read_relays
-from holdfast.components.haproxy.relays import relayed, unit
+from holdfast.components.haproxy.relays import relayed_databases, unit
 from holdfast.components.haproxy.web import DRAINED, is_edge
 from holdfast.model.component import Context
 from holdfast.model.probes import REQUEST_S, Probe
@@ -17,7 +17,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     all_write = [f"sql_leader{database.own}" for database in routed_databases(context) if database.all_write]
     statistics = Probe("haproxy", argv, partial(read_haproxy, all_write=all_write), (UNIT,), REQUEST_S)
     router_probes = (statistics, drained) if is_edge(context.spec, context.host) else (statistics,)
-    if units := tuple(map(unit, relayed(context.spec, context.host.name))):
+    if units := tuple(map(unit, relayed_databases(context.spec, context.host.name))):
         return (
             *router_probes,
             Probe("relays", ("systemctl", "is-active", *units), partial(read_relays, units=units), units),

@@ -7,38 +7,38 @@ from collections.abc import Collection, Sequence
 from holdfast.model.probes import Output, Reading, State
 
 # The backends of a layer with a custom name have that name appended after a hyphen.
-_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
+_DISPLAY_NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 
 
 def read_haproxy(output: Output, all_write: Collection[str] = ()) -> Reading:
     """Read which servers of each backend are up. ``all_write``: backends in which every server takes writes."""
     if output.exit_code or not output.stdout.startswith("# pxname"):
         return Reading(State.DOWN, reason=output.silence)
-    backends = _farms(output.stdout)
+    backends = _parse_backends(output.stdout)
     up = {backend: sorted(name for name, is_up in servers.items() if is_up) for backend, servers in backends.items()}
     used = {backend: servers[:1] if backend in all_write else servers for backend, servers in up.items()}
     problems = "; ".join(
-        problem for backend in up if (problem := _complaint(backend, used[backend], len(backends[backend])))
+        problem for backend in up if (problem := _describe_problem(backend, used[backend], len(backends[backend])))
     )
-    facts = {_called(backend): ", ".join(servers) for backend, servers in up.items()}
+    facts = {_display_name(backend): ", ".join(servers) for backend, servers in up.items()}
     # Not a fault of the balancer: the application's own probe reports the problem.
-    if unavailable := _out_of_use(output.stdout):
+    if unavailable := _unavailable_web_servers(output.stdout):
         facts["out of use"] = unavailable
     return Reading(State.DEGRADED if problems else State.OK, reason=problems, facts=facts)
 
 
-def _called(backend: str) -> str:
+def _display_name(backend: str) -> str:
     """Return a backend's name for display: ``leader``, or ``newsdb leader`` for a database called newsdb."""
     kind, _, layer = backend.partition("-")
-    return layer if layer and kind == "cache_primary" else f"{layer} {_NAMES[kind]}".strip()
+    return layer if layer and kind == "cache_primary" else f"{layer} {_DISPLAY_NAMES[kind]}".strip()
 
 
-def _farms(text: str) -> dict[str, dict[str, bool]]:
+def _parse_backends(text: str) -> dict[str, dict[str, bool]]:
     """Return for each backend its servers, except backup servers, and whether each is up."""
     backends: dict[str, dict[str, bool]] = {}
     for row in csv.DictReader(io.StringIO(text.removeprefix("# "))):
         if (
-            row["pxname"].partition("-")[0] in _NAMES
+            row["pxname"].partition("-")[0] in _DISPLAY_NAMES
             and row["svname"] not in ("FRONTEND", "BACKEND")
             and row["bck"] == "0"
         ):
@@ -51,7 +51,7 @@ def _is_up(status: str) -> bool:
     return status.startswith(("UP", "no check"))
 
 
-def _out_of_use(text: str) -> str:
+def _unavailable_web_servers(text: str) -> str:
     """Return the application servers that get no requests."""
     rows = csv.DictReader(io.StringIO(text.removeprefix("# ")))
     return ", ".join(
@@ -61,7 +61,7 @@ def _out_of_use(text: str) -> str:
     )
 
 
-def _complaint(backend: str, up: list[str], total: int) -> str:
+def _describe_problem(backend: str, up: list[str], total: int) -> str:
     kind, _, layer = backend.partition("-")
     if kind == "sql_replicas":
         # A single server is the leader and has no replica.

@@ -23,9 +23,9 @@ DRAINED = f"{RUN}/drained"
 # This marker exists while servers are changed one by one, so that two releases may be in use.
 CHANGING = f"{RUN}/changing"
 # A balancer that does not run gets no requests anyway.
-_TELL = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
+_ADMIN_SCRIPT = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
 # Some programs recognise headers only in this spelling. The balancer would lowercase all names.
-SPELLINGS = (
+HEADER_SPELLINGS = (
     *("Accept", "Accept-Language", "Authorization", "Connection", "Content-Length", "Content-Type", "Cookie", "Host"),
     *("Origin", "Referer", "Sec-Fetch-Dest", "Sec-Fetch-Mode", "Sec-Fetch-Site", "Upgrade", "User-Agent"),
     *("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "X-Request-ID"),
@@ -134,6 +134,6 @@ def drain_host(context: Context) -> Drain | None:
     ]
 
     def set_to(state: str) -> tuple[str, ...]:
-        return ("sh", "-c", _TELL, "; ".join(f"set server {check} state {state}" for check in checks))
+        return ("sh", "-c", _ADMIN_SCRIPT, "; ".join(f"set server {check} state {state}" for check in checks))
 
     return Drain(set_to("maint"), set_to("ready")) if checks else None

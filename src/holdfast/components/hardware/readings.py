@@ -35,31 +35,31 @@ def read_report(output: Output) -> Reading:
         return Reading(State.UNKNOWN, reason=f"no report: {output.stderr.strip() or 'no answer'}", remedy=_JOURNAL)
     virtualization, *rest = output.stdout.splitlines()
     if virtualization != "none":
-        return _unavailable(f"this host is a guest ({virtualization})", {}, {})
+        return _unavailable_reading(f"this host is a guest ({virtualization})", {}, {})
     report = json.loads(rest[1])
     if (age_s := int(rest[0]) - report["at_s"]) > STALE_S:
         return Reading(State.UNKNOWN, reason=f"the last report is {age_s / 60:.0f} minutes old", remedy=_JOURNAL)
-    return _judged(report["devices"], report["disks_gone"])
+    return _judge_devices(report["devices"], report["disks_gone"])
 
 
-def _unavailable(reason: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
+def _unavailable_reading(reason: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
     return Reading(State.OK, "", f"not available here: {reason}", facts, warnings, available=False)
 
 
-def _judged(devices: Sequence[Device], disks_gone: int) -> Reading:
+def _judge_devices(devices: Sequence[Device], disks_gone: int) -> Reading:
     facts = {name: text for device in devices for name, text in _facts(device)}
     failing = [
-        (Code.DEVICE_FAILING, _sentence(device, symptoms))
+        (Code.DEVICE_FAILING, _describe_device(device, symptoms))
         for device in devices
         if (symptoms := list(_symptoms(device)))
     ]
     missing = [(Code.DISK_MISSING, f"{disks_gone} of last week's disks can no longer be read")] if disks_gone else []
     warnings = by_code([*failing, *missing])
-    if failures := [_sentence(device, device["failures"]) for device in devices if device["failures"]]:
+    if failures := [_describe_device(device, device["failures"]) for device in devices if device["failures"]]:
         return Reading(State.DEGRADED, "", "; ".join(failures), facts, warnings, _REPLACE)
     readable_kinds = {device["kind"] for device in devices if not device["unreadable"]}
     if "disk" not in readable_kinds:
-        return _unavailable("no disk gives SMART data", facts, warnings)
+        return _unavailable_reading("no disk gives SMART data", facts, warnings)
     unavailable = [kind for kind in EXPECTED if kind not in readable_kinds] + [
         _name(device) for device in devices if device["unreadable"]
     ]
@@ -79,13 +79,13 @@ def _symptoms(device: Device) -> Iterator[str]:
         yield f"has used {gauges['wear']} % of its rated writes"
     if days_left and days_left <= WORN_WITHIN_DAYS:
         yield f"will be worn out in about {days_left} days"
-    if gauges.get("temperature", 0) >= _hot_c(gauges):
+    if gauges.get("temperature", 0) >= _temperature_limit_c(gauges):
         yield f"is at {gauges['temperature']} °C"
     if abs(gauges.get("drift in ppm", 0)) > DRIFT_MAX_PPM:
         yield f"drifts by {gauges['drift in ppm']:.0f} ppm"
 
 
-def _hot_c(gauges: Mapping[str, float]) -> float:
+def _temperature_limit_c(gauges: Mapping[str, float]) -> float:
     if "critical temperature" in gauges:
         return gauges["critical temperature"] - MARGIN_C
     return HOT_SSD_C if "wear" in gauges else HOT_DISK_C
@@ -109,7 +109,7 @@ def _name(device: Device) -> str:
     return f"{device['kind']} {device['name']}".strip()
 
 
-def _sentence(device: Device, findings: Sequence[str]) -> str:
+def _describe_device(device: Device, findings: Sequence[str]) -> str:
     # The technician who swaps a disk needs its serial number.
     serial = f" (serial {device['serial']})" if device["serial"] else ""
     return f"{_name(device)}{serial} {' and '.join(findings)}"

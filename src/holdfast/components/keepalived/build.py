@@ -5,7 +5,7 @@ from ipaddress import IPv4Address
 
 from holdfast.model.announce import HOLDER_FILE
 from holdfast.model.component import Context, Declaration, Drain, Need, Peer
-from holdfast.model.outage import LASTING, Loss, Outage
+from holdfast.model.outage import UNTIL_REPAIRED, Loss, Outage
 from holdfast.model.parts import Effect, File, Package, Part, Unit, systemd_drop_in
 from holdfast.model.programs import LIBRARY, package
 from holdfast.model.spec import Host, Layer, Problem, Spec
@@ -17,8 +17,8 @@ CONFIG = "/etc/keepalived/keepalived.conf"
 INTERFACE, RELEASE, PROBE = f"{LIBRARY}/vip-interface", f"{LIBRARY}/vip-release", f"{LIBRARY}/vip-probe"
 # A separate service that runs keepalived's health checks.
 PACKAGE = "vip_watch"
-WATCH_UNIT, WATCH_FACTS = "vip-watch.service", "/etc/holdfast/vip.json"
-RUN = HOLDER_FILE.rpartition("/")[0]
+WATCH_UNIT, WATCH_SETTINGS_FILE = "vip-watch.service", "/etc/holdfast/vip.json"
+RUN_DIR = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
 VRRP_PROTOCOL, PEER_PORT = 112, 7905
 # The first standby takes over after twelve missed adverts plus the skew, 0.25 s; each further one 0.08 s later. With
@@ -29,7 +29,7 @@ SILENT_ADVERTS, STEP_ADVERTS = 12, 4
 # How long no host has the address after its holder died; measured: 0.5 to 0.8 s.
 MOVE_S = 1.0
 # Further time until the provider is called: the new holder first confirms its role and looks up its location.
-ASKING_S = 2.0
+PROVIDER_CALL_DELAY_S = 2.0
 # A host that has been silent this long no longer counts as an edge host. A host that gave up the address because
 # another seemed to hold it tries again after this time.
 MEMORY_S = 90.0
@@ -55,14 +55,14 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def move_s(spec: Spec) -> float:
     """Return how long after the holder's death visitors reach the next one."""
     announce = spec.entry.announce
-    return MOVE_S + (ASKING_S + announce.takes_s if announce and spec.entry.moved_by_provider else 0)
+    return MOVE_S + (PROVIDER_CALL_DELAY_S + announce.takes_s if announce and spec.entry.moved_by_provider else 0)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes: the time to move the address, if any member is left."""
     if loss.left and not loss.missing:
         return Outage(move_s(context.spec), "the floating address moves")
-    return Outage(LASTING, "no server holds the floating address")
+    return Outage(UNTIL_REPAIRED, "no server holds the floating address")
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
@@ -88,41 +88,43 @@ def drain_host(context: Context) -> Drain | None:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    values = {**_values(context), "interface_file": INTERFACE_FILE}
+    values = {**_template_values(context), "interface_file": INTERFACE_FILE}
     return (
         Package("keepalived"),
-        _tool(INTERFACE, "interface.sh.j2", values),
-        _tool(RELEASE, "release.sh.j2", values),
-        _tool(PROBE, "probe.sh.j2", values),
+        _render_script(INTERFACE, "interface.sh.j2", values),
+        _render_script(RELEASE, "release.sh.j2", values),
+        _render_script(PROBE, "probe.sh.j2", values),
         File(
             CONFIG, render(__package__, "keepalived.conf.j2", **values), mode=0o640, unit=UNIT, effect=Effect.RELOAD
         ),
         systemd_drop_in(UNIT, render(__package__, "keepalived.service.j2", **values)),
         # The tool writes the file that the configuration includes, then has keepalived check both.
         Unit(UNIT, verify=(INTERFACE, "verify")),
-        *_watch(context, values),
+        *_build_watch(context, values),
     )
 
 
-def _watch(context: Context, values: dict[str, object]) -> tuple[Part, ...]:
+def _build_watch(context: Context, values: dict[str, object]) -> tuple[Part, ...]:
     """Return the parts of vip-watch, which runs the checks so that keepalived never has to fork."""
-    settings_json = json.dumps(settings(context), indent=2, sort_keys=True) + "\n"
-    unit_text = render(__package__, "watch.service.j2", library=LIBRARY, name=PACKAGE, settings=WATCH_FACTS, **values)
+    settings_json = json.dumps(watch_settings(context), indent=2, sort_keys=True) + "\n"
+    unit_text = render(
+        __package__, "watch.service.j2", library=LIBRARY, name=PACKAGE, settings=WATCH_SETTINGS_FILE, **values
+    )
     # A restart is harmless at any time: the address does not move.
     return (
         Package("python3"),
         *package(__package__, PACKAGE, unit=WATCH_UNIT, effect=Effect.RELOAD),
-        File(WATCH_FACTS, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        File(WATCH_SETTINGS_FILE, settings_json, unit=WATCH_UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{WATCH_UNIT}", unit_text, unit=WATCH_UNIT, effect=Effect.RELOAD),
         Unit(WATCH_UNIT),
     )
 
 
-def settings(context: Context) -> dict[str, object]:
+def watch_settings(context: Context) -> dict[str, object]:
     """Return the settings of vip-watch."""
     terms = context.bound(EntryTerms)[0].offer.terms
     return {
-        "folder": RUN,
+        "folder": RUN_DIR,
         "vip": context.spec.entry.vip,
         "port": terms.live_port,
         "name": terms.live_name,
@@ -137,11 +139,11 @@ def settings(context: Context) -> dict[str, object]:
     }
 
 
-def _tool(path: str, template: str, values: dict[str, object]) -> File:
+def _render_script(path: str, template: str, values: dict[str, object]) -> File:
     return File(path, render(__package__, template, **values), mode=0o755)
 
 
-def _values(context: Context) -> dict[str, object]:
+def _template_values(context: Context) -> dict[str, object]:
     vip = context.spec.entry.vip or ""
     entry = context.bound(EntryTerms)[0].offer
     rank = context.peers.index(context.host)
@@ -163,8 +165,8 @@ def _values(context: Context) -> dict[str, object]:
         "check_cost": CHECK_COST,
         "config": CONFIG,
         "watch_unit": WATCH_UNIT,
-        "run": RUN,
-        "run_name": RUN.rpartition("/")[2],
+        "run": RUN_DIR,
+        "run_name": RUN_DIR.rpartition("/")[2],
         "find_interface": INTERFACE,
         "release": RELEASE,
     }

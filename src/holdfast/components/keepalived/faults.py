@@ -7,12 +7,12 @@ from holdfast.components.keepalived.build import INTERFACE_FILE, UNIT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone, Targets
 from holdfast.model.probes import Output
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 
 _TABLE = "holdfast_drill_announce"
 # keepalived's ARP packets bypass the kernel's ARP filter, so they are dropped at egress.
 # Arguments: the file that names the interfaces, floating address, table.
-_SILENCE = """
+_DROP_ANNOUNCEMENTS = """
 set -eu
 device=$(sed -n 's/^.CARRIER=//p' "$1")
 nft "add table netdev $3; delete table netdev $3; table netdev $3 { chain out {
@@ -33,7 +33,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the address stays where it is: the holder answers the others in another way",
             "VRRP (protocol 112) is blocked between {hosts} and the other edge hosts, all else passes",
-            lambda targets, _hypervisor: _deaf(by_host, targets),
+            lambda targets, _hypervisor: _block_adverts(by_host, targets),
             ("C11",),
         ),
         Fault(
@@ -42,38 +42,40 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "clients find the new holder as soon as their neighbour tables forget the old one",
             "the floating address moved, but neighbours still have the old holder's hardware address",
-            on_each_member(by_host, _silence),
+            on_each_member(by_host, _block_announcements),
             ("C12",),
         ),
     )
 
 
-def _deaf(by_host: dict[str, Context], targets: Targets) -> tuple[Injection, ...]:
+def _block_adverts(by_host: dict[str, Context], targets: Targets) -> tuple[Injection, ...]:
     return tuple(
-        _unheard_by(name, senders, name in targets.hosts)
+        _block_adverts_on(name, senders, name in targets.hosts)
         for name in by_host
-        if (senders := _unheard(by_host, targets, name))
+        if (senders := _blocked_senders(by_host, targets, name))
     )
 
 
-def _unheard_by(host: str, senders: tuple[str, ...], is_holder: bool) -> Injection:
+def _block_adverts_on(host: str, senders: tuple[str, ...], is_holder: bool) -> Injection:
     rules = tuple(f"ip saddr {sender} ip protocol 112 counter drop" for sender in senders)
     injection = drop_packets(host, "adverts", rules, ())
     # Only the holder sends adverts, so its own filter may have nothing to drop.
     return (
-        replace(injection, evidence=tuple(replace(evidence, read=read_rules) for evidence in injection.evidence))
+        replace(
+            injection, evidence=tuple(replace(evidence, read=read_advert_filter) for evidence in injection.evidence)
+        )
         if is_holder
         else injection
     )
 
 
-def read_rules(output: Output) -> str:
+def read_advert_filter(output: Output) -> str:
     """Report the dropped adverts. If there were none to drop, the existence of the rules is the evidence."""
     has_rules = output.exit_code == 0 and '"rule"' in output.stdout
     return read_dropped(output) or ("no other host sends adverts" if has_rules else "")
 
 
-def _unheard(by_host: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
+def _blocked_senders(by_host: dict[str, Context], targets: Targets, host: str) -> tuple[str, ...]:
     """Return the addresses whose adverts ``host`` drops: all other hosts if it is a target, else the targets."""
     return tuple(
         context.host.address
@@ -82,15 +84,15 @@ def _unheard(by_host: dict[str, Context], targets: Targets, host: str) -> tuple[
     )
 
 
-def _silence(context: Context) -> Injection:
+def _block_announcements(context: Context) -> Injection:
     vip = context.spec.entry.vip or ""
     heal = ("nft", f"add table netdev {_TABLE}; delete table netdev {_TABLE}")
-    inject = shell(_SILENCE, INTERFACE_FILE, vip, _TABLE)
-    evidence = Evidence(("nft", "--json", "list", "table", "netdev", _TABLE), read_silence)
+    inject = shell_argv(_DROP_ANNOUNCEMENTS, INTERFACE_FILE, vip, _TABLE)
+    evidence = Evidence(("nft", "--json", "list", "table", "netdev", _TABLE), read_announcement_filter)
     return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
-def read_silence(output: Output) -> str:
+def read_announcement_filter(output: Output) -> str:
     """Report the dropped announcements. Only a new holder sends any, so the table's existence is enough."""
     return read_dropped(output) or (
         "no announcement leaves" if output.exit_code == 0 and _TABLE in output.stdout else ""

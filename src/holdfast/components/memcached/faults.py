@@ -2,8 +2,8 @@
 
 from holdfast.components.injections import on_each_host
 from holdfast.components.memcached.build import PORT
-from holdfast.components.memcached.probes import ASK
-from holdfast.components.memcached.readings import counters
+from holdfast.components.memcached.probes import STATS_SCRIPT
+from holdfast.components.memcached.readings import parse_counters
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
@@ -27,18 +27,18 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "customers are served within the promised time, though everything is recreated",
             "the cache on {hosts} was emptied: every first request for a key is a miss",
-            on_each_host(addresses, lambda host: _flush(host, addresses[host])),
+            on_each_host(addresses, lambda host: _inject_flush(host, addresses[host])),
             ("H2",),
         ),
     )
 
 
-def _flush(host: str, address: str) -> Injection:
-    flush, stats = (("bash", "-c", script, "drill", address, str(PORT)) for script in (_FLUSH, ASK))
+def _inject_flush(host: str, address: str) -> Injection:
+    flush, stats = (("bash", "-c", script, "drill", address, str(PORT)) for script in (_FLUSH, STATS_SCRIPT))
     return Injection(host, (flush,), (), (Evidence(stats, read_flushed),))
 
 
 def read_flushed(output: Output) -> str:
     """Report how often the server was flushed; "" if never."""
-    flush_count = counters(output.stdout).get("cmd_flush", "0")
+    flush_count = parse_counters(output.stdout).get("cmd_flush", "0")
     return f"its counter cmd_flush is at {flush_count}" if flush_count != "0" and not output.exit_code else ""

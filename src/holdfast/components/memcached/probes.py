@@ -6,7 +6,7 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
 # Ignores SIGPIPE, to read the error message of a server that rejects the connection. Arguments: address, port.
-ASK = r"""
+STATS_SCRIPT = r"""
 trap '' PIPE
 exec 3<> "/dev/tcp/$1/$2" || exit 1
 printf 'stats\r\nquit\r\n' >&3
@@ -16,4 +16,8 @@ cat <&3
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that requests the server's counters, as a client would."""
-    return (Probe("stats", ("bash", "-c", ASK, "stats", context.host.address, str(PORT)), read_stats, units=(UNIT,)),)
+    return (
+        Probe(
+            "stats", ("bash", "-c", STATS_SCRIPT, "stats", context.host.address, str(PORT)), read_stats, units=(UNIT,)
+        ),
+    )

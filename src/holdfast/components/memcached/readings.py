@@ -3,7 +3,7 @@
 from holdfast.model.probes import Output, Reading, State
 
 
-def counters(text: str) -> dict[str, str]:
+def parse_counters(text: str) -> dict[str, str]:
     """Parse the response to ``stats`` into counters by name."""
     rows = (line.split(maxsplit=2) for line in text.splitlines() if line.startswith("STAT "))
     return {row[1]: row[2] for row in rows if len(row) == 3}
@@ -13,7 +13,7 @@ def read_stats(output: Output) -> Reading:
     """Return the reading for the response to ``stats``; a server that is out of connections is degraded."""
     if "Too many open connections" in output.stdout:
         return Reading(State.DEGRADED, reason="it refuses new clients: all its connections are in use")
-    stats = counters(output.stdout)
+    stats = parse_counters(output.stdout)
     if output.exit_code or "limit_maxbytes" not in stats:
         refused = "Connection refused" in output.stderr
         return Reading(State.DOWN, reason="nothing listens on its port" if refused else "it does not answer")

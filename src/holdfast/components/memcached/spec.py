@@ -5,13 +5,13 @@ from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
-from holdfast.model.fields import size, size_form
+from holdfast.model.fields import size_schema, size_validator
 from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Finding, Layer, ShardedOptions, SiteOptions, Spec
 
 _MEGABYTES = {"mb": 1, "gb": 1024}
 
-Memory = Annotated[str, PlainValidator(size("256mb", tuple(_MEGABYTES))), size_form(*_MEGABYTES)]
+Memory = Annotated[str, PlainValidator(size_validator("256mb", tuple(_MEGABYTES))), size_schema(*_MEGABYTES)]
 
 
 class MemcachedOptions(ShardedOptions):

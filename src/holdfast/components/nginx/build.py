@@ -6,7 +6,7 @@ from dataclasses import asdict
 from holdfast.components.nginx import listeners
 from holdfast.components.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
-from holdfast.components.nginx.spec import NginxOptions, names_of
+from holdfast.components.nginx.spec import NginxOptions, certificate_names
 from holdfast.model.component import FIREWALL_TABLES, Binding, Context, Declaration, Drain, Need, Offer
 from holdfast.model.domains import is_wildcard
 from holdfast.model.logs import SENSITIVE_PATH
@@ -25,7 +25,7 @@ from holdfast.model.parts import (
     value,
 )
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.staging import VISITOR, StagingTerms
+from holdfast.model.staging import VISITOR_USER, StagingTerms
 from holdfast.model.templates import render
 from holdfast.model.terms import BalancerTerms, EntryTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
@@ -34,20 +34,20 @@ UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 # The name of a staging copy is appended.
-PASSWORDS = "/etc/nginx/htpasswd-"
+HTPASSWD_PREFIX = "/etc/nginx/htpasswd-"
 RELOAD, RESTART = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
 VISITORS, HOLD = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
 # Limits of a restart: for requests in flight to finish, and for new connections to wait.
 DRAIN_S, HOLD_S = 2, 5
 # This file exists while a reload or restart is imminent.
-CLOSING = "/run/holdfast-edge/closing"
+CLOSING_FLAG = "/run/holdfast-edge/closing"
 # The first file exists while the disk is too full for uploads. The second grows by a byte with each upload.
-NO_ROOM, UPLOADED = "/run/holdfast-edge/no-room", "/run/holdfast-uploaded"
-ROOM, ROOM_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
+DISK_FULL_FLAG, UPLOAD_TRIGGER = "/run/holdfast-edge/no-room", "/run/holdfast-uploaded"
+DISK_CHECK, DISK_CHECK_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
 # An internal server name: health checks test the public port without taking a path from the application.
 LOCAL_NAME = "edge.holdfast.internal"
 # A local server that answers 404 to everything, which makes nginx serve a stale cache entry.
-NOWHERE_PORT = 7903
+NOT_FOUND_PORT = 7903
 # The access log has one JSON object per line.
 ACCESS_LOG = LogFileTerms(
     name="http",
@@ -62,11 +62,11 @@ LOG_FILE_MB, LOGS_MB = 100, 500
 # How long transfers may continue after a reload, and how long a stream may be idle.
 FINISH_S, STREAM_S = 300, 3600
 # The kinds of static assets; see nginx.conf.
-FILES = ("code", "picture", "unsaid")
+ASSET_KINDS = ("code", "picture", "unsaid")
 UPLOADS_BYTES, UPLOADS_MIN = 4 * 1024**3, 8
 # Bodies of up to this size fit into a tenth of the memory of a server with 2 GB.
 IN_MEMORY_BYTES = 128 * 1024**2
-UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
+SIZE_UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 # The workers of at most this many earlier reloads may still be finishing their requests.
 OLD_RELOADS = 4
 
@@ -80,20 +80,20 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     public_certificate = Need("public-certificate", optional=True, flow=False)
     staging_needs = (Need("staging", first=False, optional=True),) if spec.stagings else ()
     needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public_certificate, *staging_needs)
-    offers, admissions = (*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), listeners.admissions(NginxOptions.of(layer))
-    declaration = Declaration(offers, needs, ports=(NOWHERE_PORT,), user=USER, admissions=admissions)
+    offers, admissions = (*entries, Offer(ACCESS_LOG, NOT_FOUND_PORT)), listeners.admissions(NginxOptions.of(layer))
+    declaration = Declaration(offers, needs, ports=(NOT_FOUND_PORT,), user=USER, admissions=admissions)
     return with_relay(declaration) if spec.sites else declaration
 
 
 def drain_host(_context: Context) -> Drain:
     """Return a drain that turns keep-alive off: open connections would break when the floating address moves."""
-    return Drain(("install", "-D", "--mode=644", "/dev/null", CLOSING), ("rm", "-f", CLOSING), settle_s=2.0)
+    return Drain(("install", "-D", "--mode=644", "/dev/null", CLOSING_FLAG), ("rm", "-f", CLOSING_FLAG), settle_s=2.0)
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = NginxOptions.of(context.layer)
-    reload = render(__package__, "reload.sh.j2", closing=CLOSING, old_reloads=OLD_RELOADS, visitors=VISITORS)
+    reload = render(__package__, "reload.sh.j2", closing=CLOSING_FLAG, old_reloads=OLD_RELOADS, visitors=VISITORS)
     drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS, restart=RESTART)
     return (
         Package("nginx"),
@@ -101,25 +101,27 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("nftables"),
         # The reload script looks for old workers.
         Package("procps"),
-        *_upload_limit(),
-        *_log_rotation(),
-        *_certificate(context),
-        *_relay_identity(context),
+        *_build_upload_limit(),
+        *_build_log_rotation(),
+        *_build_certificate(context),
+        *_build_relay_identity(context),
         Directory(FOLDER),
-        *map(_staging_password, context.bound(StagingTerms)),
-        *map(_ipv6, (listeners.of_sites(options), listeners.of_unknown_names(options))),
-        _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
-        _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
-        *_restart(options),
+        *map(_build_staging_password, context.bound(StagingTerms)),
+        *map(_build_ipv6_listeners, (listeners.site_listeners(options), listeners.unknown_name_listeners(options))),
+        _file_with_reload(CONFIG, render(__package__, "nginx.conf.j2", **_template_values(context, options))),
+        _file_with_reload(
+            VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))
+        ),
+        *_build_restart(options),
         File(RELOAD, reload, mode=0o755),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
 
 
-def _restart(options: NginxOptions) -> tuple[Part, ...]:
+def _build_restart(options: NginxOptions) -> tuple[Part, ...]:
     template_values = {
-        "closing": CLOSING,
+        "closing": CLOSING_FLAG,
         "restart": HOLD,
         "drain_s": DRAIN_S,
         "local_name": LOCAL_NAME,
@@ -132,35 +134,38 @@ def _restart(options: NginxOptions) -> tuple[Part, ...]:
     )
 
 
-def _ipv6(server: listeners.Listeners) -> File:
-    return _reloading(server.ipv6_file, render(__package__, "listen.conf.j2", listeners=server.ports))
+def _build_ipv6_listeners(server: listeners.Listeners) -> File:
+    return _file_with_reload(server.ipv6_file, render(__package__, "listen.conf.j2", listeners=server.ports))
 
 
-def _staging_password(staging: Binding[StagingTerms]) -> File:
+def _build_staging_password(staging: Binding[StagingTerms]) -> File:
     """Return the htpasswd file, which nginx reads per request. The password is random, so a hash adds nothing."""
-    line = f"{VISITOR}:{{PLAIN}}{value(staging.offer.terms.secret)}\n"
-    return File(f"{PASSWORDS}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
+    line = f"{VISITOR_USER}:{{PLAIN}}{value(staging.offer.terms.secret)}\n"
+    return File(f"{HTPASSWD_PREFIX}{staging.server.component}", line, group=USER, mode=0o640, sensitive=True)
 
 
-def _upload_limit() -> tuple[Part, ...]:
+def _build_upload_limit() -> tuple[Part, ...]:
     """Return the parts that check free space after each upload; a timer alone would let gigabytes through."""
     limits = {"uploads_until": UPLOADS_REFUSED_PERCENT, "small_until": DISK_NEARLY_FULL_PERCENT}
-    script = render(__package__, "room.sh.j2", no_room=NO_ROOM, uploaded=UPLOADED, **limits)
+    script = render(__package__, "room.sh.j2", no_room=DISK_FULL_FLAG, uploaded=UPLOAD_TRIGGER, **limits)
     return (
-        File(ROOM, script, mode=0o755),
-        File(f"/etc/systemd/system/{ROOM_UNIT}.service", render(__package__, "room.service.j2", program=ROOM)),
-        *running_unit(f"{ROOM_UNIT}.path", render(__package__, "room.path.j2", uploaded=UPLOADED)),
+        File(DISK_CHECK, script, mode=0o755),
+        File(
+            f"/etc/systemd/system/{DISK_CHECK_UNIT}.service",
+            render(__package__, "room.service.j2", program=DISK_CHECK),
+        ),
+        *running_unit(f"{DISK_CHECK_UNIT}.path", render(__package__, "room.path.j2", uploaded=UPLOAD_TRIGGER)),
     )
 
 
-def _log_rotation() -> tuple[Part, ...]:
+def _build_log_rotation() -> tuple[Part, ...]:
     """Return the parts that cap the access log, which visitors can grow and which shares the database's disk."""
     template_values = {
         "file_mb": LOG_FILE_MB,
         "log": ACCESS_LOG.path,
         "settings": LOG_SETTINGS,
         "tight": BACKUPS_REFUSED_PERCENT,
-        "room": ROOM,
+        "room": DISK_CHECK,
     }
     return (
         Package("logrotate"),
@@ -174,40 +179,40 @@ def _log_rotation() -> tuple[Part, ...]:
     )
 
 
-def _values(context: Context, options: NginxOptions) -> dict[str, object]:
+def _template_values(context: Context, options: NginxOptions) -> dict[str, object]:
     return {
         "options": options,
         "routes": routes(context),
-        "anything": anything(context),
+        "anything": default_application(context),
         "closed": sorted({app.server.component for app in context.bound(HttpTerms) if app.offer.terms.closed}),
         "copies": context.bound(StagingTerms),
-        "passwords": PASSWORDS,
-        "nowhere_port": NOWHERE_PORT,
-        "closing": CLOSING,
-        "no_room": NO_ROOM,
-        "uploaded": UPLOADED,
+        "passwords": HTPASSWD_PREFIX,
+        "nowhere_port": NOT_FOUND_PORT,
+        "closing": CLOSING_FLAG,
+        "no_room": DISK_FULL_FLAG,
+        "uploaded": UPLOAD_TRIGGER,
         "hosts": sorted({app.host.name for app in context.bound(HttpTerms)}),
         "stream_s": STREAM_S,
-        **_balancers(context),
-        **_page_caches(context),
-        "files": FILES,
+        **_balancer_values(context),
+        **_page_cache_values(context),
+        "files": ASSET_KINDS,
         "names": sorted({domain for app in context.bound(HttpTerms) for domain in app.offer.terms.domains}),
-        "strict": not anything(context) and not options.http_proxies,
-        "sites": listeners.of_sites(options),
-        "unknown_names": listeners.of_unknown_names(options),
-        "uploads": uploads(options),
+        "strict": not default_application(context) and not options.http_proxies,
+        "sites": listeners.site_listeners(options),
+        "unknown_names": listeners.unknown_name_listeners(options),
+        "uploads": max_concurrent_uploads(options),
         "on_disk": largest_body_bytes(options) > IN_MEMORY_BYTES,
-        "below": below,
+        "below": path_prefix_pattern,
         "sensitive_path": SENSITIVE_PATH,
         "edges": [host.address for host in context.peers if host != context.host],
         "relay": relay_of(context),
         "finish_s": FINISH_S,
         "local_name": LOCAL_NAME,
-        **_shown(context),
+        **_certificate_values(context),
     }
 
 
-def _balancers(context: Context) -> dict[str, object]:
+def _balancer_values(context: Context) -> dict[str, object]:
     """Return the template values for the local balancer and for the balancers of the other hosts."""
     balancers = context.bound(BalancerTerms)
     local = next(balancer for balancer in balancers if balancer.host == context.host)
@@ -215,14 +220,14 @@ def _balancers(context: Context) -> dict[str, object]:
     return {"balancers": others, "sockets": local.offer.terms.sockets, "changing": local.offer.terms.changing}
 
 
-def _page_caches(context: Context) -> dict[str, object]:
+def _page_cache_values(context: Context) -> dict[str, object]:
     """Return the lifetime of cached pages by application, and the distinct ones: nginx needs a location for each."""
     lifetimes_s = {app.server.component: app.offer.terms.page_cache_s for app in context.bound(HttpTerms)}
     enabled = {application: lifetime_s for application, lifetime_s in lifetimes_s.items() if lifetime_s}
     return {"page_caches": enabled, "page_lifetimes_s": sorted(set(enabled.values()))}
 
 
-def _shown(context: Context) -> dict[str, object]:
+def _certificate_values(context: Context) -> dict[str, object]:
     """Return the paths of the served certificate, its key, and the folder of ACME challenge responses."""
     by_host = {binding.host.name: binding for binding in context.bound(PublicCertificateTerms)}
     local = by_host.get(context.host.name)
@@ -231,9 +236,9 @@ def _shown(context: Context) -> dict[str, object]:
     return asdict(local.offer.terms)
 
 
-def certificate(context: Context) -> str:
+def served_certificate_path(context: Context) -> str:
     """Return the path of the certificate that visitors see."""
-    return str(_shown(context)["certificate"])
+    return str(_certificate_values(context)["certificate"])
 
 
 def routes(context: Context) -> tuple[tuple[str, str], ...]:
@@ -244,20 +249,20 @@ def routes(context: Context) -> tuple[tuple[str, str], ...]:
         for domain in binding.offer.terms.domains
     }
     ordered = sorted(entries, key=lambda entry: (is_wildcard(entry[1]), -len(entry[0]), entry))
-    return tuple((_route(domain, path), name) for path, domain, name in ordered)
+    return tuple((_route_pattern(domain, path), name) for path, domain, name in ordered)
 
 
-def _route(domain: str, path: str) -> str:
-    pattern = below(domain + path)
+def _route_pattern(domain: str, path: str) -> str:
+    pattern = path_prefix_pattern(domain + path)
     return pattern.replace(r"\*", "[^./]+", 1) if is_wildcard(domain) else pattern
 
 
-def below(path: str) -> str:
+def path_prefix_pattern(path: str) -> str:
     """Return a regular expression that matches a path and everything below it."""
     return f"^{re.escape(path.rstrip('/'))}(/|$)"
 
 
-def uploads(options: NginxOptions) -> int:
+def max_concurrent_uploads(options: NginxOptions) -> int:
     """Return the limit of concurrent large uploads, per client and on disk: as many as fit in 4 GB, at least 8."""
     return max(UPLOADS_MIN, min(UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client))
 
@@ -265,45 +270,45 @@ def uploads(options: NginxOptions) -> int:
 def largest_body_bytes(options: NginxOptions) -> int:
     """Return the maximum size of a request body; 4 GB if there is no limit."""
     match = re.fullmatch(r"(\d+)([kmg])", options.max_body_size)
-    return int(match[1]) * UNITS[match[2]] if match else UPLOADS_BYTES
+    return int(match[1]) * SIZE_UNITS[match[2]] if match else UPLOADS_BYTES
 
 
-def anything(context: Context) -> str:
+def default_application(context: Context) -> str:
     """Return the application that serves any host name because it has no domains; "" if there is none."""
     return next((app.server.component for app in context.bound(HttpTerms) if not app.offer.terms.domains), "")
 
 
-def _reloading(path: str, content: str, mode: int = 0o644) -> File:
+def _file_with_reload(path: str, content: str, mode: int = 0o644) -> File:
     return File(path, content, mode=mode, unit=UNIT, effect=Effect.RELOAD, sensitive=mode == 0o600)
 
 
-def _certificate(context: Context) -> tuple[Part, ...]:
+def _build_certificate(context: Context) -> tuple[Part, ...]:
     options = NginxOptions.of(context.layer)
-    secrets = _users_own(options) if options.certificate else (_cluster_made(context),)
+    secrets = _user_certificate_secrets(options) if options.certificate else (_cluster_signed_certificate(context),)
     name = "edge/own" if options.certificate else "pki/edge"
     return (
         *secrets,
-        _reloading(CERTIFICATE, value(f"{name}.crt")),
-        _reloading(KEY, value(f"{name}.key"), mode=0o600),
+        _file_with_reload(CERTIFICATE, value(f"{name}.crt")),
+        _file_with_reload(KEY, value(f"{name}.key"), mode=0o600),
     )
 
 
-def _relay_identity(context: Context) -> tuple[Part, ...]:
+def _build_relay_identity(context: Context) -> tuple[Part, ...]:
     if not (relay := relay_of(context)):
         return ()
     identity = f"pki/{PURPOSE}/{context.host.name}"
     return (
-        _reloading(relay.certificate, value(f"{identity}.crt")),
-        _reloading(relay.key, value(f"{identity}.key"), mode=0o600),
-        _reloading(relay.authority, value(f"pki/ca/{PURPOSE}.crt")),
+        _file_with_reload(relay.certificate, value(f"{identity}.crt")),
+        _file_with_reload(relay.key, value(f"{identity}.key"), mode=0o600),
+        _file_with_reload(relay.authority, value(f"pki/ca/{PURPOSE}.crt")),
     )
 
 
-def _users_own(options: NginxOptions) -> tuple[Part, ...]:
+def _user_certificate_secrets(options: NginxOptions) -> tuple[Part, ...]:
     return (Secret("edge/own.crt", file=options.certificate), Secret("edge/own.key", file=options.key))
 
 
-def _addresses(site: Spec) -> tuple[str, ...]:
+def _edge_addresses(site: Spec) -> tuple[str, ...]:
     host_addresses = tuple(
         address
         for host in map(site.host, site.hosts_of("edge"))
@@ -313,10 +318,10 @@ def _addresses(site: Spec) -> tuple[str, ...]:
     return (site.entry.vip, *host_addresses) if site.entry.vip else host_addresses
 
 
-def _cluster_made(context: Context) -> Certificate:
-    names = names_of(context.spec, context.layer)
+def _cluster_signed_certificate(context: Context) -> Certificate:
+    names = certificate_names(context.spec, context.layer)
     sites = [context.spec.at(site.name) for site in context.spec.sites] or [context.spec]
-    addresses = tuple(dict.fromkeys(address for site in sites for address in _addresses(site)))
+    addresses = tuple(dict.fromkeys(address for site in sites for address in _edge_addresses(site)))
     # The common name is only informative, and X.509 limits it to 64 characters.
     common_name = next(name for name in (*names, context.spec.name) if len(name) <= 64)
     # One certificate for all edge hosts, so that clients see the same one after the address moves.

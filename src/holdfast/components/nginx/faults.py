@@ -6,33 +6,33 @@ from holdfast.components.nginx.listeners import HTTPS_PORT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
-from holdfast.model.quoting import python, shell
+from holdfast.model.quoting import python_argv, shell_argv
 
 _LOGS = "/var/log/nginx"
 # Appends an unknown directive.
-_BREAK = """
+_BREAK_CONFIG = """
 printf 'no_such_word_of_a_drill;\\n' >> "$1"
 """
 # The reload is expected to fail: the old configuration stays in use.
 _RELOAD_ANYWAY = """
 systemctl reload "$1" || true
 """
-_TEST_AND_ASK = """
+_TEST_CONFIG = """
 nginx -t 2>&1
 systemctl is-active "$1"
 """
 # Mounts a full 64 KiB file system over the log folder, and makes nginx reopen its logs there.
-_FILL = """
+_MOUNT_FULL_DISK = """
 set -eu
 mountpoint --quiet "$1" || mount -t tmpfs -o size=64k,mode=755 drill "$1"
 fallocate --length 64K "$1/full" 2> /dev/null || dd if=/dev/zero of="$1/full" bs=4K 2> /dev/null || true
 systemctl kill --kill-whom=main --signal=SIGUSR1 "$2"
 """
-_EMPTY = """
+_UNMOUNT_FULL_DISK = """
 ! mountpoint --quiet "$1" || umount --lazy "$1"
 ! systemctl --quiet is-active "$2" || systemctl kill --kill-whom=main --signal=SIGUSR1 "$2"
 """
-_WORKERS = """
+_PRINT_WORKER_STATES = """
 main=$(systemctl show --property=MainPID --value "$1")
 group=$(systemctl show --property=ControlGroup --value "$1")
 [ -n "$group" ] || exit 1
@@ -74,7 +74,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the floating address moves to a host whose edge answers",
             "the edge of {hosts} takes connections and never answers: its workers are stopped",
-            on_each_host(hosts, _hang),
+            on_each_host(hosts, _hang_workers),
             ("A7",),
         ),
         Fault(
@@ -83,7 +83,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the wrong configuration is refused and the old one goes on serving",
             "the configuration of nginx on {hosts} is wrong: a reload was refused, a restart would fail",
-            on_each_host(hosts, _wrong),
+            on_each_host(hosts, _break_config),
             ("F1",),
         ),
         Fault(
@@ -92,7 +92,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "requests are answered as before; only the log has a gap",
             "the disk with the access log of {hosts} is full",
-            on_each_host(hosts, _no_logs),
+            on_each_host(hosts, _fill_log_disk),
             ("D2",),
         ),
         Fault(
@@ -101,7 +101,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "the access log fills no disk, and the database goes on",
             "somebody floods the edge with long requests",
-            on_each_host(hosts, _flood),
+            on_each_host(hosts, _flood_with_requests),
             hold_s=50.0,
             needs=("full_disk",),
             is_drill=True,
@@ -112,15 +112,15 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_standby",
             "clients are served by the holder of the floating address, whose certificate is good",
             "the certificate of the edge on {hosts} has expired",
-            on_each_host(hosts, _expire),
+            on_each_host(hosts, _expire_edge_certificate),
             ("E6",),
         ),
     )
 
 
-def _hang(host: str) -> Injection:
-    inject, heal = shell(_SIGNAL_WORKERS, "STOP", UNIT), shell(_SIGNAL_WORKERS, "CONT", UNIT)
-    return Injection(host, (inject,), (heal,), (Evidence(shell(_WORKERS, UNIT), read_workers),))
+def _hang_workers(host: str) -> Injection:
+    inject, heal = shell_argv(_SIGNAL_WORKERS, "STOP", UNIT), shell_argv(_SIGNAL_WORKERS, "CONT", UNIT)
+    return Injection(host, (inject,), (heal,), (Evidence(shell_argv(_PRINT_WORKER_STATES, UNIT), read_workers),))
 
 
 def read_workers(output: Output) -> str:
@@ -130,10 +130,14 @@ def read_workers(output: Output) -> str:
     return f"{len(states)} workers are stopped (state T)" if stopped else ""
 
 
-def _wrong(host: str) -> Injection:
-    evidence = Evidence(shell(_TEST_AND_ASK, UNIT), read_refused)
+def _break_config(host: str) -> Injection:
+    evidence = Evidence(shell_argv(_TEST_CONFIG, UNIT), read_refused)
     return swap_file(
-        host, CONFIG, (shell(_BREAK, CONFIG), shell(_RELOAD_ANYWAY, UNIT)), (reload_unit(UNIT),), evidence
+        host,
+        CONFIG,
+        (shell_argv(_BREAK_CONFIG, CONFIG), shell_argv(_RELOAD_ANYWAY, UNIT)),
+        (reload_unit(UNIT),),
+        evidence,
     )
 
 
@@ -144,9 +148,14 @@ def read_refused(output: Output) -> str:
     )
 
 
-def _no_logs(host: str) -> Injection:
+def _fill_log_disk(host: str) -> Injection:
     evidence = Evidence(("df", "--block-size=1", "--output=fstype,avail", _LOGS), read_full)
-    return Injection(host, (shell(_FILL, _LOGS, UNIT),), (shell(_EMPTY, _LOGS, UNIT),), (evidence,))
+    return Injection(
+        host,
+        (shell_argv(_MOUNT_FULL_DISK, _LOGS, UNIT),),
+        (shell_argv(_UNMOUNT_FULL_DISK, _LOGS, UNIT),),
+        (evidence,),
+    )
 
 
 def read_full(output: Output) -> str:
@@ -155,10 +164,10 @@ def read_full(output: Output) -> str:
     return "0 bytes are left for logs" if output.exit_code == 0 and last_row == ["tmpfs", "0"] else ""
 
 
-def _flood(host: str) -> Injection:
-    flood_argv = python(_FLOOD, str(HTTPS_PORT))
+def _flood_with_requests(host: str) -> Injection:
+    flood_argv = python_argv(_FLOOD, str(HTTPS_PORT))
     return fill_disk(host, _FLOODED_PERCENT, flood_argv, "flooded", "over 3,300 requests of 39 kB were sent")
 
 
-def _expire(host: str) -> Injection:
+def _expire_edge_certificate(host: str) -> Injection:
     return expire_certificate(host, CERTIFICATE, KEY, (reload_unit(UNIT),), f"127.0.0.1:{HTTPS_PORT}")

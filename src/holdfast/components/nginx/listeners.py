@@ -7,7 +7,7 @@ from holdfast.model.component import Admission
 
 HTTPS_PORT, HTTP_PORT = 443, 80
 FOLDER = "/etc/nginx/holdfast"
-_SOCKET = "default_server backlog=4096 so_keepalive=60s:10s:6"
+_SOCKET_OPTIONS = "default_server backlog=4096 so_keepalive=60s:10s:6"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,20 +26,21 @@ class Listeners:
         return f"/proc/sys/net/ipv[6]/../../../..{self.ipv6_file}"
 
 
-def of_sites(options: NginxOptions) -> Listeners:
+def site_listeners(options: NginxOptions) -> Listeners:
     """Return the listeners of the server block that serves all sites."""
     plain = (str(HTTP_PORT), *((f"{PROXY_HTTP_PORT} proxy_protocol",) if options.proxy_protocol else ()))
     return Listeners(
-        tuple(f"{listener} {_SOCKET}" for listener in (*_tls(options), *plain)), f"{FOLDER}/ipv6-sites.conf"
+        tuple(f"{listener} {_SOCKET_OPTIONS}" for listener in (*_tls_listeners(options), *plain)),
+        f"{FOLDER}/ipv6-sites.conf",
     )
 
 
-def of_unknown_names(options: NginxOptions) -> Listeners:
+def unknown_name_listeners(options: NginxOptions) -> Listeners:
     """Return the listeners of the server block that rejects the TLS handshake for unknown names."""
-    return Listeners(_tls(options), f"{FOLDER}/ipv6-unknown-names.conf")
+    return Listeners(_tls_listeners(options), f"{FOLDER}/ipv6-unknown-names.conf")
 
 
-def _tls(options: NginxOptions) -> tuple[str, ...]:
+def _tls_listeners(options: NginxOptions) -> tuple[str, ...]:
     return (f"{HTTPS_PORT} ssl", *((f"{PROXY_HTTPS_PORT} ssl proxy_protocol",) if options.proxy_protocol else ()))
 
 

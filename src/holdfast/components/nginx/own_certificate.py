@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from datetime import datetime
 
-from holdfast.components.nginx.spec import NginxOptions, names_of
+from holdfast.components.nginx.spec import NginxOptions, certificate_names
 from holdfast.model import key_files
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 
@@ -24,9 +24,9 @@ def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -
         key_formats["announce.key"] = (
             key_files.TSIG if announce.dns else key_files.TOKEN if announce.provider else key_files.ANY
         )
-    key_problems = key_files.malformed(layer, texts, key_formats)
+    key_problems = key_files.find_malformed_files(layer, texts, key_formats)
     if "certificate" not in texts:
         return key_problems
-    from holdfast.components.nginx.tls import faults
+    from holdfast.components.nginx.tls import check_certificate
 
-    return (*key_problems, *faults(texts, layer, names_of(spec, layer), now))
+    return (*key_problems, *check_certificate(texts, layer, certificate_names(spec, layer), now))

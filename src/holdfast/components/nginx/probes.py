@@ -2,14 +2,14 @@
 
 from functools import partial
 
-from holdfast.components.nginx.build import LOCAL_NAME, UNIT, certificate
+from holdfast.components.nginx.build import LOCAL_NAME, UNIT, served_certificate_path
 from holdfast.components.nginx.readings import read_front
 from holdfast.components.nginx.spec import NginxOptions
 from holdfast.model.component import Context
 from holdfast.model.probes import REQUEST_S, Probe
 
 # curl prints the served certificate: starting openssl would take as long as the whole probe.
-_SHOWN = "Uploads:%header{x-uploads}\nDate:%header{date}\n%{certs}"
+_WRITE_OUT = "Uploads:%header{x-uploads}\nDate:%header{date}\n%{certs}"
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -17,7 +17,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     url = f"https://{LOCAL_NAME}/status"
     # The user's own certificate lacks the internal name, so only the handshake is checked.
     connect_options = ("--insecure", "--resolve", f"{LOCAL_NAME}:443:127.0.0.1")
-    argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _SHOWN, *connect_options, url)
+    argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _WRITE_OUT, *connect_options, url)
     users_own = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
-    read = partial(read_front, certificate=certificate(context), users_own=users_own)
+    read = partial(read_front, certificate=served_certificate_path(context), users_own=users_own)
     return (Probe("front", argv, read, (UNIT,), REQUEST_S),)

@@ -10,12 +10,12 @@ from holdfast.model.warnings import Code
 _ACTIVE = re.compile(r"Active connections: (\d+)")
 _TOTALS = re.compile(r"^ (\d+) (\d+) (\d+) $", re.MULTILINE)
 # The server's time, and the validity of the first certificate of the chain, which is the server's.
-_SHOWN = re.compile(r"(?ms)^Date:\w+, (.+?) GMT$.*?^Start date:(.+?) GMT$.*?^Expire date:(.+?) GMT$")
+_DATES = re.compile(r"(?ms)^Date:\w+, (.+?) GMT$.*?^Start date:(.+?) GMT$.*?^Expire date:(.+?) GMT$")
 # Long enough for the user to get a new one.
 WARN_USER_DAYS = 30
 # Automatic renewal starts with a third of the lifetime left. With this fraction left, it has been failing a while.
-WARN_LEFT = 0.28
-_WHY = {
+WARN_LIFETIME_FRACTION = 0.28
+_CURL_ERRORS = {
     7: "nothing listens on port 443",
     35: "the TLS handshake fails",
 }
@@ -27,9 +27,9 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
     ``certificate``: the path of that certificate. ``users_own``: the user supplied it, and must renew it.
     """
     if output.exit_code:
-        return Reading(State.DOWN, reason=_WHY.get(output.exit_code, output.stderr.strip() or "no answer"))
+        return Reading(State.DOWN, reason=_CURL_ERRORS.get(output.exit_code, output.stderr.strip() or "no answer"))
     active, totals = _ACTIVE.search(output.stdout), _TOTALS.search(output.stdout)
-    dates = _SHOWN.search(output.stdout)
+    dates = _DATES.search(output.stdout)
     if not active or not totals or not dates:
         return Reading(State.UNKNOWN, reason=f"another server answers on port 443 (not what {certificate} is for)")
     facts = {"connections": active.group(1), "requests": totals.group(3)}
@@ -43,7 +43,7 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
     expiry_warning = f"the certificate that browsers see expires in {days_left} days: {remedy}"
     if users_own:
         facts["days until the certificate that browsers see ends"] = str(days_left)
-    is_overdue = days_left < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LEFT
+    is_overdue = days_left < CERTIFICATE_WARN_DAYS and end - now < (end - begin) * WARN_LIFETIME_FRACTION
     expiring = days_left < WARN_USER_DAYS if users_own else is_overdue
     warnings = {Code.CERTIFICATE_EXPIRING: expiry_warning} if expiring else {}
     if "Uploads:refused" in output.stdout:

@@ -10,9 +10,9 @@ from holdfast.model.command_checks import script_findings
 from holdfast.model.component import Context
 from holdfast.model.domains import covers, is_wildcard
 from holdfast.model.fields import Domain, Network, UrlPath
-from holdfast.model.floating_address import vip_fault
+from holdfast.model.floating_address import find_vip_error
 from holdfast.model.note import Note, Topic
-from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
+from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
 
 # Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
@@ -89,7 +89,7 @@ class NginxOptions(EntryOptions):
         return () if self.proxy_protocol else self.trusted_proxies
 
 
-def names_of(spec: Spec, layer: Layer) -> tuple[str, ...]:
+def certificate_names(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the names from the cluster file that the certificate must cover."""
     server_name = NginxOptions.of(layer).server_name
     return tuple(dict.fromkeys((*((server_name,) if server_name != "_" else ()), *spec.domains)))
@@ -97,15 +97,20 @@ def names_of(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return the errors in the floating address, the certificate, the ACME challenge and the proxies."""
-    return (*_address(spec, layer), *_certificate(layer), *_challenge(spec, layer), *_proxies(layer))
+    return (
+        *_check_vip(spec, layer),
+        *_check_certificate(layer),
+        *_check_dns_challenge(spec, layer),
+        *_check_proxies(layer),
+    )
 
 
-def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    fault = vip_fault(spec.by_site[0])
+def _check_vip(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+    fault = find_vip_error(spec.by_site[0])
     return (Problem(("layers", layer.name, "vip"), *fault),) if fault else ()
 
 
-def _certificate(layer: Layer) -> Iterator[Problem]:
+def _check_certificate(layer: Layer) -> Iterator[Problem]:
     options, path = NginxOptions.of(layer), ("layers", layer.name)
     if options.certificate and options.acme:
         yield Problem((*path, "acme"), "a certificate of your own and acme are both given", "leave one of them out")
@@ -115,7 +120,7 @@ def _certificate(layer: Layer) -> Iterator[Problem]:
         yield Problem((*path, given), f"{given} is given without {missing}", hint)
 
 
-def _challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_dns_challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
     options, path = NginxOptions.of(layer), ("layers", layer.name)
     wildcard = next(filter(is_wildcard, spec.domains), "")
     if options.acme_dns and not options.acme:
@@ -125,7 +130,7 @@ def _challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
         yield Problem((*path, "acme"), message, "add acme_dns: {server: ADDRESS, key: FILE}, or with a command")
 
 
-def _proxies(layer: Layer) -> Iterator[Problem]:
+def _check_proxies(layer: Layer) -> Iterator[Problem]:
     options = NginxOptions.of(layer)
     if options.proxy_protocol and not options.trusted_proxies:
         message = "proxy_protocol is accepted from trusted proxies only, and there is none"
@@ -145,7 +150,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         message = f"visitors of {options.server_name} get a 404: no application has this domain"
         remedy = "add it to the domains of an application, or leave server_name out"
         yield Finding(message, f"layers.{layer.name}.server_name", remedy)
-    for option, message, remedy in (*_unprotected(spec, layer), *_too_strict(options)):
+    for option, message, remedy in (*_find_insecure_options(spec, layer), *_find_strict_limits(options)):
         yield Finding(message, f"layers.{layer.name}.{option}", remedy)
     announce, dns = options.announce, options.acme_dns
     scripts = {f"announce.{name}": getattr(announce, name, None) for name in ("command", "is_here", "dry_run")}
@@ -160,7 +165,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
             yield Finding(message, f"layers.{layer.name}.{option}", "docs/how-to/announce.md has working commands")
 
 
-def _unprotected(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
+def _find_insecure_options(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
     """Yield (option, harm, remedy) where visitors lack trusted encryption, or can forge their address."""
     options = NginxOptions.of(layer)
     if options.plain_http == "serve" and not options.http_proxies:
@@ -169,14 +174,14 @@ def _unprotected(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
         # Even the largest networks of CDNs are smaller than a /8.
         if network.prefixlen <= 8 and not network.is_private:
             yield "trusted_proxies", f"anybody in {network} can forge a visitor's address", "name only your balancer"
-    for name in names_of(spec, layer) if options.acme and not options.acme_server else ():
+    for name in certificate_names(spec, layer) if options.acme and not options.acme_server else ():
         top_level_domain = name.rpartition(".")[2]
         if top_level_domain in _PRIVATE_DOMAINS or top_level_domain == name or top_level_domain.isdigit():
             message = f"{name} is no public domain: Let's Encrypt will refuse the certificate"
             yield "acme", message, "use public domains, or replace acme with certificate and key"
     if options.acme.endswith(("@example.com", "@example.net", "@example.org")) and not options.acme_server:
         yield "acme", "Let's Encrypt refuses example addresses", "give your own mail address"
-    if options.acme and not names_of(spec, layer):
+    if options.acme and not certificate_names(spec, layer):
         yield "acme", "there is no name to get a certificate for", "give the application its domains"
     if options.acme_server and not options.acme:
         yield "acme_server", "this has no effect without acme", "add acme: YOUR MAIL"
@@ -184,7 +189,7 @@ def _unprotected(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
         yield "acme_server", "browsers do not trust the certificates of a staging server", "remove it to go live"
 
 
-def _too_strict(options: NginxOptions) -> Iterator[tuple[str, str, str]]:
+def _find_strict_limits(options: NginxOptions) -> Iterator[tuple[str, str, str]]:
     """Yield (option, harm, remedy) for limits that ordinary visitors would hit."""
     if options.requests_per_minute.get("/", 60) < 60:
         message = "the limit for / counts every image and script: ordinary visitors get a 429"
@@ -201,12 +206,12 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage that a loss of members causes. The floating address's component accounts for its move."""
     options = NginxOptions.of(context.layer)
     if not loss.left:
-        return Outage(LASTING, "no visitor gets in")
+        return Outage(UNTIL_REPAIRED, "no visitor gets in")
     if options.vip or len(loss.left) == len(context.peers):
-        return NONE
+        return NO_OUTAGE
     if options.balanced:
         return Outage(BALANCER_S, "the load balancer still sends visitors there", impact=Impact.SOME_VISITORS)
-    return Outage(LASTING, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)
+    return Outage(UNTIL_REPAIRED, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:

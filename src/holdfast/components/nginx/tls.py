@@ -12,85 +12,95 @@ from holdfast.model.domains import covers
 from holdfast.model.spec import EntryOptions, Finding, Layer, Problem
 
 # Long enough to get a new certificate.
-SOON = timedelta(days=30)
+EXPIRY_WARNING = timedelta(days=30)
 # OpenSSL rejects smaller keys at Debian's security level.
 RSA_BITS_MIN = 2048
 
 
-def faults(
+def check_certificate(
     texts: Mapping[str, str], layer: Layer, required_names: tuple[str, ...], now: datetime
 ) -> tuple[Problem | Finding, ...]:
     """Return current and upcoming problems with a certificate and its key. ``texts``: both files, by option."""
     try:
         chain = x509.load_pem_x509_certificates(texts["certificate"].encode())
     except ValueError:
-        return (_wrong(layer, "certificate", "this file holds no certificate in PEM form", _other_form(texts)),)
+        return (
+            _option_problem(layer, "certificate", "this file holds no certificate in PEM form", _format_hint(texts)),
+        )
     public_key = chain[0].public_key()
     if isinstance(public_key, rsa.RSAPublicKey) and public_key.key_size < RSA_BITS_MIN:
         message = f"the certificate's key has {public_key.key_size} bits: TLS needs {RSA_BITS_MIN} or more"
-        return (_wrong(layer, "certificate", message, "get one for a new key"),)
-    if problem := _key(chain, texts["key"], layer):
+        return (_option_problem(layer, "certificate", message, "get one for a new key"),)
+    if problem := _check_key(chain, texts["key"], layer):
         return (problem,)
-    return (*_time(chain[0], layer, now), *_names(chain[0], layer, required_names), *_issuer(chain[0], layer))
+    return (
+        *_check_validity(chain[0], layer, now),
+        *_check_names(chain[0], layer, required_names),
+        *_check_issuer(chain[0], layer),
+    )
 
 
-def _wrong(layer: Layer, option: str, message: str, hint: str) -> Problem:
+def _option_problem(layer: Layer, option: str, message: str, hint: str) -> Problem:
     return Problem(("layers", layer.name, option), message, hint)
 
 
-def _other_form(texts: Mapping[str, str]) -> str:
+def _format_hint(texts: Mapping[str, str]) -> str:
     if "PRIVATE KEY-----" in texts["certificate"]:
         return "it holds a private key: is it the file for key?"
     return "it begins with -----BEGIN CERTIFICATE-----; openssl x509 makes it from other forms"
 
 
-def _key(chain: list[x509.Certificate], text: str, layer: Layer) -> Problem | None:
+def _check_key(chain: list[x509.Certificate], text: str, layer: Layer) -> Problem | None:
     """Return a problem if the private key is unreadable, or does not match the first certificate of the chain."""
     try:
-        key = _spki(load_pem_private_key(text.encode(), None))
+        key = _public_key_der(load_pem_private_key(text.encode(), None))
     except TypeError:
-        return _wrong(
+        return _option_problem(
             layer, "key", "this key has a passphrase, which a server cannot enter", "remove it with openssl pkey"
         )
     except (ValueError, UnsupportedAlgorithm):
-        return _wrong(
+        return _option_problem(
             layer, "key", "this file holds no private key in PEM form", "it has a line with BEGIN … PRIVATE KEY"
         )
-    matching_indexes = [index for index, certificate in enumerate(chain) if _spki(certificate) == key]
+    matching_indexes = [index for index, certificate in enumerate(chain) if _public_key_der(certificate) == key]
     if not matching_indexes:
-        return _wrong(layer, "key", "this key does not match the certificate", "give the one that it was made for")
+        return _option_problem(
+            layer, "key", "this key does not match the certificate", "give the one that it was made for"
+        )
     if matching_indexes[0]:
         hint = "put the server's own certificate before those of its authorities"
-        return _wrong(layer, "certificate", "the first certificate of this file is not the one of the key", hint)
+        return _option_problem(
+            layer, "certificate", "the first certificate of this file is not the one of the key", hint
+        )
     return None
 
 
-def _spki(certificate_or_key: object) -> bytes:
+def _public_key_der(certificate_or_key: object) -> bytes:
     key = certificate_or_key.public_key()  # type: ignore[attr-defined]  # certificates and private keys of every kind have it
     return bytes(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
 
 
-def _time(certificate: x509.Certificate, layer: Layer, now: datetime) -> Iterator[Finding]:
+def _check_validity(certificate: x509.Certificate, layer: Layer, now: datetime) -> Iterator[Finding]:
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now > end:
         message = f"the certificate expired on {end:%Y-%m-%d}: browsers refuse the site"
     elif now < begin:
         message = f"the certificate is valid from {begin:%Y-%m-%d %H:%M} UTC on: until then browsers refuse the site"
-    elif end - now < SOON:
+    elif end - now < EXPIRY_WARNING:
         message = f"the certificate ends on {end:%Y-%m-%d}: from then on browsers refuse the site"
     else:
         return
     yield Finding(message, f"layers.{layer.name}.certificate", "replace the file, and run apply")
 
 
-def _issuer(certificate: x509.Certificate, layer: Layer) -> Iterator[Finding]:
+def _check_issuer(certificate: x509.Certificate, layer: Layer) -> Iterator[Finding]:
     # A load balancer may present its own certificate to visitors.
     if certificate.issuer == certificate.subject and not EntryOptions.of(layer).balanced:
         message = "the certificate is self-signed: browsers refuse the site"
         yield Finding(message, f"layers.{layer.name}.certificate", "get one from a CA, or use acme instead")
 
 
-def _names(certificate: x509.Certificate, layer: Layer, required_names: tuple[str, ...]) -> Iterator[Finding]:
+def _check_names(certificate: x509.Certificate, layer: Layer, required_names: tuple[str, ...]) -> Iterator[Finding]:
     try:
         alternative_names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         names = [name.lower() for name in alternative_names.get_values_for_type(x509.DNSName)]

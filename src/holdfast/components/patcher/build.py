@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
 from holdfast.model.parts import Directory, File, Link, Package, Part, User, literal, running_unit, value
-from holdfast.model.programs import PROBES, launcher, package, probing, shared
+from holdfast.model.programs import PROBES, launcher, package, probing_parts, shared_modules
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
@@ -44,20 +44,20 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(STATE, mode=0o700),
         *package(__package__, "patch_tool"),
         launcher("patch", "patch_tool "),
-        *shared("holdfast.model.updates"),
-        *_certificates(context.host.name, PURPOSE, USER),
-        *(_certificates(context.host.name, "dcs", "root") if runs_dcs else ()),
-        *_units(context),
+        *shared_modules("holdfast.model.updates"),
+        *_build_certificates(context.host.name, PURPOSE, USER),
+        *(_build_certificates(context.host.name, "dcs", "root") if runs_dcs else ()),
+        *_build_units(context),
     )
 
 
-def _certificates(host: str, purpose: str, owner: str) -> Iterator[Part]:
+def _build_certificates(host: str, purpose: str, owner: str) -> Iterator[Part]:
     yield File(f"{SETTINGS}/{purpose}/ca.crt", value(f"pki/ca/{purpose}.crt"))
     yield File(f"{SETTINGS}/{purpose}/host.crt", value(f"pki/{purpose}/{host}.crt"))
     yield File.private(f"{SETTINGS}/{purpose}/host.key", value(f"pki/{purpose}/{host}.key"), owner)
 
 
-def _units(context: Context) -> Iterator[Part]:
+def _build_units(context: Context) -> Iterator[Part]:
     schedule = context.spec.patch_every
     template_values = {
         "program": PROGRAM,
@@ -92,16 +92,16 @@ def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Par
         "dcs": {binding.host.name: f"{binding.host.address}:{binding.offer.port}" for binding in dcs},
         "gateway": dcs[0].offer.terms.gateway if dcs else "",
         "key": f"/holdfast-patch/{context.spec.name}",
-        "members": [_as_data(neighbour) for neighbour in neighbours if neighbour.member != context.member],
+        "members": [_member_record(neighbour) for neighbour in neighbours if neighbour.member != context.member],
     }
     return (
-        *probing(neighbours),
-        *_release_check(context, neighbours),
+        *probing_parts(neighbours),
+        *_build_release_check(context, neighbours),
         File(f"{SETTINGS}/facts.json", literal(json.dumps(facts, indent=1) + "\n")),
     )
 
 
-def _release_check(context: Context, neighbours: tuple[Neighbour, ...]) -> Iterator[Part]:
+def _build_release_check(context: Context, neighbours: tuple[Neighbour, ...]) -> Iterator[Part]:
     """Yield the unit that compares releases with the other hosts at boot, if there is anything to compare."""
     released = (neighbour for neighbour in neighbours if neighbour.application in context.spec.sources)
     services = [service for neighbour in released for service in neighbour.services]
@@ -111,7 +111,7 @@ def _release_check(context: Context, neighbours: tuple[Neighbour, ...]) -> Itera
         yield Link(f"{UNITS}/multi-user.target.wants/{RELEASE_CHECK}", f"{UNITS}/{RELEASE_CHECK}")
 
 
-def _as_data(neighbour: Neighbour) -> dict[str, Any]:
+def _member_record(neighbour: Neighbour) -> dict[str, Any]:
     task, drain = neighbour.switchover, neighbour.drain_host
     record = {
         "name": neighbour.member.component,

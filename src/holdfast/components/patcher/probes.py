@@ -5,9 +5,9 @@ from holdfast.components.patcher.readings import read_patching
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
-_SHOW = 'cd "$0" && date +%s && { grep -sH "" open.json turn.json result.json || true; }'
+_PRINT_STATE_FILES = 'cd "$0" && date +%s && { grep -sH "" open.json turn.json result.json || true; }'
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:
     """Return the probe that prints the host's time and the patcher's state files."""
-    return (Probe("updates", ("sh", "-c", _SHOW, STATE), read_patching, units=(SERVICE,)),)
+    return (Probe("updates", ("sh", "-c", _PRINT_STATE_FILES, STATE), read_patching, units=(SERVICE,)),)

@@ -10,8 +10,8 @@ from holdfast.model.warnings import Code, Warned, by_code
 DAY_S = 86400
 # The timer fetches apt's lists four times a day.
 STALE_DAYS = 2
-_NAMED = 3
-_KINDS = {
+_MAX_LISTED_NAMES = 3
+_VULNERABILITY_KINDS = {
     "exploited": (Code.VULNERABILITY_EXPLOITED, "known to be exploited"),
     "remote": (Code.VULNERABILITY_REMOTE, "exploitable over the network"),
 }
@@ -31,7 +31,7 @@ def read_patching(output: Output) -> Reading:
     )
     now_s = int(clock)
     metrics = {"being patched": int(phase not in ("done", "failed"))} | (
-        _metrics(open_updates, now_s) if open_updates else {}
+        _update_metrics(open_updates, now_s) if open_updates else {}
     )
     facts = {name: str(value) for name, value in metrics.items()}
     failure = result.get("failure", "").partition("\n")[0]
@@ -43,41 +43,45 @@ def read_patching(output: Output) -> Reading:
             State.OK, facts=facts, warnings={Code.PATCH_IN_PROGRESS: f"this host is being patched ({phase})"}
         )
     missed = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
-    warnings = by_code([(Code.PATCH_MISSED, missed), *(_warnings(open_updates, now_s) if open_updates else ())])
+    warnings = by_code(
+        [(Code.PATCH_MISSED, missed), *(_update_warnings(open_updates, now_s) if open_updates else ())]
+    )
     return Reading(State.OK, "", "" if open_updates else "it has not looked for updates yet", facts, warnings)
 
 
-def _metrics(open_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
+def _update_metrics(open_updates: Mapping[str, Any], now_s: int) -> dict[str, int]:
     counts = {
         f"{kind} vulnerabilities": sum(len(details[kind]) for details in open_updates["holes"].values())
-        for kind in _KINDS
+        for kind in _VULNERABILITY_KINDS
     }
     return {
         "security updates": len(open_updates["since_s"]),
-        "days unpatched": _days_open(open_updates, now_s),
+        "days unpatched": _days_unpatched(open_updates, now_s),
     } | counts
 
 
-def _days_open(open_updates: Mapping[str, Any], now_s: int) -> int:
+def _days_unpatched(open_updates: Mapping[str, Any], now_s: int) -> int:
     return max(0, int(now_s - min(open_updates["since_s"].values(), default=now_s)) // DAY_S)
 
 
-def _warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
+def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
     if (days := int(now_s - open_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
         yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast patch --check says why"
     elif unknown := open_updates.get("unknown"):
         yield Code.PACKAGE_LISTS_STALE, f"{unknown}: apt-get update on that host says why"
     if open_updates["since_s"]:
-        days = _days_open(open_updates, now_s)
+        days = _days_unpatched(open_updates, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
-        summary = f"security updates pending for {age}: {_some(sorted(open_updates['since_s']))}"
+        summary = f"security updates pending for {age}: {_abbreviate_names(sorted(open_updates['since_s']))}"
         yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast patch installs them)"
-    for kind, (code, description) in _KINDS.items():
+    for kind, (code, description) in _VULNERABILITY_KINDS.items():
         if affected := {source: details for source, details in open_updates["holes"].items() if details[kind]}:
             names = [f"{name} in {source}" for source, details in affected.items() for name in details[kind]]
             as_of = min(details["as_of"] for details in affected.values())
-            yield code, f"vulnerabilities {description}, as of {as_of}: {_some(names)}"
+            yield code, f"vulnerabilities {description}, as of {as_of}: {_abbreviate_names(names)}"
 
 
-def _some(names: list[str]) -> str:
-    return ", ".join(names[:_NAMED]) + (f" and {len(names) - _NAMED} more" if names[_NAMED:] else "")
+def _abbreviate_names(names: list[str]) -> str:
+    return ", ".join(names[:_MAX_LISTED_NAMES]) + (
+        f" and {len(names) - _MAX_LISTED_NAMES} more" if names[_MAX_LISTED_NAMES:] else ""
+    )

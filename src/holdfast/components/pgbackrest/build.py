@@ -3,8 +3,8 @@
 import json
 from collections.abc import Iterable
 
-from holdfast.components.pgbackrest.spec import logged_hosts, served
-from holdfast.components.pgbackrest.storage import settings
+from holdfast.components.pgbackrest.spec import served, wal_database_hosts
+from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.model.backup import KEY_IS_KEPT, STATE
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
@@ -30,7 +30,7 @@ DATABASES, OWN = f"{FOLDER}/pgbackrest.conf", f"{FOLDER}/repository.conf"
 PUSH, FETCH, PROGRAM = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch", f"{LIBRARY}/pgbackrest-tool"
 PACKAGE = "pgbackrest_tool"
 # For each database, the settings for restoring a copy beside production.
-COPIED = f"{FOLDER}/copies.json"
+COPY_SETTINGS = f"{FOLDER}/copies.json"
 PROOF_UNIT, PROOF_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
 KEY = "backup/key"
 # Records for each repository which WAL it has received and which it has missed.
@@ -40,7 +40,7 @@ RUNTIME = "/run/pgbackrest"
 # One file for each repository that has missed WAL of a database, with the time of the first miss.
 MISSED = f"{SPOOL}/missed"
 # The results of the last upkeep run.
-NOTE = f"{SPOOL}/note.json"
+UPKEEP_STATE = f"{SPOOL}/note.json"
 # The results of uploading the cluster's state to each repository.
 SENT = f"{SPOOL}/state.json"
 # WAL that no repository accepts may fill a leader's disk up to this level.
@@ -53,11 +53,11 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     """Offer WAL archiving to the databases on this host, and declare the TLS traffic between members."""
     offer = Offer(ArchiveTerms(push=f"{PUSH} %p", fetch=f"{FETCH} %f %p", restore=PROGRAM), PORT)
     return Declaration(
-        offers=(offer,) if host.name in logged_hosts(spec) else (),
+        offers=(offer,) if host.name in wal_database_hosts(spec) else (),
         # Only the databases' terms are needed, no connection: the members reach each other through their peer port.
         needs=(Need("wal", first=False, optional=True, flow=False),),
         peers=(Peer(PORT, "backups and log"),),
-        identities=("archive",) if logged_hosts(spec) else (),
+        identities=("archive",) if wal_database_hosts(spec) else (),
     )
 
 
@@ -76,16 +76,16 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(LIBRARY),
         Directory(RUNTIME, owner=user, group=user, mode=0o700),
         File("/etc/tmpfiles.d/pgbackrest-tool.conf", f"d {RUNTIME} 0700 {user} {user} -\n"),
-        *_certificates(context.host.name, user),
-        *_configuration(context, databases, user),
+        *_build_certificates(context.host.name, user),
+        *_build_configuration(context, databases, user),
         launcher("pgbackrest-tool", f"{PACKAGE} "),
         *package(__package__, PACKAGE),
-        *_units(context, user),
-        *_restore_tests(context, databases, user),
+        *_build_units(context, user),
+        *_build_restore_tests(context, databases, user),
     )
 
 
-def _certificates(host: str, user: str) -> Iterable[Part]:
+def _build_certificates(host: str, user: str) -> Iterable[Part]:
     # The server rereads them on reload; clients read them at each start.
     for name, content in (
         ("ca.crt", "pki/ca/archive.crt"),
@@ -104,14 +104,14 @@ def _certificates(host: str, user: str) -> Iterable[Part]:
         )
 
 
-def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
-    if local := here(context):
+def _build_configuration(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
+    if local := local_databases(context):
         all_repositories = repositories(context.spec, context.layer)
-        yield _settings(DATABASES, context, user, all_repositories, local)
+        yield _build_config_file(DATABASES, context, user, all_repositories, local)
         yield Directory(MISSED, owner=user, group=user, mode=0o750)
         for repository in all_repositories:
             yield Directory(f"{SPOOL}/{repository.number}", owner=user, group=user, mode=0o750)
-            yield _settings(
+            yield _build_config_file(
                 f"{FOLDER}/push-{repository.number}.conf",
                 context,
                 user,
@@ -135,7 +135,7 @@ def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], u
             )
             yield File(path, text, mode=0o755)
     if served_repositories := served(context.spec, context.layer, context.host.name):
-        yield _settings(OWN, context, user, served_repositories, databases)
+        yield _build_config_file(OWN, context, user, served_repositories, databases)
     for repository in repositories(context.spec, context.layer):
         for option, path in repository.elsewhere.files.items() if repository.elsewhere else ():
             yield Secret(f"{repository.secrets}/{option}", file=path)
@@ -143,10 +143,10 @@ def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], u
             yield Package("openssh-client")
         for option in repository.elsewhere.files if repository.elsewhere else ():
             content = value(f"{repository.secrets}/{option}")
-            yield File.private(f"{_copied(repository)}{option}", content, user)
+            yield File.private(f"{_credential_prefix(repository)}{option}", content, user)
 
 
-def _copied(repository: Repository) -> str:
+def _credential_prefix(repository: Repository) -> str:
     """Return the path prefix of a repository's credential files."""
     return f"{TLS}/{repository.number}."
 
@@ -156,12 +156,12 @@ def storage_keys(context: Context) -> str | None:
     return TLS if context.bound(WalTerms) else None
 
 
-def here(context: Context) -> tuple[Binding[WalTerms], ...]:
+def local_databases(context: Context) -> tuple[Binding[WalTerms], ...]:
     """Return the databases on a member's host."""
     return tuple(database for database in context.bound(WalTerms) if database.host == context.host)
 
 
-def let_in(context: Context) -> dict[str, str]:
+def authorized_clients(context: Context) -> dict[str, str]:
     """Return by client host the stanzas that it may access: all for a repository host, else its own databases."""
     databases = context.bound(WalTerms)
 
@@ -176,7 +176,7 @@ def let_in(context: Context) -> dict[str, str]:
     return {host: ",".join(names) for host, names in shared.items() if names}
 
 
-def _settings(
+def _build_config_file(
     path: str,
     context: Context,
     user: str,
@@ -197,7 +197,7 @@ def _settings(
         __package__,
         "pgbackrest.conf.j2",
         host=context.host,
-        clients=let_in(context),
+        clients=authorized_clients(context),
         port=PORT,
         tls=TLS,
         repositories=included_repositories,
@@ -206,8 +206,8 @@ def _settings(
         days=retention_days(BackupOptions.of(context.layer).keep),
         key=value(KEY),
         elsewhere={
-            repository.number: settings(
-                repository.elsewhere, folder_of(context.spec), repository.secrets, _copied(repository)
+            repository.number: storage_settings(
+                repository.elsewhere, folder_of(context.spec), repository.secrets, _credential_prefix(repository)
             )
             for repository in included_repositories
             if repository.elsewhere
@@ -217,9 +217,9 @@ def _settings(
     return File(path, text, group=user, mode=0o640, unit=SERVER, effect=Effect.RELOAD, sensitive=True)
 
 
-def _restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
+def _build_restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
     """Yield the parts of the weekly restore test of this host's databases; hosts take different nights."""
-    local = here(context)
+    local = local_databases(context)
     if not local:
         return
     options = BackupOptions.of(context.layer)
@@ -234,8 +234,8 @@ def _restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], u
         }
         for database in local
     }
-    yield File(COPIED, json.dumps(copy_settings, indent=1, sort_keys=True) + "\n")
-    service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_gate(context))
+    yield File(COPY_SETTINGS, json.dumps(copy_settings, indent=1, sort_keys=True) + "\n")
+    service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_site_gate_file(context))
     yield File(f"/etc/systemd/system/{PROOF_UNIT}", service)
     timer = render(
         __package__, "proof.timer.j2", when=restore_test_calendar(options.schedule, database_hosts, context.host.name)
@@ -243,11 +243,11 @@ def _restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], u
     yield from running_unit(PROOF_TIMER, timer)
 
 
-def _units(context: Context, user: str) -> Iterable[Part]:
+def _build_units(context: Context, user: str) -> Iterable[Part]:
     served_repositories = served(context.spec, context.layer, context.host.name)
     server = render(__package__, "server.service.j2", user=user, config=OWN if served_repositories else DATABASES)
     yield from running_unit(SERVER, server)
-    if here(context):
+    if local_databases(context):
         refill = render(__package__, "refill.service.j2", user=user, program=PROGRAM)
         path = render(__package__, "refill.path.j2", missed=MISSED)
         yield File(f"/etc/systemd/system/{REFILL}", refill)
@@ -260,7 +260,7 @@ def _units(context: Context, user: str) -> Iterable[Part]:
             user=user,
             program=PROGRAM,
             schedule=schedule,
-            gate=_gate(context),
+            gate=_site_gate_file(context),
             term=KEPT,
         )
         timer = render(__package__, "upkeep.timer.j2")
@@ -274,7 +274,7 @@ def data(context: Context) -> tuple[str, ...]:
     has_repository = any(
         repository.host == context.host.name for repository in repositories(context.spec, context.layer)
     )
-    return (REPOSITORY,) if has_repository and logged_hosts(context.spec) else ()
+    return (REPOSITORY,) if has_repository and wal_database_hosts(context.spec) else ()
 
 
 def history(context: Context) -> History | None:
@@ -302,6 +302,6 @@ def history(context: Context) -> History | None:
     )
 
 
-def _gate(context: Context) -> str:
+def _site_gate_file(context: Context) -> str:
     """Return the file that must exist for backups and restore tests: only the site in charge archives WAL."""
     return IN_CHARGE if context.spec.sites else ""

@@ -1,22 +1,22 @@
 """Faults specific to backups: an unavailable repository, a wrong password, a damaged file, a full disk."""
 
-from holdfast.components.injections import fill_disk, on_each_member, said, swap_file
+from holdfast.components.injections import expect_output, fill_disk, on_each_member, swap_file
 from holdfast.components.pgbackrest.build import OWN, PROGRAM, REPOSITORY
 from holdfast.model.component import Context
 from holdfast.model.fault import Argv, Evidence, Fault, Injection
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
-_ORDERS = "orders go on, and nothing acknowledged is lost; the WAL that was missed is archived later"
+_EXPECTED_OUTCOME = "orders go on, and nothing acknowledged is lost; the WAL that was missed is archived later"
 # Replaces the directory with a file, so that every write fails at once.
-_AWAY = """
+_HIDE_DIRECTORY = """
 set -eu
 [ -e "$1.before-drill" ] || mv "$1" "$1.before-drill"
 touch "$1"
 """
-_BACK = """
+_RESTORE_DIRECTORY = """
 [ -e "$1.before-drill" ] || exit 0
 rm -f "$1" && mv "$1.before-drill" "$1"
 """
@@ -31,7 +31,7 @@ middle=$(($(stat -c %s "$file") / 2))
 dd if="$file" bs=1 skip="$middle" count=64 status=none | tr '\\000-\\377' '\\001-\\377\\000' |
     dd of="$file" bs=1 seek="$middle" conv=notrunc status=none
 """
-_MEND = """
+_UNDO_DAMAGE = """
 [ -e "$1/damaged-by-drill" ] || exit 0
 name=$(cat "$1/damaged-by-drill.name")
 [ ! -e "$name" ] || cp -p "$1/damaged-by-drill" "$name"
@@ -55,9 +55,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "pgbackrest-away",
             "take the storage of the backups on {hosts} away",
             "everyone",
-            _ORDERS,
+            _EXPECTED_OUTCOME,
             "the directory of the backups on {hosts} cannot be opened",
-            on_each_member(repository_hosts, _away),
+            on_each_member(repository_hosts, _hide_repository),
             ("G1",),
             hold_s=60.0,
         ),
@@ -65,9 +65,9 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "pgbackrest-password",
             "give the backups on {hosts} a wrong password",
             "everyone",
-            _ORDERS,
+            _EXPECTED_OUTCOME,
             "the password in the settings of the backups on {hosts} is not the one that they were made with",
-            on_each_member(repository_hosts, _mislead),
+            on_each_member(repository_hosts, _set_wrong_password),
             ("G4",),
         ),
         Fault(
@@ -76,7 +76,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "reading the backups finds it, which happens by itself once a week",
             "a file of a backup on {hosts} is not as it was written: its disk may be failing",
-            on_each_member(repository_hosts, _damage),
+            on_each_member(repository_hosts, _damage_backup),
             ("G2",),
         ),
         Fault(
@@ -85,40 +85,53 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "the backup gives up, and the database goes on",
             "the disks of the repositories have no room for a backup",
-            on_each_member(repository_hosts, _no_room),
+            on_each_member(repository_hosts, _fill_repository_disk),
             needs=("full_disk",),
             is_drill=True,
         ),
     )
 
 
-def _no_room(context: Context) -> Injection:
+def _fill_repository_disk(context: Context) -> Injection:
     # Healing runs a backup, because the cluster is unhealthy while its last backup has failed.
     backup, percent = (PROGRAM, "run"), BACKUPS_REFUSED_PERCENT + 1
     return fill_disk(context.host.name, percent, backup, "kept for databases", "the backup was refused", backup)
 
 
-def _away(context: Context) -> Injection:
-    evidence = Evidence(("stat", "--format=%F", REPOSITORY), said("regular", f"{REPOSITORY} cannot be opened"))
-    return Injection(context.host.name, (shell(_AWAY, REPOSITORY),), (shell(_BACK, REPOSITORY),), (evidence,))
+def _hide_repository(context: Context) -> Injection:
+    evidence = Evidence(
+        ("stat", "--format=%F", REPOSITORY), expect_output("regular", f"{REPOSITORY} cannot be opened")
+    )
+    return Injection(
+        context.host.name,
+        (shell_argv(_HIDE_DIRECTORY, REPOSITORY),),
+        (shell_argv(_RESTORE_DIRECTORY, REPOSITORY),),
+        (evidence,),
+    )
 
 
-def _mislead(context: Context) -> Injection:
+def _set_wrong_password(context: Context) -> Injection:
     change = ("sed", "-i", "s/^\\(repo[0-9]*-cipher-pass=\\).*/\\1wrong/", OWN)
     evidence = Evidence(
-        _ask(context, "info"), said("unable to load", "the backups cannot be opened by this password"), 15.0
+        _pgbackrest_argv(context, "info"),
+        expect_output("unable to load", "the backups cannot be opened by this password"),
+        15.0,
     )
     return swap_file(context.host.name, OWN, (change,), (), evidence)
 
 
-def _damage(context: Context) -> Injection:
+def _damage_backup(context: Context) -> Injection:
     evidence = Evidence(
-        _ask(context, "--output=text", "verify"), said("invalid", "reading the backups finds it"), 60.0
+        _pgbackrest_argv(context, "--output=text", "verify"),
+        expect_output("invalid", "reading the backups finds it"),
+        60.0,
     )
-    return Injection(context.host.name, (shell(_DAMAGE, REPOSITORY),), (shell(_MEND, REPOSITORY),), (evidence,))
+    return Injection(
+        context.host.name, (shell_argv(_DAMAGE, REPOSITORY),), (shell_argv(_UNDO_DAMAGE, REPOSITORY),), (evidence,)
+    )
 
 
-def _ask(context: Context, *arguments: str) -> Argv:
+def _pgbackrest_argv(context: Context, *arguments: str) -> Argv:
     """Return a pgbackrest command for this host's repository, run as the repository's owner."""
     database = context.bound(WalTerms)[0]
     owner = database.offer.terms.system_user

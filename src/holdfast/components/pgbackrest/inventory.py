@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.components.pgbackrest.build import PROGRAM
-from holdfast.model.backup import Backup, Backups, Inventory, listing_options, time_of
+from holdfast.model.backup import Backup, Backups, Inventory, from_unix_time, listing_options
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.sql import WalTerms
@@ -30,26 +30,32 @@ def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, 
     # Until an edit of the cluster file is applied, servers may report repositories that it no longer has.
     entries = ((entry["repository"], entry) for entry in json.loads(output.stdout))
     return tuple(
-        replace(_backups(entry, places.get(number, f"repo{number}")), number=number) for number, entry in entries
+        replace(_parse_backups(entry, places.get(number, f"repo{number}")), number=number)
+        for number, entry in entries
     )
 
 
-def _backups(answer: dict[str, Any], place: str) -> Backups:
-    backups = tuple(_backup(backup) for backup in answer["backups"])
-    proven = time_of(answer["proven"]) if answer.get("proven") else None
+def _parse_backups(answer: dict[str, Any], place: str) -> Backups:
+    backups = tuple(_parse_backup(backup) for backup in answer["backups"])
+    proven = from_unix_time(answer["proven"]) if answer.get("proven") else None
     if not backups:
         return Backups(answer["stanza"], place, proven=proven, problem=answer["error"])
     # Recovery cannot pass a gap that no backup has closed yet; the backup before the gap is always restorable.
     newest = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
-    gaps = tuple((time_of(begin), time_of(end)) for begin, end in answer["gaps"] if end)
-    until, is_cut = max(time_of(newest), backups[0].ended), len(gaps) < len(answer["gaps"])
+    gaps = tuple((from_unix_time(begin), from_unix_time(end)) for begin, end in answer["gaps"] if end)
+    until, is_cut = max(from_unix_time(newest), backups[0].ended), len(gaps) < len(answer["gaps"])
     fault = answer.get("fault", "")
     return Backups(answer["stanza"], place, backups, until, gaps, proven, answer["error"], is_cut, fault=fault)
 
 
-def _backup(answer: dict[str, Any]) -> Backup:
+def _parse_backup(answer: dict[str, Any]) -> Backup:
     started, ended = answer["timestamp"]["start"], answer["timestamp"]["stop"]
     stored_bytes = answer["info"]["repository"]["delta"]
     return Backup(
-        answer["label"], KINDS[answer["type"]], time_of(started), time_of(ended), answer["info"]["size"], stored_bytes
+        answer["label"],
+        KINDS[answer["type"]],
+        from_unix_time(started),
+        from_unix_time(ended),
+        answer["info"]["size"],
+        stored_bytes,
     )

@@ -2,7 +2,16 @@
 
 from functools import partial
 
-from holdfast.components.pgbackrest.build import MISSED, NOTE, PROOFS, SENT, SERVER, SPOOL, UPKEEP, here
+from holdfast.components.pgbackrest.build import (
+    MISSED,
+    PROOFS,
+    SENT,
+    SERVER,
+    SPOOL,
+    UPKEEP,
+    UPKEEP_STATE,
+    local_databases,
+)
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.spec import served
 from holdfast.model.component import Context
@@ -22,11 +31,11 @@ def probes(context: Context) -> tuple[Probe, ...]:
     script = render(
         __package__,
         "probe.sh.j2",
-        databases=here(context),
+        databases=local_databases(context),
         own=served_repositories,
         standby=STANDBY if context.spec.sites else "",
         term=KEPT,
-        note=NOTE,
+        note=UPKEEP_STATE,
         sent=SENT,
         proofs=PROOFS,
         upkeep=UPKEEP,

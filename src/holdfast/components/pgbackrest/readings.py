@@ -25,9 +25,9 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     tests = [(f"of {name}", result) for name, results in test_results.items() for result in results.values()]
     upload_results: Mapping[str, Any] = json.loads(fields.get("upkeep sent", "{}"))
     faults = (
-        *_archiving(fields, now),
-        *(_backups(upkeep, fields["upkeep state"], now, switched) if "upkeep state" in fields else ()),
-        *status.failed_restore_tests(tests),
+        *_archiving_faults(fields, now),
+        *(_backup_faults(upkeep, fields["upkeep state"], now, switched) if "upkeep state" in fields else ()),
+        *status.restore_test_warnings(tests),
     )
     uploads = (status.state_fault(place, upload_results.get(number, {})) for number, place in places.items())
     problems = (*filter(None, uploads), *(text for _, text in faults))
@@ -39,17 +39,19 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     awaits_first_backup = not problems and "upkeep state" in fields and not (newest and all(newest))
     # Only a warning, so that no gate waits for the first backup: it may take hours.
     warnings = by_code(
-        ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage(upkeep))
+        ((Code.NO_BACKUP_YET, "there is no backup yet" if awaits_first_backup else ""), *_damage_warnings(upkeep))
     )
     return Reading(
         State.DEGRADED if problems else State.OK, reason="; ".join(problems), facts=facts, warnings=warnings
     )
 
 
-def _damage(upkeep: Mapping[str, Any]) -> Iterator[Warned]:
+def _damage_warnings(upkeep: Mapping[str, Any]) -> Iterator[Warned]:
     # Damage lasts until a member is rebuilt or the WAL expires, so it must not block a gate.
     for name, progress in upkeep.get("kept", {}).items():
-        yield from status.failed(f"of {name.partition(' ')[0]}", progress.get("flagged", ""), progress["newest"])
+        yield from status.failed_backup_warnings(
+            f"of {name.partition(' ')[0]}", progress.get("flagged", ""), progress["newest"]
+        )
         if count := progress.get("damaged_wal"):
             message = f"this host's repository has damaged WAL of {name.partition(' ')[0]} (segments: {count})"
             yield (
@@ -58,28 +60,28 @@ def _damage(upkeep: Mapping[str, Any]) -> Iterator[Warned]:
             )
 
 
-def _archiving(fields: Mapping[str, str], now: int) -> Iterator[Warned]:
+def _archiving_faults(fields: Mapping[str, str], now: int) -> Iterator[Warned]:
     for name, since in fields.items():
         database, _, key = name.partition(" ")
         if key == "waits" or key.startswith("misses-"):
             where = "any repository" if key == "waits" else f"the repository on {key.removeprefix('misses-')}"
-            yield from status.not_archived(f"WAL of {database}", where, float(since), now)
+            yield from status.archiving_warnings(f"WAL of {database}", where, float(since), now)
 
 
-def _backups(upkeep: Mapping[str, Any], unit_state: str, now: int, switched: int) -> Iterator[Warned]:
+def _backup_faults(upkeep: Mapping[str, Any], unit_state: str, now: int, switched: int) -> Iterator[Warned]:
     # The record is written at the end of a run, and a backup may take hours.
     busy = unit_state in ("activating", "active")
     if not busy:
         # The timer does nothing at a standby site.
         last_run = upkeep.get("at", 0)
-        yield from status.stalled(last_run and max(last_run, switched), now)
+        yield from status.stalled_timer_warnings(last_run and max(last_run, switched), now)
     for name, progress in upkeep.get("kept", {}).items():
         subject = f"of {name.partition(' ')[0]}"
         if progress["why"]:
-            yield from status.failed(subject, progress["why"], progress["newest"])
+            yield from status.failed_backup_warnings(subject, progress["why"], progress["newest"])
         elif progress.get("damaged"):
             message = f"backup {progress['damaged']} {subject} is damaged"
             yield Code.RESTORE_TEST_FAILED, f"{message}, and a new full one was made; remove it by expire --set"
         elif now - switched > status.STALLED_AFTER_S and not progress.get("flagged"):
             # A running backup gets one more day, but no longer: it may be hung.
-            yield from status.overdue(subject, progress["newest"], now - DAY_S * busy)
+            yield from status.overdue_backup_warnings(subject, progress["newest"], now - DAY_S * busy)

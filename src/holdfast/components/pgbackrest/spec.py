@@ -10,10 +10,10 @@ from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import BackupOptions, Repository, exposed_hosts, repositories
 
 # The most repositories that pgBackRest can number.
-MOST = 8
+MAX_REPOSITORIES = 8
 # A mistake on Friday is noticed on Monday.
 WEEKEND_DAYS = 3
-_FORMS = {
+_KEY_FILE_FORMATS = {
     "secret_key": key_files.TOKEN,
     "ca": key_files.CERTIFICATE,
     "key": key_files.SSH_KEY,
@@ -28,7 +28,10 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """
     if not layer.hosts:
         return ()
-    hosts = {*logged_hosts(spec), *(repository.host for repository in repositories(spec, layer) if repository.host)}
+    hosts = {
+        *wal_database_hosts(spec),
+        *(repository.host for repository in repositories(spec, layer) if repository.host),
+    }
     return tuple(sorted(hosts)) or layer.hosts[:1]
 
 
@@ -39,10 +42,10 @@ def places(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def served(spec: Spec, layer: Layer, host: str) -> tuple[Repository, ...]:
     """Return the repositories that a host makes backups for."""
-    return storage.served(spec, layer, host, logged_hosts(spec))
+    return storage.repositories_served_by(spec, layer, host, wal_database_hosts(spec))
 
 
-def logged_hosts(spec: Spec) -> set[str]:
+def wal_database_hosts(spec: Spec) -> set[str]:
     """Return the hosts of all databases that have a write-ahead log."""
     return {host for layer in spec.of_kind("database") if layer.options.has_wal for host in layer.hosts}
 
@@ -63,8 +66,10 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
             elif host in seen:
                 yield Problem((*path, "hosts", host_index), f"host {host} is named twice", "remove one")
             seen.add(host)
-    if len(repositories(spec, layer)) > MOST:
-        yield Problem(("layers", layer.name, "to"), f"there can be {MOST} repositories at most", "remove some")
+    if len(repositories(spec, layer)) > MAX_REPOSITORIES:
+        yield Problem(
+            ("layers", layer.name, "to"), f"there can be {MAX_REPOSITORIES} repositories at most", "remove some"
+        )
 
 
 def files(layer: Layer) -> Mapping[str, str]:
@@ -80,10 +85,12 @@ def files(layer: Layer) -> Mapping[str, str]:
 
 def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Finding, ...]:
     """Report credential files that are malformed."""
-    return key_files.malformed(layer, texts, {option: _FORMS[option.rpartition(".")[2]] for option in texts})
+    return key_files.find_malformed_files(
+        layer, texts, {option: _KEY_FILE_FORMATS[option.rpartition(".")[2]] for option in texts}
+    )
 
 
-def _short_lived(spec: Spec, layer: Layer) -> Iterator[Finding]:
+def _find_short_lived_backups(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield findings about backups that may be gone when they are needed."""
     options, option_path = BackupOptions.of(layer), f"layers.{layer.name}"
     if int(options.keep[:-1]) < WEEKEND_DAYS:
@@ -109,7 +116,7 @@ def _short_lived(spec: Spec, layer: Layer) -> Iterator[Finding]:
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Report backups that one failure or attacker can destroy together, and repositories that expose the data."""
     all_repositories, option_path = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
-    yield from _short_lived(spec, layer)
+    yield from _find_short_lived_backups(spec, layer)
     for name, count in Counter(repository.place for repository in all_repositories).items():
         if count > 1:
             problem = f"{count} repositories are called {name}: one of them may lack backups without anybody noticing"

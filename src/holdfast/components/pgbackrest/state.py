@@ -1,29 +1,37 @@
 """Describe how to fetch the cluster's state from off-site storage when no server is left."""
 
-from holdfast.components.pgbackrest.spec import logged_hosts
-from holdfast.components.pgbackrest.storage import settings
+from holdfast.components.pgbackrest.spec import wal_database_hosts
+from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.model.backup import FETCHED_IN, StateCopy
 from holdfast.model.parts import value
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.storage import Elsewhere, Repository, folder_of, repositories
+from holdfast.model.storage import OffsiteStorage, Repository, folder_of, repositories
 from holdfast.model.templates import render
 
-SETTINGS = ("[global]", "log-level-file=off", "log-level-console=off", "log-level-stderr=error", "io-timeout=5")
+GLOBAL_SETTINGS = (
+    "[global]",
+    "log-level-file=off",
+    "log-level-console=off",
+    "log-level-stderr=error",
+    "io-timeout=5",
+)
 
 
 def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
     """Return the off-site copies of the state. There are none unless the cluster has a database with WAL."""
-    all_repositories = repositories(spec, layer) if layer.hosts and logged_hosts(spec) else ()
+    all_repositories = repositories(spec, layer) if layer.hosts and wal_database_hosts(spec) else ()
     return tuple(
-        _copy(spec, repository, repository.elsewhere) for repository in all_repositories if repository.elsewhere
+        _build_state_copy(spec, repository, repository.elsewhere)
+        for repository in all_repositories
+        if repository.elsewhere
     )
 
 
-def _copy(spec: Spec, repository: Repository, offsite: Elsewhere) -> StateCopy:
+def _build_state_copy(spec: Spec, repository: Repository, offsite: OffsiteStorage) -> StateCopy:
     config, script, target = f"{FETCHED_IN}/pgbackrest.conf", f"{FETCHED_IN}/fetch", f"{FETCHED_IN}/state"
-    options = settings(offsite, folder_of(spec), repository.secrets, f"{FETCHED_IN}/")
+    options = storage_settings(offsite, folder_of(spec), repository.secrets, f"{FETCHED_IN}/")
     files = {
-        config: "\n".join((*SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),
+        config: "\n".join((*GLOBAL_SETTINGS, *(f"repo1-{name}={setting}" for name, setting in options.items()), "")),
         script: render(__package__, "state.sh.j2", config=config, folder=FETCHED_IN, target=target),
         **{f"{FETCHED_IN}/{option}": value(f"{repository.secrets}/{option}") for option in offsite.files},
     }

@@ -3,23 +3,23 @@
 from collections.abc import Mapping
 
 from holdfast.model.parts import literal, value
-from holdfast.model.storage import S3, Elsewhere, Sftp
+from holdfast.model.storage import S3, OffsiteStorage, Sftp
 
 
-def settings(place: Elsewhere, cluster: str, secrets: str, folder: str) -> Mapping[str, str]:
+def storage_settings(place: OffsiteStorage, cluster: str, secrets: str, folder: str) -> Mapping[str, str]:
     """Return the engine's settings for an off-site repository.
 
     ``secrets`` is the name prefix of the storage's secrets, ``folder`` the path prefix of its credential files.
     """
     match place:
         case S3():
-            return _bucket(place, cluster, secrets, folder)
+            return _s3_settings(place, cluster, secrets, folder)
         case Sftp():
-            return _directory(place, cluster, folder)
+            return _sftp_settings(place, cluster, folder)
     raise TypeError(f"no settings for {place.place}")
 
 
-def _bucket(place: S3, cluster: str, secrets: str, folder: str) -> Mapping[str, str]:
+def _s3_settings(place: S3, cluster: str, secrets: str, folder: str) -> Mapping[str, str]:
     name, _, port = place.endpoint.partition(":")
     return {
         "type": "s3",
@@ -36,7 +36,7 @@ def _bucket(place: S3, cluster: str, secrets: str, folder: str) -> Mapping[str, 
     }
 
 
-def _directory(place: Sftp, cluster: str, folder: str) -> Mapping[str, str]:
+def _sftp_settings(place: Sftp, cluster: str, folder: str) -> Mapping[str, str]:
     name, _, port = place.server.partition(":")
     return {
         "type": "sftp",

@@ -3,7 +3,7 @@
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from holdfast.components.pgbackrest.build import PROGRAM, UPKEEP, here
+from holdfast.components.pgbackrest.build import PROGRAM, UPKEEP, local_databases
 from holdfast.components.pgbackrest.spec import served
 from holdfast.model.backup import Copy
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
@@ -34,7 +34,7 @@ def prove(context: Context, requested_at: datetime) -> Task | None:
     """Return the task that runs a restore test on this host; None if the host has no database."""
     return (
         restore_test_task(context.member, (PROGRAM, "prove-now"), "the database", requested_at)
-        if here(context)
+        if local_databases(context)
         else None
     )
 
@@ -43,7 +43,7 @@ def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], requested_at: datetime
 ) -> Task | None:
     """Return the task that restores one table or database; None if ``database`` does not run on this host."""
-    if not any(binding.server.component == database for binding in here(context)):
+    if not any(binding.server.component == database for binding in local_databases(context)):
         return None
     argv = (PROGRAM, "give", database, *target, "--part", *part)
     return partial_restore_task(context.member, argv, part, database, f"given of {database}", requested_at)
@@ -51,7 +51,9 @@ def restore_part(
 
 def open_copy(context: Context, database: str, target: tuple[str, ...], requested_at: datetime) -> Copy | None:
     """Return the task and client command of a restored copy; None if ``database`` does not run on this host."""
-    terms = next((binding.offer.terms for binding in here(context) if binding.server.component == database), None)
+    terms = next(
+        (binding.offer.terms for binding in local_databases(context) if binding.server.component == database), None
+    )
     if terms is None:
         return None
     task = open_copy_task(
@@ -63,5 +65,5 @@ def open_copy(context: Context, database: str, target: tuple[str, ...], requeste
 
 def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
     """Return the command that dumps ``name`` from the backups; None if ``database`` does not run on this host."""
-    is_here = any(binding.server.component == database for binding in here(context))
+    is_here = any(binding.server.component == database for binding in local_databases(context))
     return (PROGRAM, "dump", database, *target, "--part", name) if is_here else None

@@ -4,7 +4,7 @@ from holdfast.model.component import Context
 from holdfast.model.parts import Certificate, File, Package, Part, running_unit, value
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 AUTHORITY = "/etc/holdfast/ca.crt"
 # The CAs of all certificates that the host renews.
@@ -17,8 +17,8 @@ SERVICE, TIMER = "holdfast-certificates.service", "holdfast-certificates.timer"
 def build(context: Context) -> tuple[Part, ...]:
     """Return a host's certificates, the CA file that its clients need, and the daily renewal."""
     host_certificates = (
-        certificate(context.host),
-        *(certificate(context.host, purpose) for purpose in context.identities),
+        host_certificate(context.host),
+        *(host_certificate(context.host, purpose) for purpose in context.identities),
     )
     # Omit the copies that other components hold: they are renewed only after a gate that waits for these files.
     files = (*(f"{CERTIFICATES}/{entry.name}.pem" for entry in host_certificates), AUTHORITY)
@@ -29,13 +29,13 @@ def build(context: Context) -> tuple[Part, ...]:
         File(AUTHORITY, value("pki/ca.crt")),
         File(AUTHORITIES, "".join(value(f"{entry.authority}.crt") for entry in host_certificates)),
         File(PROBE, render(__package__, "probe.sh.j2", files=files, failure=f"{CERTIFICATES}/failure"), mode=0o755),
-        File(RENEW, program(__package__, "renew"), mode=0o755),
+        File(RENEW, program_source(__package__, "renew"), mode=0o755),
         File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW)),
         *running_unit(TIMER, render(__package__, "renew.timer.j2", service=SERVICE)),
     )
 
 
-def certificate(host: Host, purpose: str = "") -> Certificate:
+def host_certificate(host: Host, purpose: str = "") -> Certificate:
     """Return a host's certificate, valid for its name, its address and localhost."""
     name = f"pki/{purpose or 'host'}/{host.name}"
     return Certificate(name, host.name, (host.name, "localhost"), (host.address, "127.0.0.1"), purpose)

@@ -26,9 +26,9 @@ def read_certificates(output: Output, authority: str, folder: str, unit: str) ->
     path = min(days_left, key=lambda candidate: days_left[candidate] - limits[candidate])
     name = path.removeprefix(f"{folder}/").removesuffix(".pem")
     expiry_text = f"{name} ends in {days_left[path]} days" if days_left[path] >= 0 else f"{name} has expired"
-    remedy = "only apply renews it" if path == authority else _failure(failure, unit)
+    remedy = "only apply renews it" if path == authority else _describe_renewal_failure(failure, unit)
     return Reading(
-        _state(days_left[path], limits[path]),
+        _expiry_state(days_left[path], limits[path]),
         reason=f"{expiry_text}{'; ' if path == authority else ', and '}{remedy}"
         if days_left[path] < limits[path]
         else "",
@@ -36,12 +36,12 @@ def read_certificates(output: Output, authority: str, folder: str, unit: str) ->
     )
 
 
-def _state(days_left: int, limit: int) -> State:
+def _expiry_state(days_left: int, limit: int) -> State:
     if days_left < 0:
         return State.DOWN
     return State.DEGRADED if days_left < limit else State.OK
 
 
-def _failure(failure: str, unit: str) -> str:
+def _describe_renewal_failure(failure: str, unit: str) -> str:
     reason = f"could not renew it: {failure}" if failure else f"has not renewed it: see journalctl -u {unit}"
     return f"the host {reason}; apply renews it as well"

@@ -5,7 +5,7 @@ from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
 from holdfast.model.parts import value
-from holdfast.model.rotation import new
+from holdfast.model.rotation import new_value_name
 from holdfast.model.templates import render
 from holdfast.model.thresholds import connection_limit
 
@@ -30,7 +30,7 @@ def list_roles(context: Context) -> list[dict[str, object]]:
         database = {"database": name} if name in owners else {}
         roles.append({"name": name, "password": value(f"{secrets}/{name}"), **database, **fields})
         if context.spec.rotation.overlaps:
-            password = value(new(f"{secrets}/{name}"))
+            password = value(new_value_name(f"{secrets}/{name}"))
             roles.append({"name": stand_in(name), "password": password, "acts_as": name, **fields})
     return roles
 

@@ -5,23 +5,28 @@ import re
 from collections import Counter
 
 from holdfast.components.postgres.names import AS_POSTGRES, own_names
-from holdfast.model.activity import Activity, ActivityProbe, plain
+from holdfast.model.activity import Activity, ActivityProbe, redact_statement
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
 PAUSE_S = 0.1
 # The superuser's sessions belong to the cluster itself, and are excluded.
-_LOOK = """select json_build_object('type', wait_event_type, 'event', wait_event, 'statement', left(query, 1000))
+_SAMPLE_QUERY = """select json_build_object('type', wait_event_type, 'event', wait_event, \
+'statement', left(query, 1000))
 from pg_stat_activity where state = 'active' and backend_type = 'client backend' and usename <> 'postgres'"""
-_DISK = {"WALWrite", "WALInsert"}
-_WAITS = {"IO": "the disk", "Lock": "another session's lock", "Timeout": "a pause that it asked for itself"}
-_VALUE = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
+_DISK_EVENTS = {"WALWrite", "WALInsert"}
+_WAIT_DESCRIPTIONS = {
+    "IO": "the disk",
+    "Lock": "another session's lock",
+    "Timeout": "a pause that it asked for itself",
+}
+_LITERAL = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
 
 
 def activity(context: Context, seconds: float) -> ActivityProbe:
     """Return a probe that samples all client sessions ten times a second."""
     names, sample_count = own_names(context), max(1, round(seconds / PAUSE_S))
-    sample_arguments = ("-c", _LOOK, "-c", f"select pg_sleep({PAUSE_S})")
+    sample_arguments = ("-c", _SAMPLE_QUERY, "-c", f"select pg_sleep({PAUSE_S})")
     argv = (
         *AS_POSTGRES,
         f"{names.programs}/psql",
@@ -37,12 +42,13 @@ def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
     """Parse the samples into activities, the most frequent first. ``looks`` is the number of samples."""
     sessions = [json.loads(line) for line in output.stdout.splitlines() if line.startswith("{")]
     counts = Counter(
-        (plain(session["statement"], _VALUE), _waits_for(session["type"], session["event"])) for session in sessions
+        (redact_statement(session["statement"], _LITERAL), _describe_wait(session["type"], session["event"]))
+        for session in sessions
     )
     return tuple(Activity(*key, count / looks) for key, count in counts.most_common())
 
 
-def _waits_for(kind: str | None, event: str | None) -> str:
+def _describe_wait(kind: str | None, event: str | None) -> str:
     if event == "SyncRep":
         return "a replica to have it on its disk"
-    return _WAITS["IO"] if event in _DISK else _WAITS.get(kind or "", "")
+    return _WAIT_DESCRIPTIONS["IO"] if event in _DISK_EVENTS else _WAIT_DESCRIPTIONS.get(kind or "", "")

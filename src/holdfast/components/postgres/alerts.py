@@ -1,6 +1,6 @@
 """Alerts on Patroni's metrics that show a database in danger."""
 
-from holdfast.model.alert import Alert, at_two_sites
+from holdfast.model.alert import Alert, alerts_for_two_sites
 from holdfast.model.spec import Durability, Layer, Spec
 
 # For five minutes after its own restart, Prometheus keeps the last samples of a member that died meanwhile.
@@ -27,4 +27,4 @@ def alerts(spec: Spec, layer: Layer) -> tuple[Alert, ...]:
     """Return a database's alerts. The standby alert applies only if the design has a synchronous replica."""
     is_synchronous = len(layer.hosts) > 1 and spec.promises.durability is not Durability.PERFORMANCE
     layer_alerts = (WITHOUT_LEADER, WITHOUT_STANDBY) if is_synchronous else (WITHOUT_LEADER,)
-    return at_two_sites(layer_alerts) if spec.sites else layer_alerts
+    return alerts_for_two_sites(layer_alerts) if spec.sites else layer_alerts

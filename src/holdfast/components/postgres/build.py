@@ -10,10 +10,10 @@ from holdfast.components.postgres.certificates import certificates
 from holdfast.components.postgres.defaults import (
     INITDB,
     SEGMENT_MB,
-    by_effect,
-    dynamic,
+    dynamic_configuration,
     max_connections,
     measured_limits,
+    split_by_restart,
 )
 from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, with_required
 from holdfast.components.postgres.names import (
@@ -28,7 +28,7 @@ from holdfast.components.postgres.names import (
 )
 from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.service.pinned import SAFE_SESSION
-from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, far_peers, site_command, site_parts
+from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, other_site_peers, site_command, site_parts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import (
@@ -49,7 +49,7 @@ from holdfast.model.programs import digest, launcher, package
 from holdfast.model.rotation import Phase
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
 
 # Shared by all databases of a host: the programs and their common modules.
@@ -83,7 +83,9 @@ def build(context: Context) -> tuple[Part, ...]:
     names, scripts = own_names(context), _scripts(context)
     return (
         # Otherwise Debian would create its own cluster, outside Patroni, during installation.
-        *_once(context, _file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)),
+        *_once_per_host(
+            context, _rendered_file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)
+        ),
         *_packages(context),
         *(Secret(f"{names.secrets}/{name}") for name in (*accounts(context), "replicator", "rewinder")),
         *(
@@ -97,13 +99,13 @@ def build(context: Context) -> tuple[Part, ...]:
         *certificates(names, context.host.name),
         *scripts,
         *_configuration(context),
-        *_once(
+        *_once_per_host(
             context,
-            _file("/etc/profile.d/holdfast-postgres.sh", "operator.sh.j2", config=names.config),
+            _rendered_file("/etc/profile.d/holdfast-postgres.sh", "operator.sh.j2", config=names.config),
             Unit("postgresql.service", running=False),
         ),
-        Unit(names.unit, verify=_verification(context)),
-        *site_parts(context, scripts, _archive(context)),
+        Unit(names.unit, verify=_verify_command(context)),
+        *site_parts(context, scripts, _archive_terms(context)),
         *_guard(context),
         *_maintenance(context),
         *_steps(context),
@@ -111,7 +113,7 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
-def _once(context: Context, *parts: Part) -> tuple[Part, ...]:
+def _once_per_host(context: Context, *parts: Part) -> tuple[Part, ...]:
     """Return ``parts`` only for the first cluster on a host, so that the host gets them once."""
     local_layers = [
         (layer.name != layer.kind, layer.name)
@@ -121,7 +123,7 @@ def _once(context: Context, *parts: Part) -> tuple[Part, ...]:
     return parts if context.layer.name == min(local_layers)[1] else ()
 
 
-def _verification(context: Context) -> tuple[str, ...]:
+def _verify_command(context: Context) -> tuple[str, ...]:
     names = own_names(context)
     return (names.script("check"), "is-valid", names.config, api_url(context), names.dynamic, names.restart)
 
@@ -138,7 +140,7 @@ def _packages(context: Context) -> tuple[Package, ...]:
     )
 
 
-def _file(path: str, template: str, *, early: bool = False, mode: int = 0o644, **values: object) -> File:
+def _rendered_file(path: str, template: str, *, early: bool = False, mode: int = 0o644, **values: object) -> File:
     return File(path, render(__package__, template, **values), early=early, mode=mode)
 
 
@@ -148,14 +150,16 @@ def _scripts(context: Context) -> tuple[Part, ...]:
         *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
         launcher("postgres-tool", f"{PACKAGE}."),
         # The backup component uses this program for restore tests.
-        *((launcher("postgres-copy", f"{PACKAGE}.restored_copy "),) if _archive(context) else ()),
-        File(names.facts, _json(_facts(context))),
+        *((launcher("postgres-copy", f"{PACKAGE}.restored_copy "),) if _archive_terms(context) else ()),
+        File(names.facts, _to_json(_facts(context))),
         *(
-            _file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
+            _rendered_file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
             for name in SCRIPTS
         ),
-        _file(names.script("drift"), "drift.sh.j2", mode=0o755, names=names, drift=drift, session=SAFE_SESSION),
-        _leads(context),
+        _rendered_file(
+            names.script("drift"), "drift.sh.j2", mode=0o755, names=names, drift=drift, session=SAFE_SESSION
+        ),
+        _pre_promote_script(context),
     )
 
 
@@ -183,10 +187,10 @@ def _facts(context: Context) -> dict[str, object]:
         "segment_mb": SEGMENT_MB,
         "run": f"/run/{names.runtime}",
         "upkeep": f"/run/{names.upkeep}",
-        "dcs": _dcs(context),
+        "dcs": _dcs_endpoints(context),
         "gateway": _dcs_terms(context).gateway,
         "prefix": f"{NAMESPACE}{names.scope}/",
-        "archive": getattr(_archive(context), "restore", ""),
+        "archive": getattr(_archive_terms(context), "restore", ""),
         "measured": measured_limits(options),
         "layer": context.layer.name,
         "max_connections": max_connections(options),
@@ -217,15 +221,15 @@ def _maintenance(context: Context) -> tuple[Part, ...]:
     )
 
 
-def _leads(context: Context) -> File:
+def _pre_promote_script(context: Context) -> File:
     """Return the script that Patroni runs before it promotes. The dcs's JSON has keys and values in base64."""
     names = own_names(context)
-    return _file(
+    return _rendered_file(
         names.script("leads"),
         "leads.sh.j2",
         mode=0o755,
         names=names,
-        dcs=_dcs(context),
+        dcs=_dcs_endpoints(context),
         gateway=_dcs_terms(context).gateway,
         in_charge=IN_CHARGE if context.spec.sites else "",
         leader_key=b64encode(f"{NAMESPACE}{names.scope}/leader".encode()).decode(),
@@ -238,7 +242,7 @@ def _leads(context: Context) -> File:
     )
 
 
-def _archive(context: Context) -> ArchiveTerms | None:
+def _archive_terms(context: Context) -> ArchiveTerms | None:
     """Return the terms of this member's WAL archive; None without one."""
     return next((binding.offer.terms for binding in context.bound(ArchiveTerms)), None)
 
@@ -247,37 +251,37 @@ def _configuration(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     options, durability = PostgresOptions.of(context.layer), context.spec.promises.durability
     # The same at both sites: a standby needs as many senders as its source.
-    hosts = len(context.peers) + len(far_peers(context))
-    shared = dynamic(durability, options, hosts, names.tls, _archive(context))
+    hosts = len(context.peers) + len(other_site_peers(context))
+    shared = dynamic_configuration(durability, options, hosts, names.tls, _archive_terms(context))
     shared |= SLOTS if context.spec.sites else {}
-    at_restart, at_once = by_effect(shared)
+    at_restart, at_once = split_by_restart(shared)
     return (
         File(
             names.config,
-            _patroni(context, shared),
+            _render_patroni_config(context, shared),
             group="postgres",
             mode=0o640,
             unit=names.unit,
             effect=Effect.RELOAD,
             sensitive=True,
         ),
-        File(names.dynamic, _json(at_once)),
-        File(names.restart, _json(at_restart)),
-        File.private(names.roles, _json({"roles": list_roles(context)}), "postgres"),
-        _patches(),
-        systemd_drop_in(names.unit, _drop_in(context)),
+        File(names.dynamic, _to_json(at_once)),
+        File(names.restart, _to_json(at_restart)),
+        File.private(names.roles, _to_json({"roles": list_roles(context)}), "postgres"),
+        _patroni_patches(),
+        systemd_drop_in(names.unit, _render_drop_in(context)),
     )
 
 
-def _patches() -> File:
-    return File(f"{PATCHES}/sitecustomize.py", program(__package__, "sitecustomize"))
+def _patroni_patches() -> File:
+    return File(f"{PATCHES}/sitecustomize.py", program_source(__package__, "sitecustomize"))
 
 
-def _json(data: object) -> str:
+def _to_json(data: object) -> str:
     return json.dumps(data, indent=2, sort_keys=True) + "\n"
 
 
-def _patroni(context: Context, shared: dict[str, Any]) -> str:
+def _render_patroni_config(context: Context, shared: dict[str, Any]) -> str:
     names, overlaps = own_names(context), context.spec.rotation.overlaps
     return render(
         __package__,
@@ -287,15 +291,15 @@ def _patroni(context: Context, shared: dict[str, Any]) -> str:
         name=context.host.name,
         address=context.host.address,
         protocol=_dcs_terms(context).protocol,
-        dcs=_dcs(context),
-        peers=[peer.address for peer in (*context.peers, *far_peers(context))],
+        dcs=_dcs_endpoints(context),
+        peers=[peer.address for peer in (*context.peers, *other_site_peers(context))],
         site=site_command(context),
-        clients=_clients(context),
+        clients=_client_addresses(context),
         accounts={
             account: f"{account},{stand_in(account)}" if overlaps else account for account in accounts(context)
         },
         initdb=INITDB,
-        archive=_archive(context),
+        archive=_archive_terms(context),
         first=shared | {"synchronous_mode": bool(shared["synchronous_mode"])},
         # While the passwords of the roles themselves change, members log in as their stand-ins.
         user=stand_in if context.spec.rotation is Phase.SWITCH else str,
@@ -305,7 +309,7 @@ def _patroni(context: Context, shared: dict[str, Any]) -> str:
     )
 
 
-def _drop_in(context: Context) -> str:
+def _render_drop_in(context: Context) -> str:
     terms = _dcs_terms(context)
     return render(
         __package__,
@@ -313,11 +317,11 @@ def _drop_in(context: Context) -> str:
         names=own_names(context),
         is_sized=bool(PostgresOptions.of(context.layer).memory_percent(context.host.name)),
         patches=PATCHES,
-        digest=digest([_patches()]),
+        digest=digest([_patroni_patches()]),
         variable=f"PATRONI_{terms.protocol.upper()}_HOSTS",
         protocol=terms.protocol,
         gateway=terms.gateway,
-        dcs=_dcs(context),
+        dcs=_dcs_endpoints(context),
     )
 
 
@@ -325,13 +329,13 @@ def _dcs_terms(context: Context) -> DcsTerms:
     return context.bound(DcsTerms)[0].offer.terms
 
 
-def _dcs(context: Context) -> tuple[str, ...]:
+def _dcs_endpoints(context: Context) -> tuple[str, ...]:
     """Return host:port of every dcs member, with this host's first."""
     near, far = context.endpoints(DcsTerms)
     return (*near, *far)
 
 
-def _clients(context: Context) -> list[str]:
+def _client_addresses(context: Context) -> list[str]:
     """Return the addresses applications connect from: hosts with a flow to the port, and this host itself."""
     port = own_names(context).port
     hosts = {flow.source for flow in context.flows if flow.port == port and flow.source}
@@ -353,11 +357,11 @@ def _extensions(context: Context) -> tuple[Part, ...]:
         for extension in with_required(options.extensions)
     ]
     file, tool = f"{names.folder}/extensions.json", names.program("extensions")
-    step = Step(f"extensions{_of_layer(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0)
-    return (File(file, _json(extensions)), step) if extensions else ()
+    step = Step(f"extensions{_step_suffix(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0)
+    return (File(file, _to_json(extensions)), step) if extensions else ()
 
 
-def _of_layer(context: Context) -> str:
+def _step_suffix(context: Context) -> str:
     """Return the suffix that distinguishes the step names of several database layers on one host."""
     return "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
 
@@ -365,7 +369,7 @@ def _of_layer(context: Context) -> str:
 def _steps(context: Context) -> tuple[Part, ...]:
     names, url = own_names(context), api_url(context)
     check, settings, roles = names.script("check"), names.program("dynamic_config"), names.program("roles")
-    suffix, drift = _of_layer(context), names.script("drift")
+    suffix, drift = _step_suffix(context), names.script("drift")
     return (
         Step(
             f"shared configuration{suffix}",

@@ -13,22 +13,22 @@ def certificates(names: Names, host: str) -> Iterable[Part]:
     for folder in (names.tls, f"{names.tls}/api", f"{names.tls}/dcs"):
         yield Directory(folder, owner="postgres", group="postgres", mode=0o700)
     # The server certificate, for both PostgreSQL and Patroni's API.
-    yield _file(names, "ca.crt", "pki/ca.crt")
-    yield from _pair(names, "", f"pki/host/{host}")
+    yield _tls_file(names, "ca.crt", "pki/ca.crt")
+    yield from _certificate_and_key(names, "", f"pki/host/{host}")
     # Client certificates, by which Patroni's API authorises changes.
-    yield _file(names, "api/clients.crt", "pki/ca/sql.crt")
-    yield from _pair(names, "api/", f"pki/sql/{host}")
+    yield _tls_file(names, "api/clients.crt", "pki/ca/sql.crt")
+    yield from _certificate_and_key(names, "api/", f"pki/sql/{host}")
     # Mutual authentication between the dcs and its clients.
-    yield _file(names, "dcs/ca.crt", "pki/ca/dcs.crt")
-    yield from _pair(names, "dcs/", f"pki/dcs/{host}")
+    yield _tls_file(names, "dcs/ca.crt", "pki/ca/dcs.crt")
+    yield from _certificate_and_key(names, "dcs/", f"pki/dcs/{host}")
 
 
-def _pair(names: Names, folder: str, certificate: str) -> Iterable[File]:
-    yield _file(names, f"{folder}host.crt", f"{certificate}.crt")
-    yield _file(names, f"{folder}host.key", f"{certificate}.key", mode=0o600)
+def _certificate_and_key(names: Names, folder: str, certificate: str) -> Iterable[File]:
+    yield _tls_file(names, f"{folder}host.crt", f"{certificate}.crt")
+    yield _tls_file(names, f"{folder}host.key", f"{certificate}.key", mode=0o600)
 
 
-def _file(names: Names, name: str, content: str, mode: int = 0o644) -> File:
+def _tls_file(names: Names, name: str, content: str, mode: int = 0o644) -> File:
     return File(
         f"{names.tls}/{name}",
         value(content),

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.components.postgres.extensions import CRON, PRELOAD, parameters_for
-from holdfast.components.postgres.parameter_checks import needs_restart, text_of
-from holdfast.components.postgres.spec import FOLLOWING_HOSTS, SHARED_BUFFERS, PostgresOptions
+from holdfast.components.postgres.parameter_checks import format_value, needs_restart
+from holdfast.components.postgres.spec import PER_HOST_PARAMETERS, SHARED_BUFFERS, PostgresOptions
 from holdfast.model.parts import literal
 from holdfast.model.spec import Durability
 from holdfast.model.terms import ArchiveTerms
@@ -20,7 +20,7 @@ TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 # old segment is on a replica. With the usual 16 MB that took a second.
 SEGMENT_MB = 2
 # The on-disk format of a new database.
-FORMAT = (
+INITDB_FORMAT = (
     "encoding=UTF8",
     # A sort order that no update of the C library can change.
     "locale-provider=builtin",
@@ -29,7 +29,7 @@ FORMAT = (
     "data-checksums",
     f"wal-segsize={SEGMENT_MB}",
 )
-INITDB = (*FORMAT, "auth-local=peer", "auth-host=scram-sha-256")
+INITDB = (*INITDB_FORMAT, "auth-local=peer", "auth-host=scram-sha-256")
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
 _MEASURED = (
@@ -95,7 +95,7 @@ _PARAMETERS: Mapping[str, str] = {
 }
 
 
-def dynamic(
+def dynamic_configuration(
     durability: Durability,
     options: PostgresOptions,
     hosts: int,
@@ -117,24 +117,24 @@ def dynamic(
         # If the dcs is lost, the leader continues as long as every other member confirms it.
         "failsafe_mode": True,
         "maximum_lag_on_failover": 1048576,
-        **_synchronous(durability, options),
+        **_synchronous_settings(durability, options),
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,
             # Patroni would delete the data. postgres-rewind moves it into quarantine instead.
             "remove_data_directory_on_rewind_failure": False,
             "remove_data_directory_on_diverged_timelines": False,
-            "parameters": _parameters(options, hosts, tls, archive),
+            "parameters": _merge_parameters(options, hosts, tls, archive),
             # After a long absence, a replica fetches from the archive the WAL that the leader no longer has.
             **({"recovery_conf": {"restore_command": archive.fetch}} if archive else {}),
         },
     }
 
 
-def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: ArchiveTerms | None) -> dict[str, str]:
+def _merge_parameters(options: PostgresOptions, hosts: int, tls: str, archive: ArchiveTerms | None) -> dict[str, str]:
     """Merge the user's parameters over the defaults. Names are lowercased, as they are case-insensitive."""
-    host_dependent = dict.fromkeys(FOLLOWING_HOSTS, str(max(16, 2 * hosts)))
-    configured = {name.lower(): literal(text_of(name, value)) for name, value in options.parameters.items()}
+    host_dependent = dict.fromkeys(PER_HOST_PARAMETERS, str(max(16, 2 * hosts)))
+    configured = {name.lower(): literal(format_value(name, value)) for name, value in options.parameters.items()}
     certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
     # A partly filled segment is archived after 30 s, which bounds the data loss if all servers are lost.
     archiving = {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
@@ -150,18 +150,18 @@ def measured_limits(options: PostgresOptions) -> list[str]:
 
 def max_connections(options: PostgresOptions) -> int:
     """Return the effective value of `max_connections`."""
-    return int(_parameters(options, 0, "", None)["max_connections"])
+    return int(_merge_parameters(options, 0, "", None)["max_connections"])
 
 
-def for_staging(options: PostgresOptions) -> list[str]:
+def staging_settings(options: PostgresOptions) -> list[str]:
     """Return the settings that a staging copy shares: those that a dump needs, or that change what a query means."""
     names = ("timezone", "datestyle", "search_path", "default_text_search_config", "max_locks_per_transaction")
-    parameters = _parameters(options, 0, "", None)
+    parameters = _merge_parameters(options, 0, "", None)
     libraries = ",".join(library for library in parameters.get(PRELOAD, "").split(",") if library.strip() != CRON)
     return [f"{PRELOAD}={libraries}", *(f"{name}={parameters[name]}" for name in names if name in parameters)]
 
 
-def by_effect(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+def split_by_restart(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Split the dynamic configuration into the parameters that need a restart, and everything else."""
     parameters = shared["postgresql"]["parameters"]
     restart_parameters = {name: value for name, value in parameters.items() if needs_restart(name)}
@@ -170,7 +170,7 @@ def by_effect(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]
     return {"postgresql": {"parameters": restart_parameters}}, {**shared, "postgresql": reload_section}
 
 
-def _synchronous(durability: Durability, options: PostgresOptions) -> dict[str, Any]:
+def _synchronous_settings(durability: Durability, options: PostgresOptions) -> dict[str, Any]:
     """Return the replication mode. ``quorum``: a commit waits for any N replicas; only one that has it is promoted.
 
     With ``strict``, commits also wait when no replica is left (protection); otherwise they go on (availability).

@@ -12,10 +12,10 @@ import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from holdfast.model.dump import BATCH_BYTES, STATEMENT_BYTES_MAX, DumpError, Text
+from holdfast.model.dump import BATCH_BYTES, STATEMENT_BYTES_MAX, DumpBuffer, DumpError
 
 MAGIC = b"PGDMP"
-END = b"--\n-- PostgreSQL database dump complete\n--\n"
+END_MARKER = b"--\n-- PostgreSQL database dump complete\n--\n"
 _DAMAGED = "the archive is damaged: make or copy it again"
 _CUSTOM = 1
 _ROWS, _LARGE_OBJECTS = 1, 3
@@ -40,7 +40,7 @@ class _Archive:
     """A reader for integers and strings in pg_dump's encoding."""
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
-        self._text = Text(chunks)
+        self._text = DumpBuffer(chunks)
         self._int_bytes = 4
         self._offset_bytes = 8
 
@@ -123,7 +123,7 @@ def _inflate(blocks: Iterable[bytes]) -> Iterator[bytes]:
         raise DumpError(_DAMAGED)
 
 
-def text_of(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def archive_to_text(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield an archive as the text of a plain dump. Raises DumpError."""
     archive = _Archive(chunks)
     version, compression = archive.head()
@@ -143,4 +143,4 @@ def text_of(chunks: Iterable[bytes]) -> Iterator[bytes]:
         yield entry.copy
         # The rows include their end-of-data line.
         yield from archive.rows(compression)
-    yield END
+    yield END_MARKER

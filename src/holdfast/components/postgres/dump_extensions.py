@@ -14,44 +14,47 @@ _FILLED = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s
 # pg_cron can exist in only one database, so a trial database lacks it. A real import skips its tables too.
 CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
 # The name and schema of every extension.
-PLACES = "SELECT extname, nspname FROM pg_extension JOIN pg_namespace AS place ON place.oid = extnamespace"
+EXTENSION_SCHEMAS_QUERY = (
+    "SELECT extname, nspname FROM pg_extension JOIN pg_namespace AS place ON place.oid = extnamespace"
+)
 # The application's own extensions, except those that a superuser's extension requires and would be dropped with.
-REPLACEABLE = """
+REPLACEABLE_EXTENSIONS_QUERY = """
 SELECT extname FROM pg_extension AS own WHERE pg_has_role(extowner, 'USAGE') AND extname <> 'plpgsql' AND NOT EXISTS (
     SELECT FROM pg_depend JOIN pg_extension AS other ON classid = other.tableoid AND objid = other.oid
     WHERE refclassid = own.tableoid AND refobjid = own.oid AND NOT pg_has_role(other.extowner, 'USAGE')) ORDER BY 1
 """
 # The schemas that cannot be dropped without dropping an extension.
-HELD = """
+HELD_SCHEMAS_QUERY = """
 SELECT extnamespace FROM pg_extension
 UNION SELECT objid FROM pg_depend WHERE classid = 'pg_namespace'::regclass AND deptype = 'e'
 """
 # Generates the statements that drop everything else in those schemas. Internal objects go with their parent.
-CLEARING = f"""
+CLEAR_SCHEMAS_QUERY = f"""
 SELECT format('DROP %s IF EXISTS %s CASCADE', CASE WHEN classid = 'pg_proc'::regclass THEN 'routine'
     WHEN classid = 'pg_type'::regclass THEN 'type' ELSE replace(type, ' object', '') END, identity)
 FROM pg_depend AS one JOIN pg_namespace AS place ON refclassid = place.tableoid AND refobjid = place.oid,
     pg_identify_object(classid, objid, 0)
-WHERE place.oid IN ({HELD}) AND pg_has_role(nspowner, 'USAGE') AND nspname <> 'holdfast' AND deptype = 'n'
+WHERE place.oid IN ({HELD_SCHEMAS_QUERY}) AND pg_has_role(nspowner, 'USAGE') \
+AND nspname <> 'holdfast' AND deptype = 'n'
     AND type <> 'extension' AND NOT EXISTS (SELECT FROM pg_depend
         WHERE classid = one.classid AND objid = one.objid AND objsubid = 0 AND deptype IN ('e', 'i')) ORDER BY objid
 """  # noqa: S608
 # Extensions' tables and sequences whose rows appear in dumps, such as spatial_ref_sys. Columns: the name, the filter
 # for the dumped rows, whether the application may write to it, and whether it is a table.
-SETTINGS = """
+CONFIG_TABLES_QUERY = """
 SELECT format('%I.%I', nspname, relname), own_rows, has_table_privilege(one.oid, 'UPDATE'), relkind = 'r'
 FROM pg_extension, unnest(extconfig, extcondition) AS settings (number, own_rows)
 JOIN pg_class AS one ON one.oid = number JOIN pg_namespace AS place ON place.oid = relnamespace ORDER BY one.oid DESC
 """
 
 
-def created_by(statement: bytes) -> tuple[str, str]:
+def created_extension(statement: bytes) -> tuple[str, str]:
     """Return the extension that a statement creates and the schema that it names, each "" if absent."""
     match = _CREATE.match(statement)
     return (match[1].decode(), (match[2] or b"").decode()) if match else ("", "")
 
 
-def filled_by(statement: bytes) -> str:
+def filled_relation(statement: bytes) -> str:
     """Return the table or sequence that a statement of pg_dump fills; "" for another statement."""
     match = _FILLED.match(statement)
     return match[1].decode(errors="replace") if match else ""
@@ -63,9 +66,9 @@ def must_be_listed(name: str) -> bool:
     return extension is None or not extension.by_owner or extension.package != "postgresql-17"
 
 
-def advice(statement: bytes, extension_schemas: Mapping[str, str]) -> str:
+def extension_advice(statement: bytes, extension_schemas: Mapping[str, str]) -> str:
     """Return why a dump's CREATE EXTENSION cannot work as written, or the remedy; "" if there is no such problem."""
-    name, schema = created_by(statement)
+    name, schema = created_extension(statement)
     if name in extension_schemas:
         is_mismatch = schema and schema != extension_schemas[name]
         return (

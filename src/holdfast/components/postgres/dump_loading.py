@@ -6,20 +6,31 @@ from hashlib import sha256
 
 from holdfast.components.postgres.dump_archive import MAGIC
 from holdfast.components.postgres.dump_extensions import (
-    CLEARING,
+    CLEAR_SCHEMAS_QUERY,
+    CONFIG_TABLES_QUERY,
     CRON_OBJECTS,
-    HELD,
-    PLACES,
-    REPLACEABLE,
-    SETTINGS,
-    advice,
-    created_by,
-    filled_by,
+    EXTENSION_SCHEMAS_QUERY,
+    HELD_SCHEMAS_QUERY,
+    REPLACEABLE_EXTENSIONS_QUERY,
+    created_extension,
+    extension_advice,
+    filled_relation,
 )
-from holdfast.components.postgres.dump_rules import Translation, first_words, is_tried
+from holdfast.components.postgres.dump_rules import Translation, is_optional_statement, leading_keywords
 from holdfast.components.postgres.names import AS_POSTGRES, Names
 from holdfast.components.postgres.service.pinned import SAFE_SESSION
-from holdfast.model.dump import TRIAL, Ask, Contents, DumpError, Dumps, Refusal, Rows, Statement, Talk, batched
+from holdfast.model.dump import (
+    TRIAL_SUFFIX,
+    DumpContents,
+    DumpError,
+    Dumps,
+    Query,
+    Refusal,
+    Rows,
+    SqlScript,
+    Statement,
+    batch_inserts,
+)
 
 # The server's timeouts for forgotten sessions must not interrupt a load.
 _BEGIN = """
@@ -27,31 +38,34 @@ SET client_encoding = 'UTF8'; SET idle_in_transaction_session_timeout = 0; SET s
 SET lock_timeout = 0; SET search_path = public; BEGIN
 """
 # The schema of Holdfast's own records (`service/migrations.py`), which are not application data.
-_NOTES = "holdfast"
-_OWN = f"nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{_NOTES}')"
+_HOLDFAST_SCHEMA = "holdfast"
+_IS_USER_SCHEMA = f"nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{_HOLDFAST_SCHEMA}')"
 _TABLES = f"""
 SELECT format('%I.%I', nspname, relname) FROM pg_catalog.pg_class AS one
 JOIN pg_catalog.pg_namespace AS place ON place.oid = relnamespace
-WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_OWN} AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend
+WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_IS_USER_SCHEMA} AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend
     WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = one.oid AND deptype = 'e') ORDER BY 1
 """  # noqa: S608
-_SCHEMAS = f"SELECT nspname FROM pg_catalog.pg_namespace WHERE {_OWN} AND oid NOT IN ({HELD}) ORDER BY 1"  # noqa: S608
-_BEFORE = " before the import"
+_SCHEMAS = (
+    "SELECT nspname FROM pg_catalog.pg_namespace "  # noqa: S608
+    f"WHERE {_IS_USER_SCHEMA} AND oid NOT IN ({HELD_SCHEMAS_QUERY}) ORDER BY 1"
+)
+_FORMER_SUFFIX = " before the import"
 # Without strings or comments, a semicolon can only be in a name.
 _PLAIN_COPY = re.compile(rb'(?:[\w\s.,()]|"[^"]*")*')
 _RESTRICTED = re.compile(rb"(?:(?:--.*)?\n)*\\restrict \w+\n")
-# The context that `_in_transaction` adds to the server's errors; it repeats the whole statement.
+# The context that `_confine_to_transaction` adds to the server's errors; it repeats the whole statement.
 _WRAPPER_CONTEXT = re.compile(
     r" (?:QUERY: |(?:CONTEXT: )?(?:SQL statement \"|PL/pgSQL function inline_code_block)).*"
 )
 
 
-def known(head: bytes) -> bool:
+def is_postgres_dump(head: bytes) -> bool:
     """Return whether the first bytes of a file are those of a PostgreSQL dump."""
     return head.startswith(MAGIC) or b"PostgreSQL database" in head
 
 
-def read(chunks: Iterable[bytes]) -> Contents:
+def read_contents(chunks: Iterable[bytes]) -> DumpContents:
     """Scan a dump and return a summary of its contents. Raises DumpError."""
     translation = Translation()
     for statement in translation.steps(chunks):
@@ -61,26 +75,26 @@ def read(chunks: Iterable[bytes]) -> Contents:
     return translation.contents
 
 
-def present(_database: str) -> Talk[tuple[str, ...]]:
+def list_tables(_database: str) -> SqlScript[tuple[str, ...]]:
     """Return the database's tables and views."""
-    rows = yield _ask(_TABLES)
-    return tuple(str(row[0]) for row in _rows(rows))
+    rows = yield _query(_TABLES)
+    return tuple(str(row[0]) for row in _rows_or_empty(rows))
 
 
-def count(database: str, tables: Iterable[str]) -> Talk[Mapping[str, int | None]]:
+def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, int | None]]:
     """Return each table's row count, excluding inheriting tables; None if the count is refused."""
     counts: dict[str, int | None] = {}
     # A dump omits the rows of an extension's table that the extension itself created.
-    config_tables = _rows((yield _ask(SETTINGS)))
+    config_tables = _rows_or_empty((yield _query(CONFIG_TABLES_QUERY)))
     conditions = {table: row_filter for table, row_filter, *_ in config_tables}
-    read_only = _closed(config_tables, database)
+    read_only = _read_only_tables(config_tables, database)
     for table in (name for name in tables if name not in read_only):
         # The name comes from the dump, but through a pattern that matches only identifiers.
         query = f"SELECT count(*) FROM ONLY {table} {conditions.get(table, '')}".rstrip()  # noqa: S608
         # A refusal must not end the transaction of the load.
-        yield _ask("SAVEPOINT counted")
-        rows = yield Ask(query.encode(), may_fail=True)
-        yield _ask("ROLLBACK TO counted; RELEASE counted")
+        yield _query("SAVEPOINT counted")
+        rows = yield Query(query.encode(), may_fail=True)
+        yield _query("ROLLBACK TO counted; RELEASE counted")
         counts[table] = None if isinstance(rows, Refusal) else int(rows[0][0])
     return counts
 
@@ -93,25 +107,25 @@ def require_restricted(chunks: Iterable[bytes]) -> None:
 
 def dump_command(names: Names) -> tuple[str, ...]:
     """Return the command that dumps a database as plain SQL, without owners and privileges."""
-    exclusions = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_NOTES}")
+    exclusions = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_HOLDFAST_SCHEMA}")
     prefix = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}")
     return (*prefix, f"{names.programs}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *exclusions)
 
 
-def load(chunks: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:
+def load_dump(chunks: Iterable[bytes], database: str, replace: bool) -> SqlScript[SqlScript[tuple[str, ...]]]:
     """Load a dump; return the script that commits it, and thereby replaces the existing contents."""
     refused: list[str] = []
-    yield _ask(_BEGIN)
-    yield _ask(f"DROP SCHEMA IF EXISTS {_NOTES} CASCADE")
+    yield _query(_BEGIN)
+    yield _query(f"DROP SCHEMA IF EXISTS {_HOLDFAST_SCHEMA} CASCADE")
     dropped = (yield from _drop_extensions()) if replace else ()
-    former_schemas = (yield from _put_aside()) if replace else ()
-    extension_schemas: dict[str, str] = dict(_rows((yield _ask(PLACES))))
-    read_only = _closed(_rows((yield _ask(SETTINGS))), database)
+    former_schemas = (yield from _set_schemas_aside()) if replace else ()
+    extension_schemas: dict[str, str] = dict(_rows_or_empty((yield _query(EXTENSION_SCHEMAS_QUERY))))
+    read_only = _read_only_tables(_rows_or_empty((yield _query(CONFIG_TABLES_QUERY))), database)
     try:
-        for statement in batched(_without(read_only, Translation().steps(chunks))):
-            if not is_tried(statement.text):
-                yield _in_transaction(statement)
-            elif problem := (yield from _tried(statement, extension_schemas)):
+        for statement in batch_inserts(_skip_tables(read_only, Translation().steps(chunks))):
+            if not is_optional_statement(statement.text):
+                yield _confine_to_transaction(statement)
+            elif problem := (yield from _try_statement(statement, extension_schemas)):
                 refused.append(f"line {statement.line}: {problem}")
     except DumpError as error:
         # A statement that was refused earlier often explains this failure.
@@ -119,107 +133,109 @@ def load(chunks: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tup
         raise DumpError("\n".join((reason, *(f"refused before: {refusal}" for refusal in refused)))) from None
     for extension in dropped:
         # The cluster file may list an extension that the dump lacks.
-        recreate = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_name(extension)} CASCADE"
-        yield from _tried(Statement(recreate.encode(), 0), extension_schemas)
-    return _put_in_place(former_schemas, refused)
+        recreate = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_quote_identifier(extension)} CASCADE"
+        yield from _try_statement(Statement(recreate.encode(), 0), extension_schemas)
+    return _commit_load(former_schemas, refused)
 
 
-def _in_transaction(statement: Statement, may_fail: bool = False) -> Ask:
+def _confine_to_transaction(statement: Statement, may_fail: bool = False) -> Query:
     """Return a dump's statement in a form that cannot end the transaction, however the server splits its text."""
     if statement.rows is not None:
         if b";" in statement.text and not _PLAIN_COPY.fullmatch(statement.text):
             raise DumpError(f"line {statement.line} has a COPY that pg_dump does not write. Who made this file?")
-        return Ask(statement.text, statement.line, statement.rows)
+        return Query(statement.text, statement.line, statement.rows)
     # EXECUTE refuses COMMIT and its like. No text contains its own hash, so none can close these quotes.
     tag = sha256(statement.text).hexdigest()[:24].encode()
     block = b"DO $a%b$BEGIN EXECUTE $b%b$%b\n$b%b$; END$a%b$" % (tag, tag, statement.text, tag, tag)
-    return Ask(block, statement.line, may_fail=may_fail)
+    return Query(block, statement.line, may_fail=may_fail)
 
 
-def _without(tables: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
+def _skip_tables(tables: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
     """Yield the statements, except those that fill a table or create an extension named in ``tables``."""
     for statement in statements:
-        if (filled_by(statement.text) or created_by(statement.text)[0]) not in tables:
+        if (filled_relation(statement.text) or created_extension(statement.text)[0]) not in tables:
             yield statement
         else:
             for _ in statement.rows or ():
                 pass
 
 
-def _tried(statement: Statement, extension_schemas: Mapping[str, str]) -> Talk[str]:
+def _try_statement(statement: Statement, extension_schemas: Mapping[str, str]) -> SqlScript[str]:
     """Run an optional statement of a dump; return a message for the user, or ""."""
-    yield _ask("SAVEPOINT tried")
-    answer = yield _in_transaction(statement, may_fail=True)
-    yield _ask("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
-    remedy = advice(statement.text, extension_schemas)
+    yield _query("SAVEPOINT tried")
+    answer = yield _confine_to_transaction(statement, may_fail=True)
+    yield _query("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
+    remedy = extension_advice(statement.text, extension_schemas)
     if not isinstance(answer, Refusal):
-        return remedy if created_by(statement.text)[0] in extension_schemas else ""
+        return remedy if created_extension(statement.text)[0] in extension_schemas else ""
     message = _WRAPPER_CONTEXT.sub("", answer.message)
     if remedy:
         # The server's hints are for superusers.
         return f"{message.splitlines()[0]}: {remedy}"
-    return "" if first_words(statement.text).startswith(("SET", "COMMENT")) else message
+    return "" if leading_keywords(statement.text).startswith(("SET", "COMMENT")) else message
 
 
-def _put_in_place(former_schemas: Iterable[str], refused: Iterable[str]) -> Talk[tuple[str, ...]]:
+def _commit_load(former_schemas: Iterable[str], refused: Iterable[str]) -> SqlScript[tuple[str, ...]]:
     for schema in former_schemas:
-        yield _ask(f"DROP SCHEMA {_name(schema + _BEFORE)} CASCADE")
-    yield _ask("COMMIT")
+        yield _query(f"DROP SCHEMA {_quote_identifier(schema + _FORMER_SUFFIX)} CASCADE")
+    yield _query("COMMIT")
     # Otherwise the first queries would be planned without statistics.
-    yield _ask("ANALYZE")
+    yield _query("ANALYZE")
     return tuple(refused)
 
 
-def _drop_extensions() -> Talk[tuple[str, ...]]:
+def _drop_extensions() -> SqlScript[tuple[str, ...]]:
     """Drop the application's own extensions, as a database can have each only once. Sessions using them block."""
-    extensions = tuple(str(row[0]) for row in _rows((yield _ask(REPLACEABLE))))
+    extensions = tuple(str(row[0]) for row in _rows_or_empty((yield _query(REPLACEABLE_EXTENSIONS_QUERY))))
     for extension in extensions:
-        yield _ask(f"DROP EXTENSION IF EXISTS {_name(extension)} CASCADE")
+        yield _query(f"DROP EXTENSION IF EXISTS {_quote_identifier(extension)} CASCADE")
     return extensions
 
 
-def _put_aside() -> Talk[tuple[str, ...]]:
+def _set_schemas_aside() -> SqlScript[tuple[str, ...]]:
     """Rename all schemas and return their former names, which other sessions see until the commit."""
     # The schema of a remaining extension must keep its name, so it is emptied instead. Sessions using it block.
-    for (statement,) in _rows((yield _ask(CLEARING))):
-        yield _ask(statement)
-    for table, row_filter, is_writable, is_table in _rows((yield _ask(SETTINGS))):
+    for (statement,) in _rows_or_empty((yield _query(CLEAR_SCHEMAS_QUERY))):
+        yield _query(statement)
+    for table, row_filter, is_writable, is_table in _rows_or_empty((yield _query(CONFIG_TABLES_QUERY))):
         if is_writable and is_table:
-            yield _ask(f"DELETE FROM {table} {row_filter}")  # noqa: S608
-    schemas = tuple(str(row[0]) for row in _rows((yield _ask(_SCHEMAS))))
+            yield _query(f"DELETE FROM {table} {row_filter}")  # noqa: S608
+    schemas = tuple(str(row[0]) for row in _rows_or_empty((yield _query(_SCHEMAS))))
     for schema in schemas:
-        yield _ask(f"ALTER SCHEMA {_name(schema)} RENAME TO {_name(schema + _BEFORE)}")
-    yield _ask("CREATE SCHEMA IF NOT EXISTS public")
-    yield _ask("GRANT USAGE ON SCHEMA public TO PUBLIC")
+        yield _query(
+            f"ALTER SCHEMA {_quote_identifier(schema)} RENAME TO {_quote_identifier(schema + _FORMER_SUFFIX)}"
+        )
+    yield _query("CREATE SCHEMA IF NOT EXISTS public")
+    yield _query("GRANT USAGE ON SCHEMA public TO PUBLIC")
     return schemas
 
 
-def _closed(config_tables: Rows, database: str) -> set[str]:
+def _read_only_tables(config_tables: Rows, database: str) -> set[str]:
     """Return the tables of extensions that the application may not write to; a load leaves them out."""
     read_only = {table for table, _, is_writable, _ in config_tables if not is_writable}
-    return read_only | CRON_OBJECTS if database.endswith(TRIAL) else read_only
+    return read_only | CRON_OBJECTS if database.endswith(TRIAL_SUFFIX) else read_only
 
 
-def _rows(answer: Rows | Refusal) -> Rows:
+def _rows_or_empty(answer: Rows | Refusal) -> Rows:
     return () if isinstance(answer, Refusal) else answer
 
 
-def _ask(text: str) -> Ask:
-    return Ask(text.encode())
+def _query(text: str) -> Query:
+    return Query(text.encode())
 
 
-def _name(text: str) -> str:
+def _quote_identifier(text: str) -> str:
     return '"' + re.sub('"', '""', text) + '"'
 
 
 DUMPS = Dumps(
-    known=known,
+    known=is_postgres_dump,
     takes="what pg_dump writes as plain text, or with --format=custom",
     export="pg_dump -Fc NAME",
-    read=read,
-    present=present,
-    load=load,
-    count=count,
+    read=read_contents,
+    present=list_tables,
+    load=load_dump,
+    count=count_rows,
     portable=require_restricted,
     server_address=b"SELECT pg_catalog.host(pg_catalog.inet_server_addr())",
 )

@@ -4,31 +4,33 @@ import re
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
-from holdfast.components.postgres.dump_archive import MAGIC, text_of
-from holdfast.components.postgres.dump_extensions import created_by, must_be_listed
-from holdfast.components.postgres.dump_text import STRING, statements
-from holdfast.model.dump import TRUNCATED, Contents, DumpError, Statement
+from holdfast.components.postgres.dump_archive import MAGIC, archive_to_text
+from holdfast.components.postgres.dump_extensions import created_extension, must_be_listed
+from holdfast.components.postgres.dump_text import STRING, split_statements
+from holdfast.model.dump import TRUNCATED, DumpContents, DumpError, Statement
 
-_PART = rb'(?:"(?:[^"]|"")+"|[\w$]+)'
-_NAME = rb"((?:" + _PART + rb"\.)?" + _PART + rb")"
+_IDENTIFIER = rb'(?:"(?:[^"]|"")+"|[\w$]+)'
+_QUALIFIED_NAME = rb"((?:" + _IDENTIFIER + rb"\.)?" + _IDENTIFIER + rb")"
 _TABLE = re.compile(
-    rb"(?:CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?|COPY\s+|INSERT\s+INTO\s+)" + _NAME, re.IGNORECASE
+    rb"(?:CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?|COPY\s+|INSERT\s+INTO\s+)" + _QUALIFIED_NAME, re.IGNORECASE
 )
-_VIEW = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+|MATERIALIZED\s+)?VIEW\s+" + _NAME, re.IGNORECASE)
-_UNLOGGED = re.compile(rb"CREATE\s+UNLOGGED\s+(?=\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _NAME + rb")", re.IGNORECASE)
-_SETTING = re.compile(rb"ALTER\s+DATABASE\s+" + _PART + rb"\s+SET\s+(\S+)", re.IGNORECASE)
+_VIEW = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+|MATERIALIZED\s+)?VIEW\s+" + _QUALIFIED_NAME, re.IGNORECASE)
+_UNLOGGED = re.compile(
+    rb"CREATE\s+UNLOGGED\s+(?=\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _QUALIFIED_NAME + rb")", re.IGNORECASE
+)
+_SETTING = re.compile(rb"ALTER\s+DATABASE\s+" + _IDENTIFIER + rb"\s+SET\s+(\S+)", re.IGNORECASE)
 _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
-_SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _NAME, re.IGNORECASE)
-_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _NAME, re.IGNORECASE)
+_SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _QUALIFIED_NAME, re.IGNORECASE)
+_PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _QUALIFIED_NAME, re.IGNORECASE)
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
 # The psql meta-commands that pg_dump writes. Any other is not part of a dump.
-_HARMLESS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
+_HARMLESS_COMMANDS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
 # The first and the last comment of a dump. Those of pg_dumpall enclose those of pg_dump.
 _MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
 # Ownership does not carry over, as the application owns everything. Nor do server-wide objects.
-_LEFT_OUT = {
+_SKIPPED_WITH_NOTE = {
     "GRANT": "rights of other users",
     "REVOKE": "rights of other users",
     "ALTER DEFAULT": "rights of other users",
@@ -41,45 +43,46 @@ _LEFT_OUT = {
     "CREATE SUBSCRIPTION": "subscriptions to other servers",
     "ALTER SUBSCRIPTION": "subscriptions to other servers",
 }
-_SILENT = {
+_SKIPPED_SILENTLY = {
     "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
 # The whole dump is loaded in one transaction, in which the server refuses these. pg_dump wraps large objects in them.
-_OF_TRANSACTION = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
+_TRANSACTION_CONTROL = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
 # Dumps of PostgreSQL 18 may contain statistics. They are recomputed after the load.
 _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
-_OWNER = re.compile(rb"\bOWNER\s+TO\s+(" + _PART + rb")\s*$", re.IGNORECASE)
+_OWNER = re.compile(rb"\bOWNER\s+TO\s+(" + _IDENTIFIER + rb")\s*$", re.IGNORECASE)
 # Some of these need a superuser, and the rest of a dump seldom depends on them.
-TRIED = {"SET", "CREATE EXTENSION", "CREATE PUBLICATION", "ALTER PUBLICATION", "CREATE EVENT", "ALTER EVENT",
-         "CREATE POLICY", "CREATE SERVER", "CREATE FOREIGN", "CREATE LANGUAGE", "CREATE PROCEDURAL",
-         "COMMENT SCHEMA"}  # fmt: skip
+OPTIONAL_STATEMENTS = {
+    "SET", "CREATE EXTENSION", "CREATE PUBLICATION", "ALTER PUBLICATION", "CREATE EVENT", "ALTER EVENT",
+    "CREATE POLICY", "CREATE SERVER", "CREATE FOREIGN", "CREATE LANGUAGE", "CREATE PROCEDURAL", "COMMENT SCHEMA",
+}  # fmt: skip
 
 
-def first_words(text: bytes) -> str:
+def leading_keywords(text: bytes) -> str:
     """Return a statement's first two words in upper case, ignoring OR, REPLACE and ON."""
     tokens = re.findall(r"\w+", text[:200].decode(errors="replace").upper())
     keywords = [token for token in tokens if token not in ("OR", "REPLACE", "ON")][:2]
     return " ".join(keywords)
 
 
-def is_tried(text: bytes) -> bool:
+def is_optional_statement(text: bytes) -> bool:
     """Return whether a load may continue if this statement fails."""
-    keywords = first_words(text)
-    return keywords in TRIED or keywords.partition(" ")[0] in TRIED
+    keywords = leading_keywords(text)
+    return keywords in OPTIONAL_STATEMENTS or keywords.partition(" ")[0] in OPTIONAL_STATEMENTS
 
 
 class Translation:
     """One pass over a dump that filters and rewrites its statements, and summarises them in ``contents``."""
 
     def __init__(self) -> None:
-        self.contents = Contents()
+        self.contents = DumpContents()
         self._database = self._schema = b""
 
     def steps(self, chunks: Iterable[bytes]) -> Iterator[Statement]:
         """Yield the statements to run. Raises DumpError if the dump is truncated or has more than one database."""
         open_dumps, at_end = 0, False
-        for statement in statements(as_text(chunks)):
+        for statement in split_statements(as_text(chunks)):
             if marker := _MARKER.fullmatch(statement.text):
                 open_dumps += -1 if marker["end"] else 1
                 at_end = bool(marker["end"]) and open_dumps <= 0
@@ -95,29 +98,35 @@ class Translation:
     def _refuse_command(self, line: Statement) -> None:
         if match := _CONNECT.match(line.text):
             if self._database:
-                reason = f"the dump has several databases: {_text(self._database)} and {_text(match[1])}"
+                reason = f"the dump has several databases: {_decode(self._database)} and {_decode(match[1])}"
                 raise DumpError(f"{reason} (line {line.line}). Make one of the application's database: pg_dump NAME")
             self._database = match[1]
-        elif not line.text.startswith(_HARMLESS):
-            problem = f"line {line.line} is a command for psql, and no part of a dump: {_text(line.text[:60])}"
+        elif not line.text.startswith(_HARMLESS_COMMANDS):
+            problem = f"line {line.line} is a command for psql, and no part of a dump: {_decode(line.text[:60])}"
             raise DumpError(f"{problem}. It was not run. Who made this file?")
 
     def _kept(self, statement: Statement) -> Statement | None:
-        text, keywords = statement.text, first_words(statement.text)
+        text, keywords = statement.text, leading_keywords(statement.text)
         if match := _SETTING.match(text):
-            self.contents.note("left out, as settings of the old database", _text(match[1]))
-        if (extension := created_by(text)[0]) and must_be_listed(extension):
+            self.contents.note("left out, as settings of the old database", _decode(match[1]))
+        if (extension := created_extension(text)[0]) and must_be_listed(extension):
             self.contents.note("left out unless the database layer has it under extensions", extension)
         if match := _UNLOGGED.match(text):
-            self.contents.note("unlogged no longer, as a switchover would empty it", _text(match[1]))
+            self.contents.note("unlogged no longer, as a switchover would empty it", _decode(match[1]))
             return self._kept(Statement(b"CREATE " + text[match.end() :], statement.line))
-        if _STATISTICS.match(text) or keywords in _SILENT or keywords.partition(" ")[0] in _OF_TRANSACTION:
+        if (
+            _STATISTICS.match(text)
+            or keywords in _SKIPPED_SILENTLY
+            or keywords.partition(" ")[0] in _TRANSACTION_CONTROL
+        ):
             return None
-        if keywords in _LEFT_OUT or keywords.partition(" ")[0] in _LEFT_OUT:
-            self.contents.note("left out", _LEFT_OUT.get(keywords) or _LEFT_OUT[keywords.partition(" ")[0]])
+        if keywords in _SKIPPED_WITH_NOTE or keywords.partition(" ")[0] in _SKIPPED_WITH_NOTE:
+            self.contents.note(
+                "left out", _SKIPPED_WITH_NOTE.get(keywords) or _SKIPPED_WITH_NOTE[keywords.partition(" ")[0]]
+            )
             return None
         if keywords.startswith("ALTER") and (owner := _OWNER.search(text)):
-            self.contents.note("belongs to the application now, and belonged to", _text(owner[1]).strip('"'))
+            self.contents.note("belongs to the application now, and belonged to", _decode(owner[1]).strip('"'))
             return None
         if match := _SCHEMA.match(text):
             return Statement(b"CREATE SCHEMA IF NOT EXISTS " + match[1], statement.line)
@@ -131,7 +140,7 @@ class Translation:
 
     def _qualified(self, name: bytes) -> str:
         bare = re.sub(rb'"(?:[^"]|"")+"', b"", name)
-        return _text(name if b"." in bare else (self._schema or b"public.") + name)
+        return _decode(name if b"." in bare else (self._schema or b"public.") + name)
 
     def _counted(self, statement: Statement, name: bytes) -> Statement:
         table = self._qualified(name)
@@ -154,8 +163,8 @@ def as_text(chunks: Iterable[bytes]) -> Iterable[bytes]:
     iterator = iter(chunks)
     first = next(iterator, b"")
     all_chunks = chain((first,), iterator)
-    return text_of(all_chunks) if first.startswith(MAGIC) else all_chunks
+    return archive_to_text(all_chunks) if first.startswith(MAGIC) else all_chunks
 
 
-def _text(text: bytes) -> str:
+def _decode(text: bytes) -> str:
     return text.decode(errors="replace")

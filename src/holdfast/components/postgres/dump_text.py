@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 
-from holdfast.model.dump import DumpError, Statement, Text
+from holdfast.model.dump import DumpBuffer, DumpError, Statement
 
 # (No possessive groups, such as (…)*+: Debian 12's Python 3.11.2 matches them incorrectly.)
 STRING = rb"[eE]'[^'\\]*+(?:\\.[^'\\]*+)*'|'[^']*+'"
@@ -13,16 +13,16 @@ _PLAIN = re.compile(
     rb"|[eE](?=[^'])|-(?=[^-])|/(?=[^*])|\$(?=[^$A-Za-z_])){0,9999}",
     re.DOTALL,
 )
-_TAG = re.compile(rb"\$(?:[A-Za-z_]\w*)?\$")
-_ROWS = re.compile(rb"COPY\b.*\bFROM\s+stdin\b", re.IGNORECASE | re.DOTALL)
+_DOLLAR_TAG = re.compile(rb"\$(?:[A-Za-z_]\w*)?\$")
+_COPY_FROM_STDIN = re.compile(rb"COPY\b.*\bFROM\s+stdin\b", re.IGNORECASE | re.DOTALL)
 _ATOMIC = re.compile(rb"\bBEGIN\s+ATOMIC\b", re.IGNORECASE)
 _RULE = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+)?RULE\b", re.IGNORECASE)
 _TAG_BYTES = 64
 
 
-def statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
+def split_statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
     """Yield a dump's statements. The caller must consume a statement's rows before the next. Raises DumpError."""
-    text = Text(chunks)
+    text = DumpBuffer(chunks)
     while True:
         text.skip_blanks()
         if len(text) < 2:
@@ -35,17 +35,17 @@ def statements(chunks: Iterable[bytes]) -> Iterator[Statement]:
         elif prefix == b"/*":
             text.take_to(text.behind(b"*/", 2))
         else:
-            statement = text.take_to(_end(text))
+            statement = text.take_to(_statement_length(text))
             text.take(1)
-            if _ROWS.match(statement[:10_000]):
+            if _COPY_FROM_STDIN.match(statement[:10_000]):
                 text.take_line()
                 text.take(1)
-                yield Statement(statement, line, _rows(text))
+                yield Statement(statement, line, _read_copy_rows(text))
             elif statement:
                 yield Statement(statement, line)
 
 
-def _end(text: Text) -> int:
+def _statement_length(text: DumpBuffer) -> int:
     """Return the length of the next statement; -1 if it is unterminated."""
     offset = 0
     while True:
@@ -54,7 +54,7 @@ def _end(text: Text) -> int:
             continue
         lookahead = text.buffer[text.at + offset : text.at + offset + _TAG_BYTES]
         if lookahead.startswith(b";"):
-            if not _goes_on(text.buffer[text.at : text.at + offset]):
+            if not _is_unfinished(text.buffer[text.at : text.at + offset]):
                 return offset
             offset += 1
         elif not lookahead or (lookahead[:1] in b"'\"" and not text.more()):
@@ -63,7 +63,7 @@ def _end(text: Text) -> int:
             offset = text.find(b"\n", offset)
         elif lookahead.startswith(b"/*"):
             offset = text.behind(b"*/", offset + 2)
-        elif tag := _TAG.match(lookahead):
+        elif tag := _DOLLAR_TAG.match(lookahead):
             offset = text.behind(tag[0], offset + len(tag[0]))
         elif lookahead[:1] not in b"'\"":
             offset += 1
@@ -71,7 +71,7 @@ def _end(text: Text) -> int:
             return -1
 
 
-def _goes_on(text: bytes) -> bool:
+def _is_unfinished(text: bytes) -> bool:
     """Return whether the semicolon after ``text`` ends only a nested statement, in BEGIN ATOMIC or a rule."""
     if text[:6].upper() != b"CREATE":
         return False
@@ -80,7 +80,7 @@ def _goes_on(text: bytes) -> bool:
     return _RULE.match(text) is not None and text.count(b"(") != text.count(b")")
 
 
-def _rows(text: Text) -> Iterator[bytes]:
+def _read_copy_rows(text: DumpBuffer) -> Iterator[bytes]:
     """Yield COPY data in chunks of whole lines, up to the end-of-data line."""
     while True:
         while len(text) < 4 and text.more():

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
 
-from holdfast.model.parameters import Wrong, meant
-from holdfast.model.templates import table
+from holdfast.model.parameters import ParameterProblem, suggest_spelling
+from holdfast.model.templates import read_table
 
 PRELOAD = "shared_preload_libraries"
 # These work only if the server loads their library at startup. Control files do not record that.
@@ -39,7 +39,7 @@ class Extension:
 @cache
 def catalogue() -> Mapping[str, Extension]:
     """Return every extension by the name that CREATE EXTENSION takes."""
-    lines = map(str.split, table(__package__, "extension_catalogue"))
+    lines = map(str.split, read_table(__package__, "extension_catalogue"))
     entries = {name: (package, creator == "owner", tuple(requires)) for name, package, creator, *requires in lines}
     # An extension that requires a superuser's extension may have to own that extension's types.
     return {
@@ -72,9 +72,9 @@ def parameters_for(names: Iterable[str], configured: Mapping[str, str]) -> dict[
     return parameters
 
 
-def unknown(name: str) -> Wrong | None:
+def check_extension_name(name: str) -> ParameterProblem | None:
     """Return the error for a name that is not in the catalogue; None if it is."""
     if name in catalogue():
         return None
-    hint = meant(name, catalogue()) or "docs/how-to/extensions.md says which there are"
-    return Wrong(f"Debian has no extension {name[:60]!r} for PostgreSQL 17", hint)
+    hint = suggest_spelling(name, catalogue()) or "docs/how-to/extensions.md says which there are"
+    return ParameterProblem(f"Debian has no extension {name[:60]!r} for PostgreSQL 17", hint)

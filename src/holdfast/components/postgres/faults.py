@@ -1,13 +1,13 @@
 """Faults specific to PostgreSQL: its postmaster, sessions, supervisor, slots, pages and certificates."""
 
 from holdfast.components.injections import (
+    expect_output,
     expire_certificate,
     hang_unit,
     kill_unit,
     on_each_member,
     reload_unit,
-    run_beside,
-    said,
+    run_transient_unit,
     swap_file,
 )
 from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
@@ -15,13 +15,13 @@ from holdfast.components.postgres.service.pinned import SAFE_SESSION
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.probes import Output
-from holdfast.model.quoting import python, shell
+from holdfast.model.quoting import python_argv, shell_argv
 
 # In a database that others own, their functions must not shadow PostgreSQL's own.
-_SQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
+_PSQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
 _HOG_UNIT = "holdfast-drill-sessions.service"
-_SAFE = "writes are back within the promised time, and nothing acknowledged is lost"
-_UNTOUCHED = "writes go on: the leader is not concerned"
+_EXPECT_RECOVERY = "writes are back within the promised time, and nothing acknowledged is lost"
+_EXPECT_NO_IMPACT = "writes go on: the leader is not concerned"
 
 # Signals the postmaster of a data folder. Arguments: signal, data folder, exit code if no postmaster runs.
 _SIGNAL = """
@@ -67,7 +67,7 @@ _DROP_SLOT = "select pg_drop_replication_slot(slot_name) from pg_replication_slo
 _SHOW_SLOT = """select coalesce(wal_status, 'unknown') || ' ' || pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn)
     from pg_replication_slots where slot_name = 'holdfast_drill'"""
 # Patroni drops an unknown slot within a second; the journal is then the only evidence.
-_SHOW_OR_TOLD = 'unit=$1; shift; "$@"; journalctl --quiet --no-pager --output=cat --since=-20s --unit="$unit"'
+_SHOW_WITH_JOURNAL = 'unit=$1; shift; "$@"; journalctl --quiet --no-pager --output=cat --since=-20s --unit="$unit"'
 # Flips 8 bytes in the middle of the first page of the application's largest table. The original page is saved
 # beside the data for inspection. It is not put back, as the server may have written to the page since.
 _CORRUPT = """
@@ -94,7 +94,7 @@ now = open(os.path.join(data, name.decode()), "rb").read(8192)
 print(sum(a != b for a, b in zip(page, now)), "bytes differ in page 0 of", name.decode())
 """
 # Replaces pg_rewind with a script that answers --help and --version, and otherwise fails.
-_FAILING = """
+_FAILING_REWIND = """
 set -eu
 real="$1.before-drill"
 printf '#!/bin/sh\\ncase "$1" in --help | --version) exec %s "$1" ;; esac\\n' "$real" > "$1"
@@ -140,16 +140,16 @@ MILESTONES = (
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
     by_host = {context.host.name: context for context in contexts}
-    return (*_processes(by_host), *_sessions(by_host), *_data(by_host))
+    return (*_process_faults(by_host), *_session_faults(by_host), *_data_faults(by_host))
 
 
-def _processes(by_host: dict[str, Context]) -> tuple[Fault, ...]:
+def _process_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-postmaster-kill",
             "kill the postmaster on {hosts}; Patroni lives on",
             "leader",
-            _SAFE,
+            _EXPECT_RECOVERY,
             "PostgreSQL on {hosts} was killed by signal 9; Patroni noticed at once",
             on_each_member(by_host, _postmaster_kill),
             ("A1",),
@@ -158,7 +158,7 @@ def _processes(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-backend-kill",
             "kill one session of an application on {hosts}",
             "leader",
-            _SAFE,
+            _EXPECT_RECOVERY,
             "one session on {hosts} died by signal 9, so PostgreSQL reset all: look for memory or an operator",
             on_each_member(by_host, _backend_kill),
             ("A2",),
@@ -167,8 +167,8 @@ def _processes(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-postmaster-hang",
             "stop the postmaster on {hosts}: old sessions work, new ones hang",
             "leader",
-            _SAFE
-            if _early(by_host)
+            _EXPECT_RECOVERY
+            if _fails_over_early(by_host)
             else "old sessions go on; new ones hang, for Patroni does not fail over for that",
             "PostgreSQL on {hosts} takes connections and never begins a session, but its leader key is renewed",
             on_each_member(by_host, _postmaster_hang),
@@ -189,7 +189,7 @@ def _processes(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-patroni-hang",
             "stop Patroni on {hosts}: PostgreSQL goes on without its supervisor",
             "leader",
-            _SAFE,
+            _EXPECT_RECOVERY,
             "Patroni on {hosts} stopped renewing the leader key while its PostgreSQL stayed up; another leads since",
             on_each_member(
                 by_host, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")
@@ -200,22 +200,22 @@ def _processes(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     )
 
 
-def _early(by_host: dict[str, Context]) -> bool:
+def _fails_over_early(by_host: dict[str, Context]) -> bool:
     """Return whether early failover is active, which detects a hung postmaster."""
     return any(context.options.fails_over_early(context.spec, context.layer.hosts) for context in by_host.values())
 
 
 def _postmaster_kill(context: Context) -> Injection:
-    inject = shell(_SIGNAL, "KILL", own_names(context).data, "1")
+    inject = shell_argv(_SIGNAL, "KILL", own_names(context).data, "1")
     # Its children notice the loss, and Patroni logs it.
-    return Injection(context.host.name, (inject,), (), (Evidence(_journal(context), read_crash),))
+    return Injection(context.host.name, (inject,), (), (Evidence(_journal_command(context), read_crash),))
 
 
-def _sql(context: Context, text: str) -> tuple[str, ...]:
-    return (*_SQL, "-d", own_names(context).conninfo(), "-c", " ".join(text.split()))
+def _psql_command(context: Context, text: str) -> tuple[str, ...]:
+    return (*_PSQL, "-d", own_names(context).conninfo(), "-c", " ".join(text.split()))
 
 
-def _journal(context: Context) -> tuple[str, ...]:
+def _journal_command(context: Context) -> tuple[str, ...]:
     unit = own_names(context).unit
     return ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s", f"--unit={unit}")
 
@@ -228,23 +228,25 @@ def read_crash(output: Output) -> str:
 
 
 def _backend_kill(context: Context) -> Injection:
-    inject = shell(_KILL_BACKEND, *_sql(context, _ONE_BACKEND))
-    evidence = Evidence(_journal(context), said("was terminated by signal 9", "a session was terminated by signal 9"))
+    inject = shell_argv(_KILL_BACKEND, *_psql_command(context, _ONE_BACKEND))
+    evidence = Evidence(
+        _journal_command(context), expect_output("was terminated by signal 9", "a session was terminated by signal 9")
+    )
     return Injection(context.host.name, (inject,), (), (evidence,))
 
 
 def _postmaster_hang(context: Context) -> Injection:
     data = own_names(context).data
-    evidence = Evidence(shell(_STATE, data), _stopped)
-    inject, heal = shell(_SIGNAL, "STOP", data, "1"), shell(_SIGNAL, "CONT", data, "0")
+    evidence = Evidence(shell_argv(_STATE, data), _read_stopped)
+    inject, heal = shell_argv(_SIGNAL, "STOP", data, "1"), shell_argv(_SIGNAL, "CONT", data, "0")
     return Injection(context.host.name, (inject,), (heal,), (evidence,))
 
 
-def _stopped(output: Output) -> str:
+def _read_stopped(output: Output) -> str:
     return "the postmaster is stopped (state T)" if output.exit_code == 0 and output.stdout.startswith("T") else ""
 
 
-def _sessions(by_host: dict[str, Context]) -> tuple[Fault, ...]:
+def _session_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-sessions",
@@ -252,7 +254,7 @@ def _sessions(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "open sessions go on; new ones are refused with the reason, and no role changes",
             "the connections of {hosts} are used up by idle sessions of one client",
-            on_each_member(by_host, _use_up),
+            on_each_member(by_host, _exhaust_sessions),
             ("B8",),
         ),
         Fault(
@@ -267,10 +269,10 @@ def _sessions(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     )
 
 
-def _use_up(context: Context) -> Injection:
-    evidence = Evidence(_sql(context, _SESSIONS), read_sessions)
+def _exhaust_sessions(context: Context) -> Injection:
+    evidence = Evidence(_psql_command(context, _SESSIONS), read_sessions)
     argv = ("python3", "-c", _HOG, f"port={own_names(context).port}")
-    return run_beside(context.host.name, _HOG_UNIT, ("--uid=postgres",), argv, evidence)
+    return run_transient_unit(context.host.name, _HOG_UNIT, ("--uid=postgres",), argv, evidence)
 
 
 def read_sessions(output: Output) -> str:
@@ -281,8 +283,12 @@ def read_sessions(output: Output) -> str:
 
 
 def _make_slot(context: Context) -> Injection:
-    evidence = Evidence(shell(_SHOW_OR_TOLD, own_names(context).unit, *_sql(context, _SHOW_SLOT)), read_slot)
-    return Injection(context.host.name, (_sql(context, _MAKE_SLOT),), (_sql(context, _DROP_SLOT),), (evidence,))
+    evidence = Evidence(
+        shell_argv(_SHOW_WITH_JOURNAL, own_names(context).unit, *_psql_command(context, _SHOW_SLOT)), read_slot
+    )
+    return Injection(
+        context.host.name, (_psql_command(context, _MAKE_SLOT),), (_psql_command(context, _DROP_SLOT),), (evidence,)
+    )
 
 
 def read_slot(output: Output) -> str:
@@ -294,7 +300,7 @@ def read_slot(output: Output) -> str:
     return "Patroni dropped the slot" if "slot 'holdfast_drill'" in output.stdout and not output.exit_code else ""
 
 
-def _data(by_host: dict[str, Context]) -> tuple[Fault, ...]:
+def _data_faults(by_host: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
             "postgres-data",
@@ -302,16 +308,16 @@ def _data(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "another one leads, and this one is rebuilt from it; nothing acknowledged is lost",
             "the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
-            on_each_member(by_host, _delete),
+            on_each_member(by_host, _delete_data),
             ("D10",),
         ),
         Fault(
             "postgres-page",
             "flip 8 bytes in a page of the application's largest table on {hosts}",
             "replica",
-            _UNTOUCHED,
+            _EXPECT_NO_IMPACT,
             "page 0 of one table is damaged on {hosts} only: rebuild that replica from the leader",
-            on_each_member(by_host, _corrupt),
+            on_each_member(by_host, _corrupt_page),
             ("D7",),
         ),
         Fault(
@@ -328,9 +334,9 @@ def _data(by_host: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-certificate",
             "let {hosts} show a certificate that has expired",
             "replica",
-            _UNTOUCHED,
+            _EXPECT_NO_IMPACT,
             "the certificate of PostgreSQL and Patroni on {hosts} has expired",
-            on_each_member(by_host, _expire),
+            on_each_member(by_host, _expired_certificate),
             ("E6",),
         ),
     )
@@ -339,7 +345,7 @@ def _data(by_host: dict[str, Context]) -> tuple[Fault, ...]:
 def _break_rewind(context: Context) -> Injection:
     path = f"{own_names(context).programs}/pg_rewind"
     evidence = Evidence((path, "--dry-run"), read_rewind)
-    return swap_file(context.host.name, path, (shell(_FAILING, path),), (), evidence)
+    return swap_file(context.host.name, path, (shell_argv(_FAILING_REWIND, path),), (), evidence)
 
 
 def read_rewind(output: Output) -> str:
@@ -347,21 +353,22 @@ def read_rewind(output: Output) -> str:
     return "pg_rewind fails whenever it is used" if output.exit_code == 1 and "a drill:" in output.stderr else ""
 
 
-def _delete(context: Context) -> Injection:
+def _delete_data(context: Context) -> Injection:
     # Patroni rebuilds the member by itself: there is nothing to heal.
     evidence = Evidence(
-        _journal(context), said("bootstrap from leader", "Patroni found no data, and rebuilds the member")
+        _journal_command(context),
+        expect_output("bootstrap from leader", "Patroni found no data, and rebuilds the member"),
     )
     return Injection(context.host.name, (("rm", "-rf", own_names(context).data),), (), (evidence,))
 
 
-def _corrupt(context: Context) -> Injection:
+def _corrupt_page(context: Context) -> Injection:
     names = own_names(context)
     data, saved_page = names.data, f"{names.data}.page-before-drill"
-    inject = python(_CORRUPT, data, saved_page, *_SQL, "-d", names.conninfo("app"))
-    evidence = Evidence(python(_COMPARE, data, saved_page), read_damage)
+    inject = python_argv(_CORRUPT, data, saved_page, *_PSQL, "-d", names.conninfo("app"))
+    evidence = Evidence(python_argv(_COMPARE, data, saved_page), read_damage)
     return Injection(
-        context.host.name, (inject,), (python(_REBUILD, saved_page, api_url(context), names.tls),), (evidence,)
+        context.host.name, (inject,), (python_argv(_REBUILD, saved_page, api_url(context), names.tls),), (evidence,)
     )
 
 
@@ -371,7 +378,7 @@ def read_damage(output: Output) -> str:
     return output.stdout.strip() if output.exit_code == 0 and count.isdigit() and int(count) else ""
 
 
-def _expire(context: Context) -> Injection:
+def _expired_certificate(context: Context) -> Injection:
     names = own_names(context)
     address = f"{context.host.address}:{names.port}"
     files = f"{names.tls}/host.crt", f"{names.tls}/host.key"

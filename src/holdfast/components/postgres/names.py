@@ -18,7 +18,7 @@ TOOL, COPY = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
 # Where Python finds ``sitecustomize``, which it loads before Patroni.
 PATCHES = f"{LIBRARY}/patroni"
 # A cluster with a custom name listens on one of these pairs of ports, derived from its name.
-FIRST_PORT, PAIRS = 5500, 200
+FIRST_PORT, PORT_PAIRS = 5500, 200
 # A command prefix that runs the command as the server's user.
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 
@@ -147,7 +147,7 @@ def names_of(spec: Spec, layer: Layer) -> Names:
     """Return the names of a layer's database cluster."""
     name, is_default = layer.name, layer.name == layer.kind
     # The layer that is named after its kind gets the standard names and ports.
-    suffix, port = ("", 5432) if is_default else (f"-{name}", FIRST_PORT + 2 * layer.number_below(PAIRS))
+    suffix, port = ("", 5432) if is_default else (f"-{name}", FIRST_PORT + 2 * layer.number_below(PORT_PAIRS))
     return Names(
         scope=f"{spec.name}{suffix}",
         version=PostgresOptions.of(layer).version,

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.postgres.defaults import FORMAT, for_staging, max_connections
+from holdfast.components.postgres.defaults import INITDB_FORMAT, max_connections, staging_settings
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS, dump_command
 from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
@@ -11,7 +11,7 @@ from holdfast.model.alert import Alert
 from holdfast.model.component import Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.sql import FailoverTerms, HttpCheck, Migrations, SqlLogin, SqlTerms, WalTerms
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import Terms
 
 
@@ -19,14 +19,14 @@ def offers(
     names: Names, options: PostgresOptions, alerts: tuple[Alert, ...], *, several: bool
 ) -> tuple[Offer[Terms], ...]:
     """Return a member's offers. ``several``: the cluster file has more than one database."""
-    all_terms = (_sql(names, options), _wal(names), _failover(names, several=several))
+    all_terms = (_sql_terms(names, options), _wal_terms(names), _failover_terms(names, several=several))
     metrics = MetricsTerms(alerts, to_all=True)
     return (*(Offer(terms, names.port) for terms in all_terms), Offer(metrics, names.api_port))
 
 
-def _sql(names: Names, options: PostgresOptions) -> SqlTerms:
+def _sql_terms(names: Names, options: PostgresOptions) -> SqlTerms:
     return SqlTerms(
-        environment=environment,
+        environment=database_environment,
         # This text shows that the database itself just answered. Patroni's status outlives a dying database by 0.5 s.
         leader=HttpCheck(names.api_port, "/primary", says='"xlog": {"location"'),
         # A replica further behind (a second or less of an import) serves no reads. Patroni compares with the position
@@ -35,35 +35,39 @@ def _sql(names: Names, options: PostgresOptions) -> SqlTerms:
         account=ACCOUNT,
         secrets=names.secrets,
         dialect=DIALECT,
-        relay=program(__package__, "relay"),
+        relay=program_source(__package__, "relay"),
         dumps=DUMPS,
         dump_command=dump_command(names),
         import_account=names.program("import_account"),
         max_sessions=max_connections(options),
         stand_in=stand_in,
         standalone=render(
-            __package__, "standalone.sh.j2", programs=names.programs, initdb=FORMAT, settings=for_staging(options)
+            __package__,
+            "standalone.sh.j2",
+            programs=names.programs,
+            initdb=INITDB_FORMAT,
+            settings=staging_settings(options),
         ),
-        migrations=Migrations(program(__package__, "migrations"), f"postgresql-client-{names.version}"),
+        migrations=Migrations(program_source(__package__, "migrations"), f"postgresql-client-{names.version}"),
     )
 
 
-def environment(login: SqlLogin) -> Mapping[str, str]:
+def database_environment(login: SqlLogin) -> Mapping[str, str]:
     """Return the environment variables by which an application finds its database: URLs and separate fields."""
     return {
-        "DATABASE_URL": _url(login, login.leader_port),
-        "DATABASE_REPLICA_URL": _url(login, login.replica_port),
+        "DATABASE_URL": _database_url(login, login.leader_port),
+        "DATABASE_REPLICA_URL": _database_url(login, login.replica_port),
         **login.pieces,
     }
 
 
-def _url(login: SqlLogin, port: int) -> str:
+def _database_url(login: SqlLogin, port: int) -> str:
     server = f"postgresql://{login.stand_in or login.account}:{login.password}@{login.host}:{port}"
     mode = f"verify-full&sslrootcert={login.authority}" if login.authority else "disable"
     return f"{server}/{login.account}?sslmode={mode}"
 
 
-def _wal(names: Names) -> WalTerms:
+def _wal_terms(names: Names) -> WalTerms:
     return WalTerms(
         data=names.data,
         socket_folder=names.socket.rpartition("/")[0],
@@ -72,7 +76,7 @@ def _wal(names: Names) -> WalTerms:
     )
 
 
-def _failover(names: Names, *, several: bool) -> FailoverTerms:
+def _failover_terms(names: Names, *, several: bool) -> FailoverTerms:
     # PostgreSQL's process titles have the cluster's name before the type of the process.
     title = f": {names.scope}" if several else ""
     return FailoverTerms(

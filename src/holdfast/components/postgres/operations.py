@@ -6,16 +6,16 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
-from holdfast.components.databases import restored_first
+from holdfast.components.databases import choose_first_restore_host
 from holdfast.components.postgres.names import AS_POSTGRES, own_names
 from holdfast.components.postgres.service.limits import LIMITS
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
-from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, TargetSearch
 from holdfast.model.survivor import Survival
-from holdfast.model.task import Pending, Task, leaves
+from holdfast.model.task import Pending, Task, until_role_left
 
 # Longer than the time that `service/restore.py` gives a member to stop (`STOP_TIMEOUT_S`).
 HOLD_TIMEOUT_S = 900.0
@@ -30,7 +30,7 @@ def switchover(context: Context, to_host: str) -> Task:
         what=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
         why="it stops cleanly once every replica has all, and they elect the next leader: nothing is lost",
         interrupts="writes wait for about a second",
-        pending=leaves(context.member, "leader"),
+        pending=until_role_left(context.member, "leader"),
         timeout_s=180.0,
     )
 
@@ -49,20 +49,20 @@ def in_place(diffs: str) -> str:
     return f"PostgreSQL must lower {', '.join(lowered)} on the leader first" if lowered else ""
 
 
-def search(context: Context, target: str) -> Search:
+def search(context: Context, target: str) -> TargetSearch:
     """Return the search for a recovery target, given as an ISO time or as a keyword of `model.restore`."""
     hosts = (peer.name for peer in context.peers)
-    return Search((*own_names(context).program("recovery_target"), target, *hosts), read_moments)
+    return TargetSearch((*own_names(context).program("recovery_target"), target, *hosts), read_recovery_targets)
 
 
-def read_moments(output: Output) -> tuple[RecoveryTarget, ...]:
+def read_recovery_targets(output: Output) -> tuple[RecoveryTarget, ...]:
     """Parse the output of `service/recovery_target.py`. Raises NoRecoveryTargetError."""
     if output.exit_code:
         raise NoRecoveryTargetError(output.stderr.strip() or "no recovery target was found")
-    return tuple(_moment(state) for state in json.loads(output.stdout))
+    return tuple(_parse_recovery_target(state) for state in json.loads(output.stdout))
 
 
-def _moment(state: dict[str, Any]) -> RecoveryTarget:
+def _parse_recovery_target(state: dict[str, Any]) -> RecoveryTarget:
     at = datetime.fromisoformat(state["at"]) if state["at"] else None
     started_at = datetime.fromisoformat(state.get("until", state["since"])) if "host" in state else None
     timeline = ("--timeline", str(state["timeline"])) if state["timeline"] else ()
@@ -80,24 +80,24 @@ def restore(
     """
     state = json.loads(target.note) | ({"without_undo": True} if target.without_undo else {})
     hosts = [context.host.name for context in contexts]
-    leadership = _present(contexts, readings)
+    leadership = _current_leadership(contexts, readings)
     # A restore that was interrupted before all members had stopped may have left a new leader, on a new timeline.
     unfinished = not ("until" in state or state.get("leads") or state.get("given_up"))
     resumed = "former" in state
     if not resumed or (unfinished and leadership["former"]):
         state |= leadership | {"host": ""}
     if state.get("host") not in hosts:
-        state["host"] = restored_first(contexts, readings, state["former"])
+        state["host"] = choose_first_restore_host(contexts, readings, state["former"])
     restored_context = next(context for context in contexts if context.host.name == state["host"])
     if state.get("given_up"):
-        return (_undo(restored_context, state),)
+        return (_undo_task(restored_context, state),)
     state["alone"] = len(restored_context.layer.hosts) == 1
     ordered = sorted(contexts, key=lambda context: context.host.name == state["former"])
-    holds = (_hold(context, state, resumed) for context in ordered)
-    return (*holds, _restore(restored_context, state, [context.member for context in contexts]))
+    holds = (_hold_task(context, state, resumed) for context in ordered)
+    return (*holds, _restore_task(restored_context, state, [context.member for context in contexts]))
 
 
-def _present(contexts: Iterable[Context], readings: Mapping[Member, Reading]) -> dict[str, Any]:
+def _current_leadership(contexts: Iterable[Context], readings: Mapping[Member, Reading]) -> dict[str, Any]:
     """Return the current leader and timeline. Without a leader, no member has data to fall back to."""
     leaders = [context.host.name for context in contexts if readings[context.member].role == "leader"]
     return {"former": (*leaders, "")[0], "before": max(_timeline(reading) for reading in readings.values())}
@@ -107,19 +107,19 @@ def _timeline(reading: Reading) -> int:
     return int(reading.facts.get("timeline", 0))
 
 
-def _is_led(readings: Mapping[Member, Reading], old_timeline: int) -> bool:
+def _has_restored_leader(readings: Mapping[Member, Reading], old_timeline: int) -> bool:
     """Return whether a member leads with the restored data, that is, on a newer timeline."""
     return any(reading.role == "leader" and _timeline(reading) > old_timeline for reading in readings.values())
 
 
-def _hold(context: Context, state: Mapping[str, Any], resumed: bool) -> Task:
+def _hold_task(context: Context, state: Mapping[str, Any], resumed: bool) -> Task:
     member, is_last = context.member, context.host.name == state["former"]
     # A power cut also leaves a leader held, with its last WAL unarchived. Without a leader, any may have that WAL.
     done_fact = "archived" if is_last or not state["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         # Only an earlier run can have restored the data. Otherwise a new timeline comes from a failover.
-        restored = resumed and _is_led(readings, state["before"])
+        restored = resumed and _has_restored_leader(readings, state["before"])
         return [] if done_fact in readings[member].facts or restored else [member]
 
     return Task(
@@ -133,7 +133,7 @@ def _hold(context: Context, state: Mapping[str, Any], resumed: bool) -> Task:
     )
 
 
-def _restore(context: Context, state: Mapping[str, Any], members: list[Member]) -> Task:
+def _restore_task(context: Context, state: Mapping[str, Any], members: list[Member]) -> Task:
     interruption = "writes wait until a replica has the restored data, too, for a minute at most"
     return Task(
         context.member,
@@ -141,12 +141,12 @@ def _restore(context: Context, state: Mapping[str, Any], members: list[Member]) 
         what=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
         why="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
         interrupts="" if state["alone"] else interruption,
-        pending=_not_there(members, state["before"]),
+        pending=_pending_until_restored(members, state["before"]),
         timeout_s=DATA_TIMEOUT_S,
     )
 
 
-def _not_there(members: list[Member], old_timeline: int) -> Pending:
+def _pending_until_restored(members: list[Member], old_timeline: int) -> Pending:
     """Return a check for members not yet on a newer timeline. A rebuild, which can take hours, counts as done."""
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
@@ -160,13 +160,13 @@ def _not_there(members: list[Member], old_timeline: int) -> Pending:
         return [
             member
             for member in members
-            if not _is_led(member_readings, old_timeline) or member not in (*rebuilding, *restored)
+            if not _has_restored_leader(member_readings, old_timeline) or member not in (*rebuilding, *restored)
         ]
 
     return pending
 
 
-def _undo(context: Context, state: Mapping[str, Any]) -> Task:
+def _undo_task(context: Context, state: Mapping[str, Any]) -> Task:
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         if not state["former"]:
             return [

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 
-from holdfast.model.parameters import Scalar, Wrong, meant
-from holdfast.model.templates import table
+from holdfast.model.parameters import ParameterProblem, Scalar, suggest_spelling
+from holdfast.model.templates import read_table
 
 # The name syntax of postgresql.conf. A dotted name belongs to an extension, and only that can validate it.
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(\.[A-Za-z_][A-Za-z0-9_]*)?")
@@ -25,9 +25,9 @@ _BYTES = {"B": 1, "kB": 1024, "8kB": 8192, "MB": 1024**2, "GB": 1024**3, "TB": 1
 _SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86400}
 # Any unambiguous prefix is accepted.
 _BOOLEANS = {"true": "on", "yes": "on", "on": "on", "1": "on", "false": "off", "no": "off", "off": "off", "0": "off"}
-_KINDS = {"string": "text in quotes", "integer": "a whole number", "real": "a number"}
+_KIND_DESCRIPTIONS = {"string": "text in quotes", "integer": "a whole number", "real": "a number"}
 # Patroni discards lower values and uses its own.
-_LEAST = {
+_PATRONI_MINIMUMS = {
     "max_connections": 25,
     "max_locks_per_transaction": 32,
     "max_replication_slots": 4,
@@ -53,18 +53,24 @@ class Parameter:
 @cache
 def catalogue() -> Mapping[str, Parameter]:
     """Return every built-in PostgreSQL parameter by its lowercase name."""
-    parameters = (_entry(*line.split(" ", 3)) for line in table(__package__, "parameter_catalogue"))
+    parameters = (_parse_entry(*line.split(" ", 3)) for line in read_table(__package__, "parameter_catalogue"))
     return {parameter.name.lower(): parameter for parameter in parameters}
 
 
-def _entry(name: str, kind: str, context: str, rest: str = "") -> Parameter:
+def _parse_entry(name: str, kind: str, context: str, rest: str = "") -> Parameter:
     if kind == "enum":
         return Parameter(name, kind, context, tuple(rest.split(",")))
     if kind not in ("integer", "real"):
         return Parameter(name, kind, context)
     minimum, maximum, unit = (*rest.split(), "")[:3]
     return Parameter(
-        name, kind, context, (), max(float(minimum), _LEAST.get(name, float(minimum))), float(maximum), unit
+        name,
+        kind,
+        context,
+        (),
+        max(float(minimum), _PATRONI_MINIMUMS.get(name, float(minimum))),
+        float(maximum),
+        unit,
     )
 
 
@@ -74,82 +80,94 @@ def needs_restart(name: str) -> bool:
     return parameter is not None and parameter.context == "postmaster"
 
 
-def text_of(name: str, value: Scalar) -> str:
+def format_value(name: str, value: Scalar) -> str:
     """Format a value so that both PostgreSQL and Patroni accept it."""
     text = ("on" if value else "off") if isinstance(value, bool) else str(value)
     parameter = catalogue().get(name.lower())
-    return _boolean(text) or text if parameter and parameter.kind == "bool" else text
+    return _parse_boolean(text) or text if parameter and parameter.kind == "bool" else text
 
 
-def fault_of(name: str, value: Scalar) -> Wrong | None:
+def check_parameter(name: str, value: Scalar) -> ParameterProblem | None:
     """Return why PostgreSQL would refuse a parameter, or Patroni discard it; None if it is valid."""
     if not _NAME.fullmatch(name):
         hint = "a name has letters, digits and _; one dot after the name of an extension"
-        return Wrong(f"{name[:60]!r} is no name of a PostgreSQL parameter", hint, on_key=True)
-    text = text_of(name, value)
+        return ParameterProblem(f"{name[:60]!r} is no name of a PostgreSQL parameter", hint, on_key=True)
+    text = format_value(name, value)
     if _CONTROL.search(text):
-        return Wrong(f"{name} must be one line of text")
+        return ParameterProblem(f"{name} must be one line of text")
     parameter = catalogue().get(name.lower())
     if parameter is None:
-        return None if "." in name else _unknown(name)
+        return None if "." in name else _unknown_parameter_error(name)
     if parameter.context == "internal":
-        return Wrong(f"{parameter.name} cannot be set: PostgreSQL only shows it", "remove it", on_key=True)
-    if isinstance(value, bool) and parameter.kind in _KINDS:
-        return Wrong(f"{parameter.name} must be {_KINDS[parameter.kind]}, not {str(value).lower()}")
-    return _fault_of_value(parameter, text)
+        return ParameterProblem(f"{parameter.name} cannot be set: PostgreSQL only shows it", "remove it", on_key=True)
+    if isinstance(value, bool) and parameter.kind in _KIND_DESCRIPTIONS:
+        return ParameterProblem(
+            f"{parameter.name} must be {_KIND_DESCRIPTIONS[parameter.kind]}, not {str(value).lower()}"
+        )
+    return _check_value(parameter, text)
 
 
-def _unknown(name: str) -> Wrong:
-    hint = meant(name, (parameter.name for parameter in catalogue().values()))
+def _unknown_parameter_error(name: str) -> ParameterProblem:
+    hint = suggest_spelling(name, (parameter.name for parameter in catalogue().values()))
     extension_hint = "one of an extension is written extension.name"
-    return Wrong(f"PostgreSQL 17 has no parameter {name!r}", hint or extension_hint, on_key=True)
+    return ParameterProblem(f"PostgreSQL 17 has no parameter {name!r}", hint or extension_hint, on_key=True)
 
 
-def _fault_of_value(parameter: Parameter, text: str) -> Wrong | None:
+def _check_value(parameter: Parameter, text: str) -> ParameterProblem | None:
     if parameter.kind == "bool":
-        return None if _boolean(text) else Wrong(f"{parameter.name} must be on or off, not {text[:60]!r}")
+        return (
+            None
+            if _parse_boolean(text)
+            else ParameterProblem(f"{parameter.name} must be on or off, not {text[:60]!r}")
+        )
     if parameter.kind == "enum":
-        return _fault_of_choice(parameter, text)
-    return _fault_of_number(parameter, text) if parameter.kind in ("integer", "real") else None
+        return _check_enum(parameter, text)
+    return _check_number(parameter, text) if parameter.kind in ("integer", "real") else None
 
 
-def _boolean(text: str) -> str:
+def _parse_boolean(text: str) -> str:
     """Return "on" or "off" for an unambiguous prefix of a boolean word, and "" for anything else."""
     meanings = {meaning for word, meaning in _BOOLEANS.items() if text and word.startswith(text.lower())}
     return meanings.pop() if len(meanings) == 1 else ""
 
 
-def _fault_of_choice(parameter: Parameter, text: str) -> Wrong | None:
+def _check_enum(parameter: Parameter, text: str) -> ParameterProblem | None:
     # An enum that includes on and off also accepts their synonyms.
     accepted = {*parameter.values, *(_BOOLEANS if {"on", "off"} <= set(parameter.values) else ())}
     if text.lower() in {word.lower() for word in accepted}:
         return None
     choices = ", ".join(choice or repr(choice) for choice in parameter.values)
-    return Wrong(f"{parameter.name} must be {choices}; not {text[:60]!r}", meant(text, parameter.values))
+    return ParameterProblem(
+        f"{parameter.name} must be {choices}; not {text[:60]!r}", suggest_spelling(text, parameter.values)
+    )
 
 
-def _fault_of_number(parameter: Parameter, text: str) -> Wrong | None:
-    number = _amount(parameter, text)
+def _check_number(parameter: Parameter, text: str) -> ParameterProblem | None:
+    number = _parse_number(parameter, text)
     if number is None:
         units = ", ".join(unit for unit in _units(parameter) if unit.isalpha())
         hint = f"units are {units}" if units else "it has no unit"
-        return Wrong(f"{parameter.name} must be {_KINDS[parameter.kind]}, not {text[:60]!r}", hint)
+        return ParameterProblem(
+            f"{parameter.name} must be {_KIND_DESCRIPTIONS[parameter.kind]}, not {text[:60]!r}", hint
+        )
     if parameter.least <= number <= parameter.most:
         return None
     unit = f" {parameter.unit}" if parameter.unit else ""
-    return Wrong(f"{parameter.name} must be {parameter.least:.15g} to {parameter.most:.15g}{unit}, not {text[:60]!r}")
+    return ParameterProblem(
+        f"{parameter.name} must be {parameter.least:.15g} to {parameter.most:.15g}{unit}, not {text[:60]!r}"
+    )
 
 
 def _units(parameter: Parameter) -> Mapping[str, float]:
     return next((units for units in (_BYTES, _SECONDS) if parameter.unit in units), {})
 
 
-def amount(name: str, value: Scalar) -> float | None:
+def numeric_value(name: str, value: Scalar) -> float | None:
     """Return a value as PostgreSQL reads it, in the parameter's own unit; None if it is not a number."""
-    return _amount(catalogue()[name.lower()], str(value))
+    return _parse_number(catalogue()[name.lower()], str(value))
 
 
-def _amount(parameter: Parameter, text: str) -> float | None:
+def _parse_number(parameter: Parameter, text: str) -> float | None:
     match = _NUMBER.fullmatch(text)
     units = _units(parameter)
     if not match or (match["unit"] and match["unit"] not in units):

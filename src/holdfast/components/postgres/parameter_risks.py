@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping
 
 from holdfast.components.postgres import extensions
-from holdfast.components.postgres.parameter_checks import amount, catalogue, text_of
-from holdfast.model.parameters import Risk, Scalar, above, below, one_of, other_than, outside, risky
+from holdfast.components.postgres.parameter_checks import catalogue, format_value, numeric_value
+from holdfast.model.parameters import Risk, Scalar, above, below, find_risky_parameters, one_of, other_than, outside
 from holdfast.model.spec import Finding, Layer
 
 _ON, _OFF = one_of("on"), one_of("off")
@@ -81,8 +81,12 @@ def parameter_risks(
     layer: Layer, parameters: Mapping[str, Scalar], extension_names: tuple[str, ...]
 ) -> Iterator[Finding]:
     """Yield a finding for each harmful value among a layer's valid parameters."""
-    values = {name.lower(): _plain(name, value) for name, value in parameters.items() if name.lower() in catalogue()}
-    yield from risky(layer, values, RISKS)
+    values = {
+        name.lower(): _normalise_value(name, value)
+        for name, value in parameters.items()
+        if name.lower() in catalogue()
+    }
+    yield from find_risky_parameters(layer, values, RISKS)
     packages = {extension.package for extension in extensions.with_required(("pg_stat_statements", *extension_names))}
     installed = _MODULES | {
         name for name, extension in extensions.catalogue().items() if extension.package in packages
@@ -96,6 +100,6 @@ def parameter_risks(
                 yield Finding(problem, f"layers.{layer.name}.parameters.{name}", remedy)
 
 
-def _plain(name: str, value: Scalar) -> str:
+def _normalise_value(name: str, value: Scalar) -> str:
     is_number = catalogue()[name.lower()].kind in ("integer", "real")
-    return str(amount(name, value)) if is_number else text_of(name, value).lower()
+    return str(numeric_value(name, value)) if is_number else format_value(name, value).lower()

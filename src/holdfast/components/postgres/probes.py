@@ -16,7 +16,7 @@ _AS_SUPERUSER = (*AS_POSTGRES, "env", "PGAPPNAME=holdfast-watch")
 _SESSION = ("-XqAt", "-v", "ON_ERROR_STOP=1", "-d")
 # A leader commits a message, which waits for replicas like a client's write, so a deposed leader does not answer.
 # The timeline is the prefix of the name of the WAL file that receives the message.
-_QUESTION = """select case when pg_is_in_recovery() then 'replica' else 'leader '
+_LEADER_QUERY = """select case when pg_is_in_recovery() then 'replica' else 'leader '
     || ('x' || left(pg_walfile_name(pg_logical_emit_message(true, 'holdfast', '')), 8))::bit(32)::int end;"""
 
 
@@ -36,7 +36,7 @@ def watches(context: Context) -> tuple[Watch, ...]:
 
     Neither its own status nor Patroni's is reliable: a leader that wakes from a freeze still reports that it leads.
     """
-    query = " ".join(_QUESTION.split())
+    query = " ".join(_LEADER_QUERY.split())
     # Bypass Debian's Perl wrapper: the session is reopened repeatedly while a server is down and others are starting.
     names = own_names(context)
     argv = (*_AS_SUPERUSER, f"{names.programs}/psql", *_SESSION, names.conninfo())

@@ -27,19 +27,19 @@ def read_postgres(
     """
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
-        return _held(answers[0])
+        return _held_reading(answers[0])
     if not answers or "state" not in answers[0]:
         return Reading(State.DOWN, reason=f"Patroni {output.silence}")
     status, cluster = (*answers, {})[:2]
     details = {key: value for answer in answers[2:] for key, value in answer.items()}
-    if copy_progress := _filling(status, details):
+    if copy_progress := _describe_data_copy(status, details):
         return Reading(State.STARTING, reason=copy_progress, facts=_facts(status, cluster), lasting=True)
     state, reason = _judge(status, cluster, details | {"is_corrupt": False} if is_alone else details)
     return Reading(
         state,
         _role(status),
         reason,
-        _facts(status, cluster) | _shares(details),
+        _facts(status, cluster) | _usage_facts(details),
         warnings=by_code(_warnings(status, details)),
         remedy=_remedy(status, details, patronictl, rebuild) if reason else "",
         progress=_progress(status, cluster),
@@ -50,7 +50,7 @@ def _progress(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress
     """Return a member's WAL progress. Crash recovery and rewind report none, so disk traffic measures them."""
     if not _role(status):
         return Progress()
-    if (lag := _lag(status, cluster) or 0) <= _LAG_LIMIT_BYTES:
+    if (lag := _lag_bytes(status, cluster) or 0) <= _LAG_LIMIT_BYTES:
         return None
     positions = status.get("xlog", {})
     return Progress(max(positions.get("received_location") or 0, positions.get("replayed_location") or 0), lag)
@@ -75,7 +75,7 @@ def _warnings(status: Mapping[str, Any], details: Mapping[str, Any]) -> Iterator
         yield Code.EXTENSION_MISSING, f"a database uses {names}, for which this host has no package: {remedy}"
 
 
-def _held(answer: Mapping[str, Any]) -> Reading:
+def _held_reading(answer: Mapping[str, Any]) -> Reading:
     """Return the reading of a member that has stopped for a restore."""
     hold, archive_error = answer["held"], answer.get("unarchived")
     until = f"{hold['leads']} leads" if hold["leads"] else f"the database is restored on {hold['host']}"
@@ -114,7 +114,7 @@ def _role(status: Mapping[str, Any]) -> str:
     return "sync standby" if status.get("sync_standby") or status.get("quorum_standby") else "replica"
 
 
-def _filling(status: Mapping[str, Any], details: Mapping[str, Any]) -> str:
+def _describe_data_copy(status: Mapping[str, Any], details: Mapping[str, Any]) -> str:
     """Describe the restore or copy that is filling a member's data directory; "" if there is none."""
     if "restored_kb" in details:
         return f"is restored from the backups: {details['restored_kb'] // 1024} MiB so far"
@@ -131,11 +131,13 @@ def _judge(status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mappi
         return State.STARTING, f"PostgreSQL is {status['state']}"
     if not _role(status):
         return State.DOWN, f"PostgreSQL: {status['state']}"
-    problems = [problem for problem in _complaints(status, cluster, details) if problem]
+    problems = [problem for problem in _list_problems(status, cluster, details) if problem]
     return (State.DEGRADED, "; ".join(problems)) if problems else (State.OK, "")
 
 
-def _complaints(status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]) -> tuple[str, ...]:
+def _list_problems(
+    status: Mapping[str, Any], cluster: Mapping[str, Any], details: Mapping[str, Any]
+) -> tuple[str, ...]:
     unsafe = ", ".join(details.get("drift of unsafe", ()))
     return (
         _CORRUPT if details.get("is_corrupt") else "",
@@ -144,21 +146,21 @@ def _complaints(status: Mapping[str, Any], cluster: Mapping[str, Any], details: 
         "paused: automatic failover is switched off" if status.get("pause") else "",
         "the cluster has no leader" if status.get("cluster_unlocked") else "",
         "the dcs is lost, the leader goes on by failsafe" if status.get("failsafe_mode_is_active") else "",
-        "" if _role(status) == "leader" else _following(status, cluster),
-        _held_up(details) if "replay_waits" in details else "",
+        "" if _role(status) == "leader" else _replication_problem(status, cluster),
+        _describe_blocked_replay(details) if "replay_waits" in details else "",
         f"waits for a restart: {_restart_reason(status)}" if status.get("pending_restart") else "",
     )
 
 
-def _following(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> str:
+def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> str:
     state = status.get("replication_state")
     if state != "streaming":
         return f"does not stream from the leader: {state or 'no connection'}"
-    lag = _lag(status, cluster)
+    lag = _lag_bytes(status, cluster)
     return f"{lag // 1048576} MiB behind the leader" if lag is not None and lag > _LAG_LIMIT_BYTES else ""
 
 
-def _held_up(details: Mapping[str, Any]) -> str:
+def _describe_blocked_replay(details: Mapping[str, Any]) -> str:
     """Describe what blocks a replica's replay, and since when."""
     if details["replay_waits"] == "RecoveryPause":
         return "replay was paused by somebody (select pg_wal_replay_resume())"
@@ -178,7 +180,7 @@ def _own_entry(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> Mapping
     return next((member for member in cluster.get("members", ()) if member.get("name") == name), {})
 
 
-def _lag(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> int | None:
+def _lag_bytes(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> int | None:
     lag = _own_entry(status, cluster).get("lag")
     return lag if isinstance(lag, int) else None
 
@@ -187,19 +189,19 @@ def _facts(status: Mapping[str, Any], cluster: Mapping[str, Any]) -> dict[str, s
     leader = next((member["name"] for member in cluster.get("members", ()) if member.get("role") == "leader"), None)
     values = {
         "timeline": status.get("timeline"),
-        "lag_bytes": _lag(status, cluster),
+        "lag_bytes": _lag_bytes(status, cluster),
         "server_version": status.get("server_version"),
         "postgres_started": status.get("postmaster_start_time"),
         "follows": leader if _role(status) != "leader" else None,
-        "streaming_replicas": _streaming(status) if _role(status) == "leader" else None,
+        "streaming_replicas": _count_streaming(status) if _role(status) == "leader" else None,
     }
     return {key: str(value) for key, value in values.items() if value is not None}
 
 
-def _shares(details: Mapping[str, Any]) -> dict[str, str]:
+def _usage_facts(details: Mapping[str, Any]) -> dict[str, str]:
     """Return the used share of each limited resource, as facts."""
     return {f"share of {name}": f"{max(0.0, share):.6f}" for name, share in details.get("shares", {}).items()}
 
 
-def _streaming(status: Mapping[str, Any]) -> int:
+def _count_streaming(status: Mapping[str, Any]) -> int:
     return sum(replica.get("state") == "streaming" for replica in status.get("replication", ()))

@@ -17,7 +17,7 @@ SITE_MODULES = ("remote_archive", "heartbeat", "site", "standby")
 SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
 
 
-def far_peers(context: Context) -> tuple[Host, ...]:
+def other_site_peers(context: Context) -> tuple[Host, ...]:
     """Return the hosts of this database at the other site."""
     other = context.spec.other
     return tuple(map(other.host, other.layers[context.layer.name].hosts)) if other else ()
@@ -39,7 +39,7 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         "layer": layer,
         "site": context.host.site,
         "near": [host.name for host in context.peers],
-        "far": {host.name: host.address for host in far_peers(context)},
+        "far": {host.name: host.address for host in other_site_peers(context)},
         "shared": [names.dynamic, names.restart],
         "fetch": archive.fetch if archive else "",
         "fetch_far": f"{site_command(context)} fetch %f %p" if archive else "",

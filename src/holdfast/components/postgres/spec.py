@@ -7,12 +7,12 @@ from typing import Literal
 
 from pydantic import Field
 
-from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, unknown
-from holdfast.components.postgres.parameter_checks import amount, fault_of, text_of
+from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, check_extension_name
+from holdfast.components.postgres.parameter_checks import check_parameter, format_value, numeric_value
 from holdfast.components.postgres.parameter_risks import parameter_risks
 from holdfast.model.component import Context
-from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
-from holdfast.model.parameters import Scalar, Wrong
+from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
+from holdfast.model.parameters import ParameterProblem, Scalar
 from holdfast.model.spec import Durability, Finding, Layer, Options, Problem, Spec
 
 # From the death of the leader's host to the next leader's first commit: 22 to 26 s with the timings of defaults.py.
@@ -28,7 +28,7 @@ _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
 _DURABILITY = ("no commit may be lost in a failover", "durability stands under promises")
 _CRASH = ("without it a power cut corrupts the database", "remove it")
 _REPLICATION = ("Patroni decides who follows whom, and from where", "remove it")
-_OWNED = {
+_MANAGED = {
     "cluster_name": _ADDRESSES,
     "config_file": _FILES,
     "data_directory": _FILES,
@@ -59,7 +59,7 @@ _HARMFUL = {
 
 
 # Every replica needs one of each, and two while it is being rebuilt. The defaults grow with the number of hosts.
-FOLLOWING_HOSTS = ("max_replication_slots", "max_wal_senders")
+PER_HOST_PARAMETERS = ("max_replication_slots", "max_wal_senders")
 
 # Layer names whose files would collide with those of the layer named "database".
 RESERVED = ("config", "tls")
@@ -85,7 +85,7 @@ class PostgresOptions(Options):
     def memory_bytes(self, _host: str) -> int:
         """Return the size of the shared buffers, which PostgreSQL counts in pages."""
         parameters = {name.lower(): value for name, value in self.parameters.items()}
-        return int(amount("shared_buffers", parameters.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
+        return int(numeric_value("shared_buffers", parameters.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
 
     def memory_percent(self, _host: str) -> int:
         """Return 25, or 0 if the cluster file sets ``shared_buffers``."""
@@ -93,7 +93,7 @@ class PostgresOptions(Options):
 
     def fails_over_early(self, spec: Spec, hosts: tuple[str, ...]) -> bool:
         """Return whether early failover is enabled and can work on these hosts."""
-        return self.early_failover and not early_failover_lacks(spec, hosts)
+        return self.early_failover and not early_failover_requirement(spec, hosts)
 
     @property
     def needs_dcs(self) -> bool:
@@ -115,16 +115,16 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     if sync_replicas > (max_replicas := max(host_count - 1, 1)):
         message = f"sync_replicas is {sync_replicas}, but {host_count} hosts have {max_replicas} replicas at most"
         yield Problem(("layers", layer.name, "sync_replicas"), message, f"write {max_replicas} or less, or add hosts")
-    yield from _early_failover(spec, layer)
-    yield from _parameters(layer)
-    yield from _extensions(layer)
-    yield from _archiving(spec, layer)
+    yield from _check_early_failover(spec, layer)
+    yield from _check_parameters(layer)
+    yield from _check_extensions(layer)
+    yield from _check_archiving(spec, layer)
     if spec.site and host_count <= 1 and spec.promises.durability is Durability.PROTECTION:
         message = f"site {spec.site.name} could never write: commits wait for a replica there, and it has none"
         yield Problem(("promises", "durability"), message, "give it three hosts, or write availability")
 
 
-def early_failover_lacks(spec: Spec, hosts: tuple[str, ...]) -> str:
+def early_failover_requirement(spec: Spec, hosts: tuple[str, ...]) -> str:
     """Return the requirement of early failover that one site's hosts do not meet; "" if it can work."""
     if spec.promises.durability is Durability.PERFORMANCE:
         # Replicas cannot fence a leader that does not wait for them.
@@ -137,42 +137,49 @@ def failover_s(spec: Spec, layer: Layer) -> float:
     return EARLY_FAILOVER_S if PostgresOptions.of(layer).fails_over_early(spec, layer.hosts) else HOST_DEATH_S
 
 
-def _early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_early_failover(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse an explicit ``early_failover`` if no site can support it. A small standby site alone is accepted."""
     options, other_layer = (
         PostgresOptions.of(layer),
         spec.other.layers.get(layer.name, layer) if spec.other else layer,
     )
-    missing = early_failover_lacks(spec, max(layer.hosts, other_layer.hosts, key=len))
+    missing = early_failover_requirement(spec, max(layer.hosts, other_layer.hosts, key=len))
     if missing and options.early_failover and "early_failover" in options.model_fields_set:
         hint = "remove it: it is on by default wherever it can work"
         yield Problem(("layers", layer.name, "early_failover"), f"early_failover needs {missing}", hint)
 
 
-def _parameters(layer: Layer) -> Iterator[Problem]:
+def _check_parameters(layer: Layer) -> Iterator[Problem]:
     seen: set[str] = set()
     for name, value in PostgresOptions.of(layer).parameters.items():
-        error = fault_of(name, value) or _owned(name) or _harmful(name, value) or _too_few(layer.hosts, name, value)
+        error = (
+            check_parameter(name, value)
+            or _check_managed(name)
+            or _check_harmful(name, value)
+            or _check_per_host_limit(layer.hosts, name, value)
+        )
         if name.lower() in seen:
-            error = Wrong(f"{name} is given twice: PostgreSQL minds no capitals", "remove one", on_key=True)
+            error = ParameterProblem(
+                f"{name} is given twice: PostgreSQL minds no capitals", "remove one", on_key=True
+            )
         seen.add(name.lower())
         if error:
             path = ("layers", layer.name, "parameters", name)
             yield Problem(path, error.message, error.hint, error.on_key)
 
 
-def _extensions(layer: Layer) -> Iterator[Problem]:
+def _check_extensions(layer: Layer) -> Iterator[Problem]:
     options = PostgresOptions.of(layer)
     for index, name in enumerate(options.extensions):
         path = ("layers", layer.name, "extensions", index)
-        if error := unknown(name):
+        if error := check_extension_name(name):
             yield Problem(path, error.message, error.hint)
         elif name == CRON and CRON_DATABASE not in options.parameters:
             hint = f"name it: parameters: {{{CRON_DATABASE}: app}}"
             yield Problem(path, f"{CRON} can exist in one database only", hint)
 
 
-def _archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _check_archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse parameters that would keep WAL from reaching the backups."""
     for name in PostgresOptions.of(layer).parameters if spec.of_kind("backup") else ():
         if name.lower() in ("archive_mode", "archive_command", "archive_library"):
@@ -180,24 +187,28 @@ def _archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield Problem(path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or the layer backup")
 
 
-def _owned(name: str) -> Wrong | None:
+def _check_managed(name: str) -> ParameterProblem | None:
     lower_name = name.lower()
     if _RECOVERY.fullmatch(lower_name):
-        return Wrong(f"{name} is for a server that is made from a backup", "remove it")
-    reason, hint = _CERTIFICATES if lower_name.startswith("ssl") else _OWNED.get(lower_name, ("", ""))
-    return Wrong(f"{name} is set by Holdfast: {reason}", hint) if reason else None
+        return ParameterProblem(f"{name} is for a server that is made from a backup", "remove it")
+    reason, hint = _CERTIFICATES if lower_name.startswith("ssl") else _MANAGED.get(lower_name, ("", ""))
+    return ParameterProblem(f"{name} is set by Holdfast: {reason}", hint) if reason else None
 
 
-def _harmful(name: str, value: Scalar) -> Wrong | None:
-    text = text_of(name, value).lower()
+def _check_harmful(name: str, value: Scalar) -> ParameterProblem | None:
+    text = format_value(name, value).lower()
     reason = _HARMFUL.get((name.lower(), text))
-    return Wrong(f"{name} cannot be {text} for everybody: {reason}", "let the sessions set it") if reason else None
+    return (
+        ParameterProblem(f"{name} cannot be {text} for everybody: {reason}", "let the sessions set it")
+        if reason
+        else None
+    )
 
 
-def _too_few(hosts: tuple[str, ...], name: str, value: Scalar) -> Wrong | None:
-    if name.lower() not in FOLLOWING_HOSTS or (amount(name, value) or 0) >= len(hosts):
+def _check_per_host_limit(hosts: tuple[str, ...], name: str, value: Scalar) -> ParameterProblem | None:
+    if name.lower() not in PER_HOST_PARAMETERS or (numeric_value(name, value) or 0) >= len(hosts):
         return None
-    return Wrong(f"{name} must be {len(hosts)} or more for {len(hosts)} hosts, not {value}", "remove it")
+    return ParameterProblem(f"{name} must be {len(hosts)} or more for {len(hosts)} hosts, not {value}", "remove it")
 
 
 def _outage(seconds: float, description: str, lost: str = "") -> Outage:
@@ -208,14 +219,14 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return the outage caused by lost members, given Patroni's election rules and the synchronous replicas."""
     spec, options, dead = context.spec, PostgresOptions.of(context.layer), len(context.peers) - len(loss.left)
     if not loss.left:
-        return _outage(LASTING, "the database is down")
+        return _outage(UNTIL_REPAIRED, "the database is down")
     if "dcs" in loss.missing:
         # As long as all other members confirm it, the leader continues without the dcs.
-        return _outage(LASTING, "the database has no quorum") if dead else NONE
+        return _outage(UNTIL_REPAIRED, "the database has no quorum") if dead else NO_OUTAGE
     if spec.promises.durability is not Durability.PERFORMANCE and dead > options.sync_replicas:
-        return _outage(LASTING, "no replica is promoted, because it may lack the latest commits")
+        return _outage(UNTIL_REPAIRED, "no replica is promoted, because it may lack the latest commits")
     if spec.promises.durability is Durability.PROTECTION and len(loss.left) <= options.sync_replicas:
-        return _outage(LASTING, "commits wait for a replica")
+        return _outage(UNTIL_REPAIRED, "commits wait for a replica")
     lost = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
     return _outage(failover_s(spec, context.layer), "the database fails over", lost)
 
@@ -223,10 +234,10 @@ def outage(context: Context, loss: Loss) -> Outage:
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return findings for a risky durability and for harmful parameters."""
     options = PostgresOptions.of(layer)
-    return (*_durability(spec, layer), *parameter_risks(layer, options.parameters, options.extensions))
+    return (*_durability_weaknesses(spec, layer), *parameter_risks(layer, options.parameters, options.extensions))
 
 
-def _durability(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def _durability_weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return a finding if the durability can lose commits, or stops writes when one host dies."""
     promises = spec.promises
     if promises.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:

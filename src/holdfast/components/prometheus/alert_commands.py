@@ -4,17 +4,17 @@ import json
 from datetime import datetime
 
 from holdfast.components.prometheus.build import ALERTS_PORT
-from holdfast.components.prometheus.probes import ASK
+from holdfast.components.prometheus.probes import CURL_WITH_CERTIFICATE
 from holdfast.components.prometheus.routes import PEOPLE
 from holdfast.components.prometheus.spec import MetricsOptions, servers
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 
 # The test alert expires by itself, and its resolution is sent too. Alertmanager counts the notifications that
 # receivers accept, and logs their errors to the journal.
-TRIAL = """
+TEST_ALERT_SCRIPT = """
 receivers=$1 address=$2; shift 2
 taken() {
     "$@" "$address/metrics" | awk -v who='receiver_name="people"' '
@@ -43,11 +43,13 @@ def alert_commands(context: Context) -> AlertCommands | None:
     if context.host.name not in servers(context.spec, context.layer):
         return None
     address = f"https://{context.host.address}:{ALERTS_PORT}"
-    curl = (*ASK, "--max-time", "20")
+    curl = (*CURL_WITH_CERTIFICATE, "--max-time", "20")
     list_argv = (*curl, f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={PEOPLE}")
     receiver_count = len(MetricsOptions.of(context.layer).alerts)
     return AlertCommands(
-        list_argv, read_alerts, shell(TRIAL, str(receiver_count), address, *curl) if receiver_count else ()
+        list_argv,
+        read_alerts,
+        shell_argv(TEST_ALERT_SCRIPT, str(receiver_count), address, *curl) if receiver_count else (),
     )
 
 

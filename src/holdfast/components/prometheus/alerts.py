@@ -7,14 +7,14 @@ from holdfast.model.warnings import Code
 
 _DISKS = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs",mountpoint!~"/usr/lib/.*"}}'
 # A data folder that is bind-mounted onto itself would report its disk a second time.
-_BOUND = (
+_BIND_MOUNTS = (
     'node_filesystem_size_bytes{mountpoint=~"/var/lib/.+"} '
     'and on (host, device) node_filesystem_size_bytes{mountpoint=~"/|/var|/var/lib"}'
 )
-_FREE, _SIZE = _DISKS.format("avail"), f"({_DISKS.format('size')} unless ({_BOUND}))"
+_FREE, _SIZE = _DISKS.format("avail"), f"({_DISKS.format('size')} unless ({_BIND_MOUNTS}))"
 
 
-def _says(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -> str:
+def _label_template(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -> str:
     """Return a template that looks up a label of a member's metric.
 
     The text is not a label of the alert itself, because every change of it would restart the alert.
@@ -24,16 +24,16 @@ def _says(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -
     return f'{{{{ with query ({query}) }}}}{{{{ . | first | label "{label}" }}}}{{{{ end }}}}'
 
 
-_WHO = "{{ $labels.member }} on {{ $labels.host }}"
-_FIND = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
+_MEMBER_ON_HOST = "{{ $labels.member }} on {{ $labels.host }}"
+_DISK_REMEDY = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 # Fires for an hour after a host dies, and is sent to nobody: it inhibits the alerts that follow from that death.
-DIED_LATELY = "HostDiedLately"
+DIED_RECENTLY = "HostDiedLately"
 # A host may be down for the first ten minutes of being patched.
 _PATCHED = 'holdfast_member_fact{fact="being patched"}'
 _BEING_PATCHED = f"(last_over_time({_PATCHED}[10m]) == 1 and min_over_time({_PATCHED}[10m]) == 0)"
-_PATCH = "holdfast patch; holdfast status names the packages"
+_PATCH_REMEDY = "holdfast patch; holdfast status names the packages"
 # Warnings that do not raise the general alert, with the alert that each has instead.
-OWN_ALERTS = {
+DEDICATED_ALERTS = {
     Code.DISK_NEARLY_FULL: "DiskNearlyFull",
     Code.SECURITY_UPDATES_PENDING: "SecurityUpdatesOverdue",
     Code.VULNERABILITY_EXPLOITED: "VulnerabilityExploited",
@@ -41,9 +41,9 @@ OWN_ALERTS = {
     # It is the owner's choice and does not get worse.
     Code.SSH_PASSWORD_LOGIN: "",
 }
-_EXEMPT = "|".join(code.name for code in OWN_ALERTS)
+_EXEMPT = "|".join(code.name for code in DEDICATED_ALERTS)
 
-OF_HOSTS = (
+HOST_ALERTS = (
     Alert(
         "HostDown",
         f'up{{job="host"}} == 0 unless on (host) {_BEING_PATCHED}',
@@ -55,7 +55,7 @@ OF_HOSTS = (
         urgent=True,
     ),
     Alert(
-        DIED_LATELY,
+        DIED_RECENTLY,
         'up{job="host"} == 0 and max_over_time(up{job="host"}[1h]) == 1',
         "host {{ $labels.host }} died within the last hour",
         NO_REMEDY,
@@ -64,8 +64,8 @@ OF_HOSTS = (
     Alert(
         "EngineUnhealthy",
         f'holdfast_member_state{{vital="true"}} > 1 unless on (host) {_BEING_PATCHED}',
-        f"{_WHO}: {_says('reason', 'reason')}",
-        _says("reason", "remedy"),
+        f"{_MEMBER_ON_HOST}: {_label_template('reason', 'reason')}",
+        _label_template("reason", "remedy"),
         for_s=75,
         urgent=True,
         follows=True,
@@ -73,15 +73,15 @@ OF_HOSTS = (
     Alert(
         "HelperUnhealthy",
         'holdfast_member_state{vital="false"} > 1',
-        f"{_WHO}: {_says('reason', 'reason')}",
-        _says("reason", "remedy"),
+        f"{_MEMBER_ON_HOST}: {_label_template('reason', 'reason')}",
+        _label_template("reason", "remedy"),
         for_s=600,
         follows=True,
     ),
     Alert(
         "MemberWarning",
         f'max by (host, member, code) (holdfast_member_warning{{code!~"{_EXEMPT}"}}) == 1',
-        f"{_WHO}: {_says('warning', 'warning', ('host', 'member', 'code'))}",
+        f"{_MEMBER_ON_HOST}: {_label_template('warning', 'warning', ('host', 'member', 'code'))}",
         "nothing is broken yet; holdfast status shows it too",
         for_s=900,
         topic_label="code",
@@ -103,20 +103,20 @@ OF_HOSTS = (
         "SecurityUpdatesOverdue",
         'holdfast_member_fact{fact="days unpatched"} > 7',
         "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
-        _PATCH,
+        _PATCH_REMEDY,
     ),
     Alert(
         "VulnerabilityExploited",
         'holdfast_member_fact{fact="exploited vulnerabilities"} > 0',
         "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
-        _PATCH,
+        _PATCH_REMEDY,
         urgent=True,
     ),
     Alert(
         "VulnerabilityRemote",
         'holdfast_member_fact{fact="remote vulnerabilities"} > 0',
         "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
-        _PATCH,
+        _PATCH_REMEDY,
         for_s=86400,
     ),
     Alert(
@@ -125,7 +125,7 @@ OF_HOSTS = (
         f"predict_linear({_FREE}[10m], 3600) < 0 and predict_linear({_FREE}[2m], 3600) < 0 "
         f"and {_FREE} / {_SIZE} < 0.5",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
-        _FIND,
+        _DISK_REMEDY,
         for_s=30,
         urgent=True,
     ),
@@ -133,13 +133,13 @@ OF_HOSTS = (
         "DiskNearlyFull",
         f"{_FREE} / {_SIZE} < {(100 - DISK_NEARLY_FULL_PERCENT) / 100}",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} has {{ $value | humanizePercentage }} left",
-        _FIND,
+        _DISK_REMEDY,
     ),
     Alert(
         "DiskFillsSoon",
         f"predict_linear({_FREE}[6h], 3 * 86400) < 0 and {_FREE} / {_SIZE} < 0.4",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within three days",
-        _FIND,
+        _DISK_REMEDY,
         for_s=3600,
     ),
     Alert(
@@ -151,7 +151,7 @@ OF_HOSTS = (
         urgent=True,
     ),
 )
-OF_MONITORING = (
+MONITORING_ALERTS = (
     Alert(
         "AlertsNotDelivered",
         "rate(alertmanager_notifications_failed_total[5m]) > 0",

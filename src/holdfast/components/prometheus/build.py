@@ -5,15 +5,15 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from holdfast.components.prometheus import routes, rules
-from holdfast.components.prometheus.alerts import CHARTS, LIMITS, OF_HOSTS, OF_MONITORING
+from holdfast.components.prometheus.alerts import CHARTS, HOST_ALERTS, LIMITS, MONITORING_ALERTS
 from holdfast.components.prometheus.spec import MetricsOptions, files, servers, service_files
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
-from holdfast.model.damaged_data import put_aside
+from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.history import History
 from holdfast.model.monitoring import MetricsTerms, page_url, runbook_url
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import HEAD, render
+from holdfast.model.templates import MANAGED_HEADER, render
 from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
 
 EXPORTER_PORT, SERVER_PORT, ALERTS_PORT, MESH_PORT = 9100, 9090, 9093, 9094
@@ -25,20 +25,20 @@ EXPORTER, SERVER, ALERTS = (
 FOLDER = "/etc/prometheus"
 TLS = f"{FOLDER}/tls"
 # A script that checks whether the server can open a data block.
-BLOCK = "/usr/local/lib/holdfast/prometheus-block"
+BLOCK_CHECK = "/usr/local/lib/holdfast/prometheus-block"
 # The data folders of Debian's packages.
-TSDB, TOLD = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager"
+TSDB, ALERTMANAGER_DATA = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager"
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Every host exports metrics; a server scrapes all exporters, and sends alerts to both Alertmanagers."""
-    exporter_offer = Offer(MetricsTerms(OF_HOSTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
+    exporter_offer = Offer(MetricsTerms(HOST_ALERTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
     if host.name not in servers(spec, layer):
         return Declaration((exporter_offer,))
     return Declaration(
         offers=(
             exporter_offer,
-            Offer(MetricsTerms(OF_MONITORING, job="prometheus"), SERVER_PORT),
+            Offer(MetricsTerms(MONITORING_ALERTS, job="prometheus"), SERVER_PORT),
             Offer(MetricsTerms(job="alertmanager"), ALERTS_PORT),
             Offer(AlertsTerms(receiver=routes.PEOPLE), ALERTS_PORT),
             Offer(MetricsStoreTerms(), SERVER_PORT),
@@ -58,7 +58,9 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(TLS),
         *_certificates(context.host.name, is_server),
         File(f"{FOLDER}/web.yml", render(__package__, "web.yml.j2", tls=TLS)),
-        *_unit(EXPORTER, render(__package__, "exporter.j2", address=address, port=EXPORTER_PORT, folder=FOLDER)),
+        *_unit_files(
+            EXPORTER, render(__package__, "exporter.j2", address=address, port=EXPORTER_PORT, folder=FOLDER)
+        ),
         Unit(EXPORTER),
         *((*_server(context), *_alertmanager(context)) if is_server else ()),
     )
@@ -67,7 +69,7 @@ def build(context: Context) -> tuple[Part, ...]:
 def _certificates(host: str, is_server: bool) -> Iterable[Part]:
     # These files are reread for every connection.
     yield File(f"{TLS}/host.crt", value(f"pki/host/{host}.crt"))
-    yield _secret(f"{TLS}/host.key", f"pki/host/{host}.key")
+    yield _secret_file(f"{TLS}/host.key", f"pki/host/{host}.key")
     clients = File(f"{TLS}/clients.crt", value("pki/ca/metrics.crt"))
     if not is_server:
         yield clients
@@ -76,40 +78,42 @@ def _certificates(host: str, is_server: bool) -> Iterable[Part]:
     yield replace(clients, unit=ALERTS, effect=Effect.RESTART)
     yield File(f"{TLS}/ca.crt", value("pki/ca.crt"))
     yield File(f"{TLS}/client.crt", value(f"pki/metrics/{host}.crt"))
-    yield _secret(f"{TLS}/client.key", f"pki/metrics/{host}.key")
+    yield _secret_file(f"{TLS}/client.key", f"pki/metrics/{host}.key")
 
 
-def _secret(path: str, name: str) -> File:
+def _secret_file(path: str, name: str) -> File:
     return File.private(path, value(name), "prometheus")
 
 
-def _unit(name: str, arguments: str, pre_start: str = "") -> Iterable[Part]:
+def _unit_files(name: str, arguments: str, pre_start: str = "") -> Iterable[Part]:
     """Yield the arguments file and the drop-in of a packaged unit. ``before`` is its ``ExecStartPre`` line."""
     yield File(f"/etc/default/{name.removesuffix('.service')}", arguments, unit=name, effect=Effect.RESTART)
     yield systemd_drop_in(name, render(__package__, "service.j2", before=pre_start))
 
 
-def _json(path: str, data: object, unit: str) -> File:
+def _json_file(path: str, data: object, unit: str) -> File:
     """Return a YAML configuration file, written as JSON (a subset of YAML)."""
     text = json.dumps(data, indent=1, ensure_ascii=False)
-    return File(path, f"{HEAD}{text}\n", unit=unit, effect=Effect.RELOAD)
+    return File(path, f"{MANAGED_HEADER}{text}\n", unit=unit, effect=Effect.RELOAD)
 
 
 def _server(context: Context) -> Iterable[Part]:
     config, rules_path = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
     scrape_targets, retention = context.bound(MetricsTerms), MetricsOptions.of(context.layer).keep
     yield Package("prometheus")
-    yield _json(config, rules.configuration(scrape_targets, context.bound(AlertsTerms), rules_path, TLS), SERVER)
-    yield _json(
+    yield _json_file(config, rules.configuration(scrape_targets, context.bound(AlertsTerms), rules_path, TLS), SERVER)
+    yield _json_file(
         rules_path, rules.rules(scrape_targets, runbook_url(context.spec, MetricsOptions.of(context.layer))), SERVER
     )
     arguments = render(
         __package__, "server.j2", address=context.host.address, port=SERVER_PORT, keep=retention, folder=FOLDER
     )
-    yield File(BLOCK, render(__package__, "block.sh.j2"), mode=0o755)
+    yield File(BLOCK_CHECK, render(__package__, "block.sh.j2"), mode=0o755)
     # If all blocks are intact, the damage is in the data that has not been written to a block yet.
-    pre_start = put_aside(SERVER, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK)
-    yield from _unit(SERVER, arguments, pre_start)
+    pre_start = quarantine_setting(
+        SERVER, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK_CHECK
+    )
+    yield from _unit_files(SERVER, arguments, pre_start)
     yield Unit(SERVER, verify=("promtool", "check", "config", config))
 
 
@@ -119,17 +123,17 @@ def _alertmanager(context: Context) -> Iterable[Part]:
     for option, path in files(layer).items():
         name = f"{layer.name}/{option.replace('.', '-')}"
         yield Secret(name, file=path)
-        yield _secret(f"{FOLDER}/{option}", name)
+        yield _secret_file(f"{FOLDER}/{option}", name)
     for option, secret in service_files(context.spec, layer).items():
         yield secret
-        yield _secret(f"{FOLDER}/service.{option}", secret.name)
+        yield _secret_file(f"{FOLDER}/service.{option}", secret.name)
     console_url = page_url(context.spec, MetricsOptions.of(layer))
     text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=console_url)
     yield File(template_path, text, unit=ALERTS, effect=Effect.RELOAD)
     routing = routes.configuration(
         MetricsOptions.of(layer), FOLDER, template_path, context.host.address, context.spec.mail
     )
-    yield _json(config, routing, ALERTS)
+    yield _json_file(config, routing, ALERTS)
     peers = [context.spec.host(name) for name in servers(context.spec, layer) if name != context.host.name]
     arguments = render(
         __package__,
@@ -142,8 +146,10 @@ def _alertmanager(context: Context) -> Iterable[Part]:
     )
     yield File(f"{FOLDER}/mesh.yml", render(__package__, "mesh.yml.j2", tls=TLS), unit=ALERTS, effect=Effect.RESTART)
     # The error does not show whether the notification log or the silences are damaged. The peer resends both.
-    pre_start = put_aside(ALERTS, "prometheus", TOLD, "proto: |unexpected EOF|snapshot", "nflog", "silences")
-    yield from _unit(ALERTS, arguments, pre_start)
+    pre_start = quarantine_setting(
+        ALERTS, "prometheus", ALERTMANAGER_DATA, "proto: |unexpected EOF|snapshot", "nflog", "silences"
+    )
+    yield from _unit_files(ALERTS, arguments, pre_start)
     yield Unit(ALERTS, verify=("amtool", "check-config", config))
 
 

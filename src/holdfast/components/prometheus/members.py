@@ -1,10 +1,10 @@
 """Every host probes its own members and exports the result as metrics, so `status` has a history."""
 
-from holdfast.components.prometheus.rules import SELDOM_S
+from holdfast.components.prometheus.rules import DEFAULT_INTERVAL_S
 from holdfast.model.component import Context, Drain, Neighbour
 from holdfast.model.parts import Directory, File, Package, Part, running_unit
-from holdfast.model.programs import LIBRARY, PROBES, probing
-from holdfast.model.templates import program, render
+from holdfast.model.programs import LIBRARY, PROBES, probing_parts
+from holdfast.model.templates import program_source, render
 
 PROGRAM = f"{LIBRARY}/prometheus-members"
 TEXTFILE = "/var/lib/prometheus/node-exporter/members.prom"
@@ -16,18 +16,18 @@ def look_after(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Pa
     return (
         Package("python3"),
         Directory(LIBRARY),
-        *probing(neighbours),
-        File(PROGRAM, program(__package__, "members"), mode=0o755),
-        File(f"/etc/systemd/system/{SERVICE}", _unit("members.service")),
-        *running_unit(TIMER, _unit("members.timer")),
+        *probing_parts(neighbours),
+        File(PROGRAM, program_source(__package__, "members"), mode=0o755),
+        File(f"/etc/systemd/system/{SERVICE}", _render_unit("members.service")),
+        *running_unit(TIMER, _render_unit("members.timer")),
     )
 
 
 def drain_host(_context: Context) -> Drain:
     """Export at once that this host is being patched, and wait for a scrape, so that its reboot raises no alert."""
     export_now = ("systemctl", "start", "--no-block", SERVICE)
-    return Drain(export_now, export_now, settle_s=SELDOM_S)
+    return Drain(export_now, export_now, settle_s=DEFAULT_INTERVAL_S)
 
 
-def _unit(name: str) -> str:
+def _render_unit(name: str) -> str:
     return render(__package__, f"{name}.j2", program=PROGRAM, probes=PROBES, textfile=TEXTFILE)

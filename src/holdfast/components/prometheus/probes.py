@@ -13,11 +13,19 @@ from holdfast.components.prometheus.build import (
 from holdfast.components.prometheus.readings import read_code, read_refusal
 from holdfast.components.prometheus.spec import servers
 from holdfast.model.component import Context
-from holdfast.model.damaged_data import aside
+from holdfast.model.damaged_data import quarantine_probe
 from holdfast.model.probes import REQUEST_S, Probe
 
 CURL = ("curl", "--silent", "--show-error")
-ASK = (*CURL, "--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/client.crt", "--key", f"{TLS}/client.key")
+CURL_WITH_CERTIFICATE = (
+    *CURL,
+    "--cacert",
+    f"{TLS}/ca.crt",
+    "--cert",
+    f"{TLS}/client.crt",
+    "--key",
+    f"{TLS}/client.key",
+)
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -29,8 +37,26 @@ def probes(context: Context) -> tuple[Probe, ...]:
         return (Probe("refusal", argv, read_refusal, (EXPORTER,), REQUEST_S),)
     status_only = ("--output", "/dev/null", "--write-out", "%{http_code}")
     return (
-        Probe("exporter", (*ASK, *status_only, f"{base_url}:{EXPORTER_PORT}/"), read_code, (EXPORTER,), REQUEST_S),
-        Probe("server", (*ASK, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"), read_code, (SERVER,), REQUEST_S),
-        Probe("alerts", (*ASK, *status_only, f"{base_url}:{ALERTS_PORT}/-/ready"), read_code, (ALERTS,), REQUEST_S),
-        aside(TSDB, SERVER),
+        Probe(
+            "exporter",
+            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{EXPORTER_PORT}/"),
+            read_code,
+            (EXPORTER,),
+            REQUEST_S,
+        ),
+        Probe(
+            "server",
+            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{SERVER_PORT}/-/ready"),
+            read_code,
+            (SERVER,),
+            REQUEST_S,
+        ),
+        Probe(
+            "alerts",
+            (*CURL_WITH_CERTIFICATE, *status_only, f"{base_url}:{ALERTS_PORT}/-/ready"),
+            read_code,
+            (ALERTS,),
+            REQUEST_S,
+        ),
+        quarantine_probe(TSDB, SERVER),
     )

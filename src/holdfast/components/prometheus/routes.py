@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from holdfast.components.prometheus.alerts import DIED_LATELY
+from holdfast.components.prometheus.alerts import DIED_RECENTLY
 from holdfast.components.prometheus.spec import MetricsOptions, Receiver
 from holdfast.model.mail import IMPLICIT_TLS_PORT, MailService
 from holdfast.model.parts import literal
@@ -23,9 +23,9 @@ def configuration(
     """
     people: dict[str, Any] = {"name": PEOPLE}
     for index, receiver in enumerate(options.alerts):
-        kind, settings = _receiver(receiver, f"{folder}/alerts.{index}", address)
+        kind, settings = _receiver_settings(receiver, f"{folder}/alerts.{index}", address)
         if service and receiver.mail and not receiver.mail.server:
-            settings |= _account(service, receiver.mail.sender, f"{folder}/service")
+            settings |= _mail_service_settings(service, receiver.mail.sender, f"{folder}/service")
         people.setdefault(kind, []).append({"send_resolved": True, **settings})
     heartbeat_webhooks = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
     host_down = {"source_matchers": ['alertname="HostDown"']}
@@ -45,12 +45,12 @@ def configuration(
                     "group_interval": "30s",
                     "repeat_interval": "1m",
                 },
-                {"matchers": [f'alertname="{DIED_LATELY}"'], "receiver": NOBODY},
+                {"matchers": [f'alertname="{DIED_RECENTLY}"'], "receiver": NOBODY},
             ],
         },
         "inhibit_rules": [
             {**host_down, "target_matchers": ['alertname!="HostDown"'], "equal": ["host"]},
-            {"source_matchers": [f'alertname="{DIED_LATELY}"'], "target_matchers": ['follows="true"']},
+            {"source_matchers": [f'alertname="{DIED_RECENTLY}"'], "target_matchers": ['follows="true"']},
         ],
         "receivers": [
             people,
@@ -60,7 +60,7 @@ def configuration(
     }
 
 
-def _account(service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
+def _mail_service_settings(service: MailService, sender: str, path_prefix: str) -> dict[str, Any]:
     """Return the settings that send mail through the cluster's mail service."""
     hostname, port = service.endpoint
     login = {"auth_username": literal(service.user), "auth_password_file": f"{path_prefix}.password"}
@@ -73,7 +73,7 @@ def _account(service: MailService, sender: str, path_prefix: str) -> dict[str, A
     }
 
 
-def _receiver(receiver: Receiver, path_prefix: str, address: str) -> tuple[str, dict[str, Any]]:
+def _receiver_settings(receiver: Receiver, path_prefix: str, address: str) -> tuple[str, dict[str, Any]]:
     """Return a receiver's configuration key and settings. The paths of its secrets start with ``path_prefix``."""
     title, text = '{{ template "title" . }}', '{{ template "text" . }}'
     if receiver.mail:

@@ -11,7 +11,7 @@ from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.terms import AlertsTerms
 
 # To report a dead host within half a minute, jobs with fast alerts are scraped and evaluated more often.
-OFTEN_S, SELDOM_S = 5, 15
+FAST_INTERVAL_S, DEFAULT_INTERVAL_S = 5, 15
 
 Metrics = tuple[Binding[MetricsTerms], ...]
 
@@ -27,16 +27,18 @@ def configuration(
     }
     targets = [f"{sender.host.name}:{sender.offer.port}" for sender in senders]
     return {
-        "global": {"scrape_interval": f"{SELDOM_S}s", "evaluation_interval": f"{SELDOM_S}s"},
+        "global": {"scrape_interval": f"{DEFAULT_INTERVAL_S}s", "evaluation_interval": f"{DEFAULT_INTERVAL_S}s"},
         "rule_files": [rules_path],
         "alerting": {
             "alertmanagers": [{"scheme": "https", "tls_config": tls_config, "static_configs": [{"targets": targets}]}]
         },
-        "scrape_configs": [_job(name, bindings, tls_config) for name, bindings in _jobs(metrics).items()],
+        "scrape_configs": [
+            _scrape_config(name, bindings, tls_config) for name, bindings in _group_by_job(metrics).items()
+        ],
     }
 
 
-def _jobs(metrics: Metrics) -> dict[str, Metrics]:
+def _group_by_job(metrics: Metrics) -> dict[str, Metrics]:
     """Group the scrape targets by job name, in sorted order."""
 
     def job_name(binding: Binding[MetricsTerms]) -> str:
@@ -45,15 +47,15 @@ def _jobs(metrics: Metrics) -> dict[str, Metrics]:
     return {job: tuple(bindings) for job, bindings in groupby(sorted(metrics, key=job_name), key=job_name)}
 
 
-def _job(name: str, bindings: Metrics, tls_config: Mapping[str, str]) -> dict[str, Any]:
+def _scrape_config(name: str, bindings: Metrics, tls_config: Mapping[str, str]) -> dict[str, Any]:
     terms = bindings[0].offer.terms
-    is_fast = terms.records or any(alert.for_s < SELDOM_S for alert in terms.alerts)
+    is_fast = terms.records or any(alert.for_s < DEFAULT_INTERVAL_S for alert in terms.alerts)
     return {
         "job_name": name,
         "scheme": "https",
         "metrics_path": terms.path,
         "tls_config": {"ca_file": tls_config["ca_file"]} if terms.to_all else tls_config,
-        **({"scrape_interval": f"{OFTEN_S}s", "scrape_timeout": "3s"} if is_fast else {}),
+        **({"scrape_interval": f"{FAST_INTERVAL_S}s", "scrape_timeout": "3s"} if is_fast else {}),
         "static_configs": [
             {"targets": [f"{binding.host.name}:{binding.offer.port}"], "labels": {"host": binding.host.name}}
             for binding in bindings
@@ -63,21 +65,21 @@ def _job(name: str, bindings: Metrics, tls_config: Mapping[str, str]) -> dict[st
 
 def rules(metrics: Metrics, runbook_url: str) -> dict[str, Any]:
     """Return the rule groups of all engines. ``runbook_url`` is the page that alerts link to, or ""."""
-    rule = partial(_rule, runbook_url=runbook_url)
+    rule = partial(_alert_rule, runbook_url=runbook_url)
     groups: list[dict[str, Any]] = []
-    for name, bindings in _jobs(metrics).items():
+    for name, bindings in _group_by_job(metrics).items():
         terms = bindings[0].offer.terms
-        fast_alerts = [alert for alert in terms.alerts if alert.for_s < SELDOM_S]
+        fast_alerts = [alert for alert in terms.alerts if alert.for_s < DEFAULT_INTERVAL_S]
         records = [{"record": record, "expr": expression} for record, expression in terms.records.items()]
         if fast_alerts or records:
             fast_rules = [*records, *map(rule, fast_alerts)]
-            groups.append({"name": f"{name} at once", "interval": f"{OFTEN_S}s", "rules": fast_rules})
+            groups.append({"name": f"{name} at once", "interval": f"{FAST_INTERVAL_S}s", "rules": fast_rules})
         if slow_alerts := [alert for alert in terms.alerts if alert not in fast_alerts]:
             groups.append({"name": name, "rules": list(map(rule, slow_alerts))})
     return {"groups": groups}
 
 
-def _rule(alert: Alert, runbook_url: str) -> dict[str, Any]:
+def _alert_rule(alert: Alert, runbook_url: str) -> dict[str, Any]:
     link = {"runbook_url": f"{runbook_url}#{alert.topic}"} if runbook_url else {}
     runbook = {"runbook": f"holdfast runbook {alert.topic}", **link} if alert.topic else {}
     return {

@@ -121,7 +121,7 @@ def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) 
         for option, text in texts.items()
         if not option.endswith("password") and not text.strip().startswith(("https://", "http://"))
     )
-    return problems or (*key_files.malformed(layer, texts, forms), *_weak_urls(spec, layer, texts))
+    return problems or (*key_files.find_malformed_files(layer, texts, forms), *_weak_urls(spec, layer, texts))
 
 
 def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:

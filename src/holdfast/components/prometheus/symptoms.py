@@ -2,10 +2,10 @@
 
 from holdfast.model.diagnosis import Rank, Symptom
 
-_WHAT = "{member} on {host}: {reason}"
-_STATUS = "holdfast status says how it is now, and what helps"
-_MEMBERS = "prometheus-members.service"
+_MESSAGE = "{member} on {host}: {reason}"
+_REMEDY = "holdfast status says how it is now, and what helps"
+_MEMBERS_UNIT = "prometheus-members.service"
 SYMPTOMS = (
-    Symptom(Rank.DOWN, r"^(?P<member>\S+) is down: (?P<reason>.+)", _WHAT, _STATUS, _MEMBERS),
-    Symptom(Rank.WEAK, r"^(?P<member>\S+) is degraded: (?P<reason>.+)", _WHAT, _STATUS, _MEMBERS),
+    Symptom(Rank.DOWN, r"^(?P<member>\S+) is down: (?P<reason>.+)", _MESSAGE, _REMEDY, _MEMBERS_UNIT),
+    Symptom(Rank.WEAK, r"^(?P<member>\S+) is degraded: (?P<reason>.+)", _MESSAGE, _REMEDY, _MEMBERS_UNIT),
 )

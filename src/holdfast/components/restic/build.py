@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from holdfast.components.restic.spec import (
     has_database,
     has_outsiders,
-    looked_after,
-    opens_stores,
-    owners,
+    has_store_access,
+    layers_with_files,
+    maintained_repositories,
     signed_layers,
-    storages,
+    state_storages,
 )
 from holdfast.components.restic.state import SEALED
-from holdfast.components.restic.storage import way_to
+from holdfast.components.restic.storage import storage_settings
 from holdfast.model.backup import KEY_IS_KEPT
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
@@ -33,8 +33,8 @@ PROGRAM = f"{LIBRARY}/restic-files"
 KEY, STORE_KEY = "backup/files", "backup/databases"
 KNOWN = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
-SOCKET, SERVER, DOOR, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
-TIMER, UPKEEP, CHECK = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
+SOCKET, SERVER, TLS_PROXY, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
+TIMER, MAINTENANCE_UNIT, CHECK = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
 STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 
 
@@ -63,10 +63,10 @@ DATABASES = Endpoint("databases", "/var/lib/restic/databases", 8435, "saved-data
 
 def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
     """Return the endpoints for the kinds of backup that a host makes or stores."""
-    return (FILES, DATABASES) if opens_stores(spec, layer, host) else (FILES,)
+    return (FILES, DATABASES) if has_store_access(spec, layer, host) else (FILES,)
 
 
-def _keeps(spec: Spec, layer: Layer, host: str) -> bool:
+def _has_repository(spec: Spec, layer: Layer, host: str) -> bool:
     return any(repository.host == host for repository in repositories(spec, layer))
 
 
@@ -80,13 +80,13 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Need("shared-folder", scope="here", optional=True, flow=False),
         ),
         peers=tuple(Peer(endpoint.port, f"backups of {endpoint.name}") for endpoint in host_endpoints),
-        ports=tuple(endpoint.port + 1 for endpoint in host_endpoints if _keeps(spec, layer, host.name)),
+        ports=tuple(endpoint.port + 1 for endpoint in host_endpoints if _has_repository(spec, layer, host.name)),
         identities=tuple(endpoint.purpose for endpoint in host_endpoints),
     )
 
 
 def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
-    if owners(spec, host.name):
+    if layers_with_files(spec, host.name):
         yield Offer(SavedFilesTerms(), FILES.port)
     if has_database(spec, host.name):
         yield Offer(
@@ -99,7 +99,7 @@ def build(context: Context) -> tuple[Part, ...]:
     host, all_repositories = context.host.name, repositories(context.spec, context.layer)
     host_endpoints, has_repository = (
         endpoints(context.spec, context.layer, host),
-        _keeps(context.spec, context.layer, host),
+        _has_repository(context.spec, context.layer, host),
     )
     return (
         Package("restic"),
@@ -111,15 +111,15 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_store_key() if DATABASES in host_endpoints else ()),
         *_signing_keys(context),
         *(part for endpoint in host_endpoints for part in _certificates(endpoint, host, has_repository)),
-        *(part for repository in all_repositories for part in _storage(repository)),
-        _settings(context, host_endpoints),
+        *(part for repository in all_repositories for part in _storage_parts(repository)),
+        _settings_file(context, host_endpoints),
         launcher("restic-files", f"{PACKAGE} "),
         *package(__package__, PACKAGE),
         *((Package("restic-rest-server"), Package("socat")) if has_repository else ()),
         *(part for endpoint in host_endpoints if has_repository for part in _server(endpoint, context.host.address)),
-        *_units(TIMER, UPKEEP, CHECK),
-        *(_units(STATE_TIMER, STATE_UNIT) if storages(context) else ()),
-        *map(_first_files, owners(context.spec, host)),
+        *_units(TIMER, MAINTENANCE_UNIT, CHECK),
+        *(_units(STATE_TIMER, STATE_UNIT) if state_storages(context) else ()),
+        *map(_initial_restore_step, layers_with_files(context.spec, host)),
     )
 
 
@@ -138,7 +138,7 @@ def _signing_keys(context: Context) -> Iterable[Part]:
         yield File(f"{FOLDER}/signing/{name}", value(secret), mode=0o600, sensitive=True)
 
 
-def _first_files(name: str) -> Step:
+def _initial_restore_step(name: str) -> Step:
     """Return the step that restores an application's files to a new server. It runs again if interrupted."""
     check_argv = ("grep", "-qsx", "here", f"{KNOWN}/{name}")
     return Step(f"files of {name}", (PROGRAM, "first", name), check_argv, timeout_s=DATA_TIMEOUT_S)
@@ -153,7 +153,7 @@ def _certificates(endpoint: Endpoint, host: str, has_repository: bool) -> Iterab
     yield File(f"{path_prefix}host.pem", pem, mode=0o600, unit=unit, effect=effect, sensitive=True)
 
 
-def _storage(repository: Repository) -> Iterable[Part]:
+def _storage_parts(repository: Repository) -> Iterable[Part]:
     """Yield the packages and credentials that an off-site storage needs."""
     if not repository.elsewhere:
         return
@@ -169,7 +169,7 @@ def _storage(repository: Repository) -> Iterable[Part]:
         )
 
 
-def _settings(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
+def _settings_file(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
     applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
     bulk_load = next((folder.offer.terms.bulk_load for folder in context.bound(SharedFolderTerms)), ())
     settings = {
@@ -204,21 +204,25 @@ def _settings(context: Context, host_endpoints: tuple[Endpoint, ...]) -> File:
 
 def _places(context: Context, endpoint: Endpoint) -> list[dict[str, object]]:
     """Return the settings of the repositories for one kind of backup, as this host's program reads them."""
-    host, maintained = context.host.name, looked_after(context)
+    host, maintained = context.host.name, maintained_repositories(context)
     return [
         {"place": repository.place, "kept": repository in maintained, "here": repository.host == host}
-        | _way(context.spec, repository, endpoint, host, sends_state=repository in maintained and endpoint is FILES)
+        | _connection_settings(
+            context.spec, repository, endpoint, host, sends_state=repository in maintained and endpoint is FILES
+        )
         for repository in repositories(context.spec, context.layer)
     ]
 
 
-def _way(spec: Spec, repository: Repository, endpoint: Endpoint, host: str, sends_state: bool) -> dict[str, object]:
+def _connection_settings(
+    spec: Spec, repository: Repository, endpoint: Endpoint, host: str, sends_state: bool
+) -> dict[str, object]:
     """Return the settings by which a host reaches a repository. ``sends_state`` adds the state repository."""
     if repository.elsewhere:
         path_prefix = f"{FOLDER}/{repository.number}."
-        state_url = way_to(repository.elsewhere, f"{folder_of(spec)}/{SEALED}", path_prefix)["repository"]
+        state_url = storage_settings(repository.elsewhere, f"{folder_of(spec)}/{SEALED}", path_prefix)["repository"]
         state = {"state": state_url} if sends_state else {}
-        return {**way_to(repository.elsewhere, f"{folder_of(spec)}/{endpoint.name}", path_prefix), **state}
+        return {**storage_settings(repository.elsewhere, f"{folder_of(spec)}/{endpoint.name}", path_prefix), **state}
     if repository.host == host:
         return {"repository": endpoint.folder}
     return {
@@ -234,7 +238,7 @@ def _server(endpoint: Endpoint, address: str) -> Iterable[Part]:
     server, socket = endpoint.unit(SERVER), endpoint.unit(SOCKET)
     # The server does not exit while clients keep connecting, so a change must reload it.
     effects = {SERVER: (server, Effect.RELOAD), SOCKET: (socket, Effect.RESTART)}
-    for part in (REPOSITORY, SERVER, DOOR, SOCKET):
+    for part in (REPOSITORY, SERVER, TLS_PROXY, SOCKET):
         text = render(
             __package__,
             f"restic-{part}.j2",
@@ -260,7 +264,7 @@ def _units(timer: str, *services: str) -> Iterable[Part]:
 def data(context: Context) -> tuple[str, ...]:
     """Return the folders of this host's repositories, if any."""
     spec, layer, host = context.spec, context.layer, context.host.name
-    return tuple(endpoint.folder for endpoint in endpoints(spec, layer, host) if _keeps(spec, layer, host))
+    return tuple(endpoint.folder for endpoint in endpoints(spec, layer, host) if _has_repository(spec, layer, host))
 
 
 def history(context: Context) -> History:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.components.restic.build import PROGRAM
-from holdfast.model.backup import Backup, Backups, Inventory, full_backup, listing_options, time_of
+from holdfast.model.backup import Backup, Backups, Inventory, from_unix_time, listing_options, parse_full_backup
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.terms import KeptFilesTerms
@@ -14,11 +14,13 @@ from holdfast.model.terms import KeptFilesTerms
 def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
     """Return the query that lists the backups in all repositories that a member reaches."""
     applications = (binding.offer.terms for binding in context.bound(KeptFilesTerms))
-    expected = frozenset(_name(terms.application, context.host.name) for terms in applications if terms.folders)
+    expected = frozenset(
+        _backup_set_name(terms.application, context.host.name) for terms in applications if terms.folders
+    )
     return Inventory((PROGRAM, "list", *listing_options(False, folder)), read_inventory, expected)
 
 
-def _name(application: str, host: str) -> str:
+def _backup_set_name(application: str, host: str) -> str:
     return f"files of {application} on {host}"
 
 
@@ -26,7 +28,7 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
     """Parse the listing into one entry per repository, application and host."""
     if output.exit_code:
         return ()
-    places = [(place, _backups(place)) for place in json.loads(output.stdout)]
+    places = [(place, _parse_place(place)) for place in json.loads(output.stdout)]
     names = {backups.database for _, place_backups in places for backups in place_backups}
     empty_places = (
         Backups(name, place["place"], problem=place["error"])
@@ -37,13 +39,13 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
     return (*(backups for _, place_backups in places for backups in place_backups), *empty_places)
 
 
-def _backups(place: Mapping[str, Any]) -> tuple[Backups, ...]:
-    verified_at = time_of(place["proven"]) if place["proven"] else None
+def _parse_place(place: Mapping[str, Any]) -> tuple[Backups, ...]:
+    verified_at = from_unix_time(place["proven"]) if place["proven"] else None
     by_name: dict[str, list[Backup]] = {}
     faults = {}
     for backup in place["backups"]:
-        name = _name(backup["application"], backup["host"])
-        by_name.setdefault(name, []).append(full_backup(backup))
+        name = _backup_set_name(backup["application"], backup["host"])
+        by_name.setdefault(name, []).append(parse_full_backup(backup))
         faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
     # A single backup covers only the moment at which it ended.
     return tuple(

@@ -2,9 +2,9 @@
 
 from functools import partial
 
-from holdfast.components.restic.build import STATE_UNIT, UPKEEP
+from holdfast.components.restic.build import MAINTENANCE_UNIT, STATE_UNIT
 from holdfast.components.restic.readings import read_files
-from holdfast.components.restic.spec import owners, storages
+from holdfast.components.restic.spec import layers_with_files, state_storages
 from holdfast.model.backup import STATE
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
@@ -20,6 +20,10 @@ echo '}'"""
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the state files of backups, verifications and uploads of the cluster's state."""
-    places = storages(context)
-    read = partial(read_files, saves=bool(owners(context.spec, context.host.name)), storages=places)
-    return (Probe("files", ("sh", "-c", SCRIPT, STATE), read, units=(UPKEEP, *((STATE_UNIT,) if places else ()))),)
+    places = state_storages(context)
+    read = partial(read_files, saves=bool(layers_with_files(context.spec, context.host.name)), storages=places)
+    return (
+        Probe(
+            "files", ("sh", "-c", SCRIPT, STATE), read, units=(MAINTENANCE_UNIT, *((STATE_UNIT,) if places else ()))
+        ),
+    )

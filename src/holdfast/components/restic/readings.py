@@ -19,9 +19,9 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
         return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
     report = json.loads(output.stdout)
     now, progress, checks = report["now"], report["note"], report["checks"]
-    state_faults = _without_state(report, storages)
+    state_faults = _state_upload_faults(report, storages)
     problems = (
-        *(text for _, text in (_backups(progress, now) if saves else ())),
+        *(text for _, text in (_backup_failures(progress, now) if saves else ())),
         *(check["why"] for check in checks.values() if check["why"]),
         *filter(None, state_faults),
     )
@@ -34,15 +34,15 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
         State.DEGRADED if problems else State.OK,
         reason="; ".join(problems),
         facts=facts,
-        warnings=by_code(_soon(report, saves and not problems and not newest)),
+        warnings=by_code(_find_warnings(report, saves and not problems and not newest)),
     )
 
 
-def _without_state(report: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
+def _state_upload_faults(report: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
     """Return a fault for every storage that lacks the newest state; "" while the upload may still be pending."""
     changed, sent = report.get("changed", 0), report.get("sent", {})
     is_late = report["now"] - changed > status.STATE_LAG_S
-    late_reason = f"it was not sent since it changed at {status.minute(changed)}" if is_late else ""
+    late_reason = f"it was not sent since it changed at {status.format_utc_minute(changed)}" if is_late else ""
     uploads = {place: sent.get(place, {}) for place in storages}
     return [
         status.state_fault(place, upload | {"why": upload.get("why") or late_reason})
@@ -51,12 +51,12 @@ def _without_state(report: Mapping[str, Any], storages: Sequence[str]) -> list[s
     ]
 
 
-def _soon(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[Warned]:
+def _find_warnings(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[Warned]:
     if awaits_first_backup:
         # Only a warning, so that no gate waits for the first backup, which may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
     for name, begun in report["note"].get("slow", {}).items():
-        message = f"the backup of the files of {name} that began at {status.minute(begun)} has not ended"
+        message = f"the backup of the files of {name} that began at {status.format_utc_minute(begun)} has not ended"
         yield Code.BACKUP_OVERDUE, f"{message}; if they are not that large, look for sparse files among them"
     for name, path in report["note"].get("left_out", {}).items():
         message = f"backups of {name} leave out sparse files that are larger than their disk"
@@ -73,7 +73,7 @@ def _soon(report: Mapping[str, Any], awaits_first_backup: bool) -> Iterator[Warn
         yield Code.DATA_QUARANTINED, f"{moved}; new backups are intact. Delete that folder to clear this warning"
 
 
-def _backups(progress: Mapping[str, Any], now: int) -> Iterator[Warned]:
+def _backup_failures(progress: Mapping[str, Any], now: int) -> Iterator[Warned]:
     for place, reason in progress.get("wrong", {}).items():
-        yield from status.failed(f"of files to {place}", reason, progress["newest"].get(place, 0))
-    yield from status.stalled(progress.get("at", 0), now, status.FILES_STALLED_AFTER_S)
+        yield from status.failed_backup_warnings(f"of files to {place}", reason, progress["newest"].get(place, 0))
+    yield from status.stalled_timer_warnings(progress.get("at", 0), now, status.FILES_STALLED_AFTER_S)

@@ -2,10 +2,10 @@
 
 from holdfast.model.component import Context
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.storage import Repository, repositories, served
+from holdfast.model.storage import Repository, repositories, repositories_served_by
 
 
-def owners(spec: Spec, host: str = "") -> tuple[str, ...]:
+def layers_with_files(spec: Spec, host: str = "") -> tuple[str, ...]:
     """Return the layers whose files are backed up, sorted; with ``host``, only those with files on that host."""
     hosts = {layer.name: layer.options.hosts_with_files(spec, layer.hosts) for layer in spec.layers.values()}
     return tuple(name for name, layer_hosts in hosts.items() if (host in layer_hosts if host else layer_hosts))
@@ -13,49 +13,55 @@ def owners(spec: Spec, host: str = "") -> tuple[str, ...]:
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts with data to back up and the repository hosts; none if there is nothing to back up."""
-    source_hosts = sources(spec)
+    source_hosts = source_hosts_of(spec)
     if not source_hosts or not layer.hosts:
         return ()
     places = {repository.host for repository in repositories(spec, layer) if repository.host}
     return tuple(sorted(places.union(source_hosts)))
 
 
-def sources(spec: Spec) -> tuple[str, ...]:
+def source_hosts_of(spec: Spec) -> tuple[str, ...]:
     """Return the hosts with files to back up, or with a database that makes its own backups, sorted."""
-    return tuple(sorted(host.name for host in spec.hosts if owners(spec, host.name) or has_database(spec, host.name)))
+    return tuple(
+        sorted(
+            host.name for host in spec.hosts if layers_with_files(spec, host.name) or has_database(spec, host.name)
+        )
+    )
 
 
-def looked_after(context: Context) -> tuple[Repository, ...]:
+def maintained_repositories(context: Context) -> tuple[Repository, ...]:
     """Return the repositories that a member initialises, prunes and verifies."""
-    return served(context.spec, context.layer, context.host.name, keepers(context.spec))
+    return repositories_served_by(context.spec, context.layer, context.host.name, storage_maintainers(context.spec))
 
 
-def keepers(spec: Spec) -> tuple[str, ...]:
+def storage_maintainers(spec: Spec) -> tuple[str, ...]:
     """Return the hosts that may maintain a storage. That needs all keys, so database hosts are preferred."""
-    return tuple(host for host in sources(spec) if has_database(spec, host)) or sources(spec)
+    return tuple(host for host in source_hosts_of(spec) if has_database(spec, host)) or source_hosts_of(spec)
 
 
-def opens_stores(spec: Spec, layer: Layer, host: str) -> bool:
+def has_store_access(spec: Spec, layer: Layer, host: str) -> bool:
     """Return whether a host makes or maintains database backups. A host with only files gets no key to them."""
     any_database = any(has_database(spec, candidate.name) for candidate in spec.hosts)
-    return has_database(spec, host) or (any_database and bool(served(spec, layer, host, keepers(spec))))
+    return has_database(spec, host) or (
+        any_database and bool(repositories_served_by(spec, layer, host, storage_maintainers(spec)))
+    )
 
 
 def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
     """Return the layers whose signing key a host has: its own, and all if it keeps a repository."""
     keeps_repository = any(repository.host == host for repository in repositories(spec, layer))
-    return owners(spec) if keeps_repository else owners(spec, host)
+    return layers_with_files(spec) if keeps_repository else layers_with_files(spec, host)
 
 
 def has_outsiders(spec: Spec, layer: Layer, owner: str) -> bool:
     """Return whether any host can add backups in a layer's name although it neither runs it nor stores them."""
-    others = set(sources(spec)).difference(spec.layers[owner].hosts)
+    others = set(source_hosts_of(spec)).difference(spec.layers[owner].hosts)
     return any(owner not in signed_layers(spec, layer, host) for host in others)
 
 
-def storages(context: Context) -> tuple[str, ...]:
+def state_storages(context: Context) -> tuple[str, ...]:
     """Return the off-site repositories to which a member sends the cluster's state."""
-    return tuple(repository.place for repository in looked_after(context) if repository.elsewhere)
+    return tuple(repository.place for repository in maintained_repositories(context) if repository.elsewhere)
 
 
 def has_database(spec: Spec, host: str) -> bool:

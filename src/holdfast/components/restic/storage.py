@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 
 from holdfast.model.parts import literal
-from holdfast.model.storage import S3, Elsewhere, Sftp
+from holdfast.model.storage import S3, OffsiteStorage, Sftp
 
 
-def way_to(place: Elsewhere, folder: str, path_prefix: str) -> Mapping[str, object]:
+def storage_settings(place: OffsiteStorage, folder: str, path_prefix: str) -> Mapping[str, object]:
     """Return the address, options and environment for the repository in ``folder`` of a storage.
 
     The paths of the storage's credential files start with ``path_prefix``.

@@ -3,7 +3,7 @@
 from datetime import datetime
 
 from holdfast.components.restic.build import PROGRAM
-from holdfast.components.restic.spec import owners
+from holdfast.components.restic.spec import layers_with_files
 from holdfast.model.backup_tasks import backup_task, data_task
 from holdfast.model.component import Context
 from holdfast.model.storage import repositories
@@ -15,7 +15,7 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     """Return a task that backs up the applications' files now, for every host that has any."""
     tasks, asked_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
-        if names := owners(context.spec, context.host.name):
+        if names := layers_with_files(context.spec, context.host.name):
             # The first host of an application backs up its shared folders, unless it is left out.
             first_hosts = {context.spec.layers[name].hosts[0] for name in names}
             argv = (PROGRAM, "run", *(("--shared",) if first_hosts - asked_hosts else ()))

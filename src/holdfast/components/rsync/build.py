@@ -3,7 +3,7 @@
 import json
 
 from holdfast.model.component import Context, Declaration, Need, Peer
-from holdfast.model.folders import mounted, owner, shared, users
+from holdfast.model.folders import application_uid, applications_using, mount_point, shared
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
 from holdfast.model.programs import LIBRARY, digest, package
 from holdfast.model.site_state import REPORTS
@@ -39,36 +39,36 @@ def build(context: Context) -> tuple[Part, ...]:
     programs = package(__package__, PACKAGE)
     identity = f"{value(f'{identity_name}.crt')}\n{value(f'{identity_name}.key')}\n"
     values = mirror_settings | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
-    values["is_current"] = " ".join(_folder(context).is_current)
+    values["is_current"] = " ".join(_shared_folder(context).is_current)
     return (
         *map(Package, ("python3", "rsync")),
         Package("socat", SERVER),
         Directory(FOLDER, mode=0o700),
         *programs,
-        _of(SERVER, f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
+        _unit_file(SERVER, f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
         File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
         File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),
-        _of(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
-        _of(SERVER, f"/etc/systemd/system/{SERVER}", render(__package__, "server.service.j2", **values)),
-        _of(MIRROR, f"/etc/systemd/system/{MIRROR}", render(__package__, "mirror.service.j2", **values)),
+        _unit_file(MIRROR, f"{FOLDER}/settings.json", json.dumps(mirror_settings, indent=1) + "\n"),
+        _unit_file(SERVER, f"/etc/systemd/system/{SERVER}", render(__package__, "server.service.j2", **values)),
+        _unit_file(MIRROR, f"/etc/systemd/system/{MIRROR}", render(__package__, "mirror.service.j2", **values)),
         Unit(SERVER),
         Unit(MIRROR),
     )
 
 
 def settings(context: Context) -> dict[str, object]:
-    """Return the fields of `Settings` in `service/copying.py`."""
+    """Return the fields of `MirrorSettings` in `service/copying.py`."""
     spec, layer = context.spec, context.layer
     assert spec.other
     return {
         "site": context.host.site,
         "layer": layer.name,
-        "root": mounted(layer.name),
-        "local_copy": _folder(context).local_copy,
+        "root": mount_point(layer.name),
+        "local_copy": _shared_folder(context).local_copy,
         "run": f"{REPORTS}/{layer.name}",
         "owners": {
-            path.rpartition("/")[2]: owner(site)
-            for site in users(spec, layer)
+            path.rpartition("/")[2]: application_uid(site)
+            for site in applications_using(spec, layer)
             for path in shared(spec, site).values()
         },
         "far": {name: spec.host(name).address for name in spec.other.layers[layer.name].hosts},
@@ -79,12 +79,12 @@ def settings(context: Context) -> dict[str, object]:
 
 def forget_sites(context: Context) -> tuple[str, ...]:
     """Return the command that removes the mirror's state. Its term would block the first terms of later sites."""
-    return ("rm", "-f", "--", *(f"{mounted(context.layer.name)}/.mirror.{suffix}" for suffix in ("json", "lock")))
+    return ("rm", "-f", "--", *(f"{mount_point(context.layer.name)}/.mirror.{suffix}" for suffix in ("json", "lock")))
 
 
-def _folder(context: Context) -> SharedFolderTerms:
+def _shared_folder(context: Context) -> SharedFolderTerms:
     return context.bound(SharedFolderTerms)[0].offer.terms
 
 
-def _of(unit: str, path: str, content: str) -> File:
+def _unit_file(unit: str, path: str, content: str) -> File:
     return File(path, content, unit=unit, effect=Effect.RESTART)

@@ -1,9 +1,9 @@
 """The mirror's probe: whether both services run, why the last copy failed, and whether a lost site left files."""
 
 from holdfast.components.rsync.build import MIRROR, SERVER
-from holdfast.components.rsync.readings import KEPT, read_mirror
+from holdfast.components.rsync.readings import LOST_FILES_PREFIX, read_mirror
 from holdfast.model.component import Context
-from holdfast.model.folders import mounted
+from holdfast.model.folders import mount_point
 from holdfast.model.probes import Probe
 from holdfast.model.site_state import REPORTS
 
@@ -13,6 +13,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     layer = context.layer.name
     script = (
         f"systemctl is-active {SERVER} {MIRROR}; grep -s . {REPORTS}/{layer}/failure; "
-        f"find {mounted(layer)}/.replaced/lost-* -type f -printf '{KEPT}%H\\n' -quit 2>/dev/null; true"
+        f"find {mount_point(layer)}/.replaced/lost-* -type f "
+        f"-printf '{LOST_FILES_PREFIX}%H\\n' -quit 2>/dev/null; true"
     )
     return (Probe("mirror", ("sh", "-c", script), read_mirror, units=(SERVER, MIRROR)),)

@@ -61,14 +61,14 @@ def _settings(context: Context) -> str:
         "sites": [site.name for site in spec.sites],
         "near": {host.name: host.address for host in spec.hosts},
         "far": {host.name: host.address for host in spec.other.hosts},
-        "layers": list(followers(spec)),
+        "layers": list(replicated_layers(spec)),
         "port": PORT,
         "tls": FOLDER,
     }
     return json.dumps(settings, indent=1) + "\n"
 
 
-def followers(spec: Spec) -> dict[str, tuple[str, ...]]:
+def replicated_layers(spec: Spec) -> dict[str, tuple[str, ...]]:
     """Return the layers whose data is replicated between the sites, with their hosts at one site."""
     return {layer.name: layer.hosts for layer in (*spec.of_kind("database"), *spec.of_kind("files"))}
 

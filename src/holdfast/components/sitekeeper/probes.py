@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from holdfast.components.sitekeeper.build import UNIT, followers
+from holdfast.components.sitekeeper.build import UNIT, replicated_layers
 from holdfast.components.sitekeeper.readings import read_site
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
@@ -14,7 +14,13 @@ def probes(context: Context) -> tuple[Probe, ...]:
     spec = context.spec
     assert spec.other
     files = [layer.name for layer in spec.of_kind("files")]
-    read = partial(read_site, files=files, site=context.host.site, near=followers(spec), far=followers(spec.other))
+    read = partial(
+        read_site,
+        files=files,
+        site=context.host.site,
+        near=replicated_layers(spec),
+        far=replicated_layers(spec.other),
+    )
     # The service owns the folder, so root must not follow symlinks there.
     script = f"date +%s.%N && dd if={VIEW} iflag=nofollow status=none"
     return (Probe("site", ("sh", "-c", script), read, units=(UNIT,)),)

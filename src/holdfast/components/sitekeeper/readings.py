@@ -34,7 +34,7 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     if view.term.lost and not is_active_site:
         # A lost site returns with its folders open, and closes them within seconds. Its gate blocks uploads.
         writing = [name for name in writing if name not in files]
-    not_ready = "; ".join(_late(view, standby, files))
+    not_ready = "; ".join(_not_ready_reasons(view, standby, files))
     facts = {
         site_state.TERM: str(view.term.number),
         site_state.SITE: view.term.site,
@@ -42,8 +42,8 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
         site_state.AWAITED: ", ".join(name for name in near if name not in writing),
         site_state.NOT_READY: not_ready,
         "standby ready": str(int(not not_ready)),
-        **dict(_lag(view, standby)),
-        **dict(_transactions(view, near)),
+        **dict(_lag_facts(view, standby)),
+        **dict(_transaction_facts(view, near)),
     }
     if is_active_site and not view.in_charge:
         reason = "serves nothing until most hosts of both sites confirm that this one is in charge"
@@ -54,20 +54,20 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     return Reading(State.OK, "active host" if is_active_site else "standby host", facts=facts, warnings=warnings)
 
 
-def _lag(view: SiteView, standby: Layers) -> Iterator[tuple[str, str]]:
+def _lag_facts(view: SiteView, standby: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in standby.items():
         if until := max((report.until for report in view.reports(layer, hosts).values()), default=0.0):
             yield site_state.UNTIL + layer, f"{until:.3f}"
             yield site_state.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
 
 
-def _transactions(view: SiteView, near: Layers) -> Iterator[tuple[str, str]]:
+def _transaction_facts(view: SiteView, near: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in near.items():
         if count := max((report.transactions for report in view.reports(layer, hosts).values()), default=0):
             yield site_state.TRANSACTIONS + layer, str(count)
 
 
-def _late(view: SiteView, standby: Layers, files: Sequence[str]) -> Iterator[str]:
+def _not_ready_reasons(view: SiteView, standby: Layers, files: Sequence[str]) -> Iterator[str]:
     for layer, hosts in standby.items():
         reports, ready_s = view.reports(layer, hosts), FILES_READY_S if layer in files else READY_S
         for host in hosts:

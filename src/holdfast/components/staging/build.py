@@ -11,12 +11,12 @@ from holdfast.components.app.build import build as build_application
 from holdfast.components.app.build import declare as declare_application
 from holdfast.components.app.environment import AUTHORITY
 from holdfast.components.app.php import php_command
-from holdfast.components.app.recipes import INSTALLED
+from holdfast.components.app.recipes import DEPENDENCY_BIN_DIRS
 from holdfast.components.app.spec import (
     NO_DATABASE,
     AppOptions,
     Worker,
-    called,
+    app_name,
     directory,
     environment_file,
     home,
@@ -24,7 +24,7 @@ from holdfast.components.app.spec import (
     unit,
 )
 from holdfast.components.app.units import SANDBOX
-from holdfast.components.app.workers import everywhere
+from holdfast.components.app.workers import per_host_workers
 from holdfast.components.staging.names import Names
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.domains import is_wildcard
@@ -33,7 +33,7 @@ from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret,
 from holdfast.model.spec import NO_CACHE, Host, Layer, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.model.staging import StagingTerms
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import LocalSqlTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
@@ -45,10 +45,10 @@ PHP_CHILDREN = 6
 def place(spec: Spec, site: Layer) -> tuple[str, ...]:
     """Return the host of an application's copy, for as long as the application runs there."""
     staging = spec.stagings.get(site.name)
-    return (staging.host,) if staging and staging.host in site.hosts and not obstacle(spec, site) else ()
+    return (staging.host,) if staging and staging.host in site.hosts and not find_obstacle(spec, site) else ()
 
 
-def obstacle(spec: Spec, site: Layer) -> str:
+def find_obstacle(spec: Spec, site: Layer) -> str:
     """Return why an application cannot have a staging copy, or "" if it can."""
     options = AppOptions.of(site)
     reasons = {
@@ -62,7 +62,7 @@ def obstacle(spec: Spec, site: Layer) -> str:
     return next((reason for reason, applies in reasons.items() if applies), "")
 
 
-def originals(spec: Spec, site: Layer) -> tuple[str, ...]:
+def production_domains(spec: Spec, site: Layer) -> tuple[str, ...]:
     """Return the domains or addresses under which visitors reach production, the longest first."""
     domains = [domain for domain in AppOptions.of(site).domains if not is_wildcard(domain)]
     edges = (spec.host(host).external_address for host in spec.hosts_of("edge"))
@@ -77,13 +77,15 @@ def _has_database(spec: Spec, site: Layer) -> bool:
     return bool(spec.of_kind("database")) and AppOptions.of(site).database != NO_DATABASE
 
 
-def copy_of(spec: Spec, site: Layer) -> Layer:
+def staging_layer(spec: Spec, site: Layer) -> Layer:
     """Return the copy as a layer. It inherits no job, cache, shared folder or user-supplied secret."""
     names, original = Names(site), AppOptions.of(site)
     layer = replace(site, name=names.layer, hosts=place(spec, site), owner=site.name)
-    production = re.compile(rf"(?<![\w.@-])({'|'.join(map(re.escape, originals(spec, site)))})(?![\w.-])")
+    production = re.compile(rf"(?<![\w.@-])({'|'.join(map(re.escape, production_domains(spec, site)))})(?![\w.-])")
     environment = {name: production.sub(_domain(spec, site), text) for name, text in original.environment.items()}
-    database = Worker(command=f"{names.program('serve')} {names.program('database')} serve {_server(names)}")
+    database = Worker(
+        command=f"{names.program('serve')} {names.program('database')} serve {_database_arguments(names)}"
+    )
     options = AppOptions.model_construct(
         command=f"{names.program('serve')} {original.command or php_command(layer)}",
         php=original.php and posixpath.normpath(f"{directory(site)}/{original.php}"),
@@ -100,24 +102,24 @@ def copy_of(spec: Spec, site: Layer) -> Layer:
     return replace(layer, options=options)
 
 
-def _server(names: Names) -> str:
+def _database_arguments(names: Names) -> str:
     return f"{names.folder}/database {names.database_port} {names.folder}/tls"
 
 
 def declare(spec: Spec, site: Layer, host: Host) -> Declaration:
     """Offer the copy to the edge. It needs only the terms of production's database, which the firewall blocks."""
-    names, declared = Names(site), declare_application(spec, copy_of(spec, site), host)
-    terms = StagingTerms(_domain(spec, site), names.password, originals(spec, site))
+    names, declared = Names(site), declare_application(spec, staging_layer(spec, site), host)
+    terms = StagingTerms(_domain(spec, site), names.password, production_domains(spec, site))
     return replace(
         declared,
         offers=(Offer(terms, names.port, trusting=True),),
         needs=(*declared.needs, Need("sql", AppOptions.of(site).database, optional=True, flow=False)),
         ports=(names.database_port,),
-        untrusted=tuple(replace(entry, user=_unnumbered(entry.user)) for entry in declared.untrusted),
+        untrusted=tuple(replace(entry, user=_without_fixed_uid(entry.user)) for entry in declared.untrusted),
     )
 
 
-def _unnumbered(user: User) -> User:
+def _without_fixed_uid(user: User) -> User:
     """Drop the fixed UID: the copy shares no folder, and must not take a UID that a later application needs."""
     return replace(user, number=0)
 
@@ -125,8 +127,8 @@ def _unnumbered(user: User) -> User:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of the copy. Its units run from the start, and wait for `holdfast staging create`."""
     site, names, app_context = context.layer, Names(context.layer), _as_application(context)
-    properties, web_unit = _properties(site, app_context.layer), unit(app_context.layer)
-    variables = {"names": names, "current": directory(site), "installed": INSTALLED}
+    properties, web_unit = _unit_properties(site, app_context.layer), unit(app_context.layer)
+    variables = {"names": names, "current": directory(site), "installed": DEPENDENCY_BIN_DIRS}
     serve = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **variables)
     run = render(
         __package__,
@@ -137,17 +139,17 @@ def build(context: Context) -> tuple[Part, ...]:
     )
     drop_in = render(__package__, "staging.conf.j2", properties=properties)
     return (
-        *(_unnumbered(part) if isinstance(part, User) else part for part in build_application(app_context)),
+        *(_without_fixed_uid(part) if isinstance(part, User) else part for part in build_application(app_context)),
         Secret(names.password, length=20),
         Directory(names.folder, group=names.user, mode=0o750),
         *(Directory(f"{names.folder}/{name}", names.user, names.user, 0o700) for name in ("code", "database")),
         File(names.program("serve"), serve, mode=0o755),
         File(names.program("command"), run, mode=0o755),
-        File(names.program("tool"), program(__package__, "tool"), mode=0o755),
+        File(names.program("tool"), program_source(__package__, "tool"), mode=0o755),
         File(names.setting("staging.json"), _settings(context, app_context.layer)),
-        *(systemd_drop_in(unit_name, drop_in) for unit_name in (web_unit, *everywhere(app_context.layer))),
-        *_database(app_context, names),
-        *(_for_php(context, web_unit) if AppOptions.of(site).php else ()),
+        *(systemd_drop_in(unit_name, drop_in) for unit_name in (web_unit, *per_host_workers(app_context.layer))),
+        *_database_parts(app_context, names),
+        *(_php_parts(context, web_unit) if AppOptions.of(site).php else ()),
     )
 
 
@@ -166,10 +168,12 @@ def _as_application(context: Context) -> Context:
         context.outgoing,
         ports=tuple(outgoing_port for outgoing_port in context.outgoing.ports if outgoing_port != port),
     )
-    return replace(context, layer=copy_of(context.spec, context.layer), bindings=tuple(bindings), outgoing=outgoing)
+    return replace(
+        context, layer=staging_layer(context.spec, context.layer), bindings=tuple(bindings), outgoing=outgoing
+    )
 
 
-def _properties(site: Layer, copy: Layer) -> tuple[str, ...]:
+def _unit_properties(site: Layer, copy: Layer) -> tuple[str, ...]:
     """Return unit settings that mount the copy's files at production's paths, which settings and programs use."""
     folder = Names(site).folder
     return (
@@ -181,7 +185,7 @@ def _properties(site: Layer, copy: Layer) -> tuple[str, ...]:
     )
 
 
-def _database(app_context: Context, names: Names) -> Iterator[Part]:
+def _database_parts(app_context: Context, names: Names) -> Iterator[Part]:
     for binding in app_context.bound(SqlTerms):
         secret = binding.offer.terms.secret(binding.need.account)
         yield Package("openssl")
@@ -190,7 +194,7 @@ def _database(app_context: Context, names: Names) -> Iterator[Part]:
         yield File(names.program("database"), binding.offer.terms.standalone, mode=0o755)
 
 
-def _for_php(context: Context, web_unit: str) -> Iterator[Part]:
+def _php_parts(context: Context, web_unit: str) -> Iterator[Part]:
     names = Names(context.layer)
     variables = {"names": names, "domain": _domain(context.spec, context.layer), "current": directory(context.layer)}
     ini = render(__package__, "staging.ini.j2", **variables)
@@ -208,9 +212,9 @@ def _settings(context: Context, copy: Layer) -> str:
         "user": names.user,
         "folder": names.folder,
         "state": state(copy),
-        "units": [unit(copy), *everywhere(copy)],
+        "units": [unit(copy), *per_host_workers(copy)],
         "listens": [(context.host.address, names.port), *[("127.0.0.1", names.database_port)] * has_database],
-        "original": called(site),
+        "original": app_name(site),
         "release": directory(site),
         "files": {folder: shared_paths.get(folder, f"{state(site)}/{folder}") for folder in sorted(options.files)},
         "files_in_code": bool(options.php),

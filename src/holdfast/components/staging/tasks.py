@@ -22,7 +22,7 @@ rmdir "$root" 2> /dev/null || true
 """
 
 
-def fill(context: Context, dump: tuple[str, ...], requested_at: datetime) -> Task:
+def fill_task(context: Context, dump: tuple[str, ...], requested_at: datetime) -> Task:
     """Return the task that copies production's code and data. ``dump`` prints the database dump, if any."""
     description = f"{context.member.name} gets the live release, the files and the data of {context.layer.name}"
     reason = "the database comes from the backups; the files of production are only read"
@@ -37,13 +37,13 @@ def fill(context: Context, dump: tuple[str, ...], requested_at: datetime) -> Tas
     )
 
 
-def halt(site: Layer) -> tuple[str, ...]:
+def halt_command(site: Layer) -> tuple[str, ...]:
     """Return the command that stops a copy's programs, if the host has a copy. Its units remain and wait."""
     names = Names(site)
     return ("sh", "-c", '[ ! -e "$0" ] || { rm "$0" && systemctl try-restart "$1"; }', names.made, names.user)
 
 
-def purge(site: Layer) -> tuple[str, ...]:
+def purge_command(site: Layer) -> tuple[str, ...]:
     """Return the command that removes a copy's leftovers from a host once it has left the design."""
     names = Names(site)
     return (
@@ -59,7 +59,7 @@ def purge(site: Layer) -> tuple[str, ...]:
     )
 
 
-def update(site: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
+def update_command(site: Layer, plugins: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that updates the copy's WordPress or installs ``plugins``; empty without PHP."""
     document_root = AppOptions.of(site).php
     return ("php", Names(site).setting("update.php"), document_root, *plugins) if document_root else ()

@@ -36,7 +36,7 @@ def build(context: Context) -> tuple[Part, ...]:
         User(NAME, groups=("systemd-journal", "adm")),
         Directory(FOLDER),
         File(f"{FOLDER}/ca.crt", value("pki/ca.crt")),
-        *(part for server in context.bound(LogStoreTerms) for part in _sender(context, server)),
+        *(part for server in context.bound(LogStoreTerms) for part in _sender_parts(context, server)),
     )
 
 
@@ -45,7 +45,7 @@ def unit_for(server: str) -> str:
     return f"{NAME}-{server}.service"
 
 
-def _sender(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
+def _sender_parts(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
     server_name, terms, unit = server.host.name, server.offer.terms, unit_for(server.host.name)
     config = f"{FOLDER}/{server_name}.conf"
     text = render(
@@ -56,7 +56,7 @@ def _sender(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
         user=terms.user,
         password=value(terms.secret),
         folder=FOLDER,
-        files=[_file(log_file.offer.terms) for log_file in context.bound(LogFileTerms)],
+        files=[_log_file_variables(log_file.offer.terms) for log_file in context.bound(LogFileTerms)],
         shown=LINE_MAX_BYTES,
     )
     text += context.spec.rotation.comment
@@ -66,7 +66,7 @@ def _sender(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
     yield Unit(unit, verify=("syslog-ng", "--syntax-only", f"--cfgfile={config}"))
 
 
-def _file(terms: LogFileTerms) -> dict[str, str]:
+def _log_file_variables(terms: LogFileTerms) -> dict[str, str]:
     """Return the template variables for a log file. ``line`` is its line format in syslog-ng's syntax."""
     line = re.sub(r"\{(\w+)\}", lambda match: f"${{{terms.name}.{match.group(1)}}}", terms.text)
     return {**asdict(terms), "line": line}

@@ -4,7 +4,7 @@ from holdfast.components.syslogng.build import NAME, unit_for
 from holdfast.components.syslogng.readings import read_statistics
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 from holdfast.model.terms import LogStoreTerms
 
 # Arguments: the names of all log servers.
@@ -19,4 +19,4 @@ done
 def probes(context: Context) -> tuple[Probe, ...]:
     """Return the probe that reads the statistics of every sender."""
     servers = [binding.host.name for binding in context.bound(LogStoreTerms)]
-    return (Probe("senders", shell(STATISTICS, *servers), read_statistics, tuple(map(unit_for, servers))),)
+    return (Probe("senders", shell_argv(STATISTICS, *servers), read_statistics, tuple(map(unit_for, servers))),)

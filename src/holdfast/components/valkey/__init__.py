@@ -1,6 +1,6 @@
 """The cache: one primary, its replicas, and sentinels that elect the primary."""
 
-from holdfast.components.valkey.build import build, data, declare, place, switchover
+from holdfast.components.valkey.build import build, data_folders, declare, place, switchover
 from holdfast.components.valkey.faults import MILESTONES, faults
 from holdfast.components.valkey.probes import irreplaceable, probes, violations, watches
 from holdfast.components.valkey.spec import ValkeyOptions, check, notes, outage, weaknesses
@@ -19,7 +19,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=data, replicated=True),
+    membership=Membership(data=data_folders, replicated=True),
     rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
     leading=Leading(roles=("primary",), switchover=switchover, violations=violations, irreplaceable=irreplaceable),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),

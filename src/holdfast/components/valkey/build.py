@@ -12,8 +12,8 @@ from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, syst
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.site_state import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.task import Task, leaves
-from holdfast.model.templates import program, render
+from holdfast.model.task import Task, until_role_left
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import CacheTerms
 
 USER = "valkey"
@@ -33,11 +33,11 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     names = names_of(layer)
     replication = Peer(names.port, "replication, and sentinels watching", twice=True, sender=USER)
     peers = (replication, Peer(names.sentinel_port, "sentinels voting", twice=True))
-    offers = (Offer(_terms(names), names.port),) if host.name in layer.hosts else ()
+    offers = (Offer(_cache_terms(names), names.port),) if host.name in layer.hosts else ()
     return Declaration(offers, peers=peers)
 
 
-def _terms(names: Names) -> CacheTerms:
+def _cache_terms(names: Names) -> CacheTerms:
     # Deleting a missing key changes nothing, but succeeds only on a primary that accepts writes:
     # a replica refuses, and so does a primary that was cut off or replaced and has no replica left.
     # QUIT is sent along, so that a refusal ends the connection at once and not at the checker's timeout.
@@ -51,28 +51,28 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         *(Secret(names.secret(user)) for user in USERS),
         Package("valkey-tools"),
-        File(names.facts, _facts(context), mode=0o600, sensitive=True),
-        *_programs(context),
+        File(names.facts, _render_facts(context), mode=0o600, sensitive=True),
+        *_program_parts(context),
         launcher("cache-tool", f"{PACKAGE}."),
-        File(names.script("probe"), _probe(context), mode=0o755),
+        File(names.script("probe"), _render_probe_script(context), mode=0o755),
         File(names.probe_password, f"REDISCLI_AUTH={value(names.secret('probe'))}\n", mode=0o600, sensitive=True),
-        *(_server(context) if host_name in context.layer.hosts else ()),
-        *(_sentinel(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
-        *(_flush(names) if context.spec.sites and host_name in context.layer.hosts else ()),
+        *(_server_parts(context) if host_name in context.layer.hosts else ()),
+        *(_sentinel_parts(context) if host_name in sentinel_hosts(context.spec, context.layer) else ()),
+        *(_flush_parts(names) if context.spec.sites and host_name in context.layer.hosts else ()),
     )
 
 
-def _programs(context: Context) -> tuple[Part, ...]:
+def _program_parts(context: Context) -> tuple[Part, ...]:
     """Return the programs. They are installed early, as a primary switches over before its turn to be updated."""
     parts = (
         *package(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
         # Under its old name: `holdfast switchover` also calls it on servers that are not updated yet.
-        File(f"{LIBRARY}/{PACKAGE}/handover.py", program(__package__, "switchover")),
+        File(f"{LIBRARY}/{PACKAGE}/handover.py", program_source(__package__, "switchover")),
     )
     return tuple(replace(part, early=True) if isinstance(part, File) else part for part in parts)
 
 
-def _flush(names: Names) -> tuple[Part, ...]:
+def _flush_parts(names: Names) -> tuple[Part, ...]:
     """Return the units that empty the cache when its site becomes the standby."""
     unit, values = f"flush-{names.group}", {"standby": STANDBY, "command": names.program("flush")}
     texts = {kind: render(__package__, f"flush.{kind}.j2", **values) for kind in ("service", "path")}
@@ -88,11 +88,11 @@ def switchover(context: Context, to_host: str) -> Task:
         what=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
         why="writes pause until a replica has all of them and is promoted: nothing is lost",
         interrupts="writes wait for about half a second",
-        pending=leaves(context.member, "primary"),
+        pending=until_role_left(context.member, "primary"),
     )
 
 
-def _facts(context: Context) -> str:
+def _render_facts(context: Context) -> str:
     """Return the JSON settings of the cache's programs. `service/cache.py` explains the keys."""
     names, options = names_of(context.layer), ValkeyOptions.of(context.layer)
     auto_sized_hosts = [context.spec.host(name) for name in context.layer.hosts if options.memory_percent(name)]
@@ -104,7 +104,7 @@ def _facts(context: Context) -> str:
         "data": _addresses(context.spec, context.layer.hosts),
         "sentinels": _addresses(context.spec, sentinel_hosts(context.spec, context.layer)),
         "quorum": quorum(context.spec, context.layer),
-        "tls": _tls(context),
+        "tls": _tls_folder(context),
         "passwords": {user: value(names.secret(user)) for user in ("operator", "probe")},
         "folder": names.folder,
         "state": names.state,
@@ -117,12 +117,12 @@ def _facts(context: Context) -> str:
     return json.dumps(facts, indent=2, sort_keys=True) + "\n"
 
 
-def _probe(context: Context) -> str:
+def _render_probe_script(context: Context) -> str:
     names = names_of(context.layer)
-    return render(__package__, "probe.sh.j2", host=context.host, names=names, tls=_tls(context))
+    return render(__package__, "probe.sh.j2", host=context.host, names=names, tls=_tls_folder(context))
 
 
-def _warned(context: Context) -> str:
+def _render_warning_script(context: Context) -> str:
     names = names_of(context.layer)
     return render(
         __package__,
@@ -136,7 +136,7 @@ def _warned(context: Context) -> str:
     )
 
 
-def _tls(context: Context) -> str:
+def _tls_folder(context: Context) -> str:
     """Return the folder of a copy of the host's certificate. Either will do: sentinels only contact members."""
     folder = names_of(context.layer).folder
     return f"{folder}/tls" if context.host.name in context.layer.hosts else f"{folder}/sentinel-tls"
@@ -146,20 +146,20 @@ def _addresses(spec: Spec, names: tuple[str, ...]) -> list[str]:
     return [spec.host(name).address for name in names]
 
 
-def _server(context: Context) -> tuple[Part, ...]:
+def _server_parts(context: Context) -> tuple[Part, ...]:
     options, names = ValkeyOptions.of(context.layer), names_of(context.layer)
     unit, folder = names.server, names.folder
     values = {
         "host": context.host,
         "options": options,
         "min_replicas": min_replicas(context.layer),
-        **_named(context),
+        **_template_variables(context),
     }
     return (
         Package("valkey-server"),
-        *_certificate(context, f"{folder}/tls", unit),
-        _private(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_named(context)),
-        _private(f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART, **values),
+        *_certificate_files(context, f"{folder}/tls", unit),
+        _private_file(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_template_variables(context)),
+        _private_file(f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART, **values),
         File(f"/etc/systemd/system/{names.first_copy}", render(__package__, "first-copy.service.j2", names=names)),
         File(f"/etc/systemd/system/{names.sizing}", render(__package__, "sizing.service.j2", names=names)),
         systemd_drop_in(unit, render(__package__, "server.service.j2", names=names)),
@@ -167,23 +167,25 @@ def _server(context: Context) -> tuple[Part, ...]:
     )
 
 
-def _sentinel(context: Context) -> tuple[Part, ...]:
+def _sentinel_parts(context: Context) -> tuple[Part, ...]:
     names = names_of(context.layer)
     unit, folder, warning_script = names.sentinel, names.folder, names.script("warned")
     peers = [peer.address for peer in context.peers]
-    values = {"host": context.host, "warned": warning_script, **_named(context)}
+    values = {"host": context.host, "warned": warning_script, **_template_variables(context)}
     return (
         Package("valkey-sentinel"),
-        *_certificate(context, f"{folder}/sentinel-tls", unit),
-        File(warning_script, _warned(context), mode=0o755),
-        _private(f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_named(context)),
-        _private(names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD, **values),
+        *_certificate_files(context, f"{folder}/sentinel-tls", unit),
+        File(warning_script, _render_warning_script(context), mode=0o755),
+        _private_file(
+            f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_template_variables(context)
+        ),
+        _private_file(names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD, **values),
         systemd_drop_in(unit, render(__package__, "sentinel.service.j2", names=names, peers=peers)),
         Unit(unit),
     )
 
 
-def _named(context: Context) -> dict[str, object]:
+def _template_variables(context: Context) -> dict[str, object]:
     names, rotation = names_of(context.layer), context.spec.rotation
     accepted = {
         user: " ".join(f">{password}" for password in rotation.accepted(names.secret(user))) for user in USERS
@@ -192,12 +194,12 @@ def _named(context: Context) -> dict[str, object]:
     return {"names": names, "password": passwords, "accepted": accepted, "check_key": CHECK_KEY}
 
 
-def _private(path: str, template: str, unit: str, effect: Effect, **values: object) -> File:
+def _private_file(path: str, template: str, unit: str, effect: Effect, **values: object) -> File:
     content = render(__package__, template, **values)
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)
 
 
-def _certificate(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
+def _certificate_files(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
     """Return a copy of the host's certificate for one unit, because a changed file can reload only one unit."""
     name = f"pki/host/{context.host.name}"
     contents = {"ca.crt": "pki/ca.crt", "host.crt": f"{name}.crt", "host.key": f"{name}.key"}
@@ -215,6 +217,6 @@ def _certificate(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
     )
 
 
-def data(context: Context) -> tuple[str, ...]:
+def data_folders(context: Context) -> tuple[str, ...]:
     """Return the server's data folder; none on a host that only runs a sentinel."""
     return (names_of(context.layer).state,) if context.host.name in context.layer.hosts else ()

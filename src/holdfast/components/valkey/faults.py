@@ -1,15 +1,15 @@
 """Valkey's own faults, and the sentinel log lines that mark the steps of a failover."""
 
 from holdfast.components.injections import hang_unit, keep_down, on_each_host
-from holdfast.components.valkey.names import FIRST, names_of
+from holdfast.components.valkey.names import DEFAULT_NAMES, names_of
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
 from holdfast.model.fault import Fault, Hypervisor, Injection, Milestone, Targets
 
 MILESTONES = (
-    Milestone("detect", FIRST.sentinel, r"\+sdown master "),
-    Milestone("elect", FIRST.sentinel, r"\+elected-leader master "),
-    Milestone("promote", FIRST.sentinel, r"\+(promoted-slave|switch-master) "),
+    Milestone("detect", DEFAULT_NAMES.sentinel, r"\+sdown master "),
+    Milestone("elect", DEFAULT_NAMES.sentinel, r"\+elected-leader master "),
+    Milestone("promote", DEFAULT_NAMES.sentinel, r"\+(promoted-slave|switch-master) "),
 )
 
 
@@ -19,7 +19,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     sentinel = names_of(contexts[0].layer).sentinel if contexts else ""
 
     def majority_down(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(keep_down(host, sentinel) for host in _majority(contexts))
+        return tuple(keep_down(host, sentinel) for host in _sentinel_majority(contexts))
 
     return (
         Fault(
@@ -43,6 +43,6 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     )
 
 
-def _majority(contexts: tuple[Context, ...]) -> tuple[str, ...]:
+def _sentinel_majority(contexts: tuple[Context, ...]) -> tuple[str, ...]:
     voters = sentinel_hosts(contexts[0].spec, contexts[0].layer) if contexts else ()
     return voters[: len(voters) // 2 + 1]

@@ -64,7 +64,7 @@ def names_of(layer: Layer) -> Names:
     """Return the names of a cache layer."""
     name = layer.name
     if name in ("", layer.kind):
-        return FIRST
+        return DEFAULT_NAMES
     port = FIRST_PORT + 2 * layer.number_below(PAIRS)
     return Names(
         group=name,
@@ -83,7 +83,7 @@ def names_of(layer: Layer) -> Names:
 
 
 # The names of the layer that is simply called "cache".
-FIRST = Names(
+DEFAULT_NAMES = Names(
     group="cache",
     port=6379,
     sentinel_port=26379,

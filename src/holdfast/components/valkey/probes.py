@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.valkey.names import FIRST, names_of
+from holdfast.components.valkey.names import DEFAULT_NAMES, names_of
 from holdfast.components.valkey.readings import PRIMARY, read_sentinel, read_sentinel_only, read_server
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
@@ -31,20 +31,20 @@ def watches(context: Context) -> tuple[Watch, ...]:
         return ()
     return (
         Watch(
-            f"{_name(context)} primary",
+            f"{_cache_name(context)} primary",
             "accepts the cache's writes",
             names_of(context.layer).program("watch"),
             "?",
-            read_accepting,
+            read_accepts_writes,
         ),
     )
 
 
-def _name(context: Context) -> str:
-    return context.layer.name or FIRST.group
+def _cache_name(context: Context) -> str:
+    return context.layer.name or DEFAULT_NAMES.group
 
 
-def read_accepting(answer: str) -> Held | None:
+def read_accepts_writes(answer: str) -> Held | None:
     """Parse a role and a count of good replicas. With 0 a primary refuses writes; ``-`` means it needs none."""
     role, _, good_replicas = answer.partition(" ")
     if role not in ("master", "slave") or not good_replicas:

@@ -6,9 +6,9 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, by_code
 
-PRIMARY, REPLICA, WATCHER = "primary", "replica", "sentinel"
+PRIMARY, REPLICA, SENTINEL_ROLE = "primary", "replica", "sentinel"
 # Commands that programs use to queue jobs. Pages and sessions are stored with other commands.
-_QUEUING = ("lpush", "rpush", "xadd", "zadd")
+_QUEUE_COMMANDS = ("lpush", "rpush", "xadd", "zadd")
 # From this fraction of maxmemory on, a cache without eviction is about to refuse writes.
 _NEARLY_FULL = 0.9
 
@@ -19,15 +19,15 @@ def read_server(output: Output) -> Reading:
     if "LOADING" in output.stdout:
         return Reading(State.STARTING, reason="it is loading its data from disk")
     if output.exit_code or "role" not in facts:
-        return Reading(State.DOWN, reason=f"the server does not answer: {_last(output)}")
+        return Reading(State.DOWN, reason=f"the server does not answer: {_last_line(output)}")
     reading = _read_primary(facts) if facts["role"] == "master" else _read_replica(facts)
     if facts.get("loading") == "1":
-        progress = _progress(facts, "loading_loaded_bytes", "loading_total_bytes")
+        progress = _read_progress(facts, "loading_loaded_bytes", "loading_total_bytes")
         return Reading(State.STARTING, reading.role, "it is loading its data", reading.facts, progress=progress)
     return reading
 
 
-def _progress(facts: dict[str, str], done_field: str, total_field: str) -> Progress:
+def _read_progress(facts: dict[str, str], done_field: str, total_field: str) -> Progress:
     """Return the progress of a load or sync. A sync straight from the primary's memory has no total."""
     done_bytes, total_bytes = int(facts.get(done_field, 0)), int(facts.get(total_field, 0))
     return Progress(done_bytes, total_bytes - done_bytes if total_bytes > done_bytes else None)
@@ -42,14 +42,16 @@ def _read_primary(facts: dict[str, str]) -> Reading:
         return Reading(
             State.DEGRADED, PRIMARY, "no replica follows: it refuses writes until one does", reported_facts
         )
-    warnings = by_code([(Code.CACHE_EVICTED_QUEUE, _evicted(facts)), (Code.CACHE_NEARLY_FULL, _full(facts))])
+    warnings = by_code(
+        [(Code.CACHE_EVICTED_QUEUE, _eviction_warning(facts)), (Code.CACHE_NEARLY_FULL, _nearly_full_warning(facts))]
+    )
     return Reading(State.OK, PRIMARY, facts=reported_facts, warnings=warnings)
 
 
-def _evicted(facts: dict[str, str]) -> str:
+def _eviction_warning(facts: dict[str, str]) -> str:
     """Return a warning if a cache that holds queues has evicted keys under an allkeys policy, else ""."""
     evicted_keys = int(facts.get("evicted_keys", "0"))
-    has_queues = any(f"cmdstat_{command}" in facts for command in _QUEUING)
+    has_queues = any(f"cmdstat_{command}" in facts for command in _QUEUE_COMMANDS)
     if not evicted_keys or not has_queues or not facts.get("maxmemory_policy", "").startswith("allkeys"):
         return ""
     return (
@@ -58,7 +60,7 @@ def _evicted(facts: dict[str, str]) -> str:
     )
 
 
-def _full(facts: dict[str, str]) -> str:
+def _nearly_full_warning(facts: dict[str, str]) -> str:
     """Return a warning if a cache without eviction will soon refuse writes, else ""."""
     limit_bytes, used_bytes = int(facts.get("maxmemory", "0")), int(facts.get("used_memory", "0"))
     if facts.get("maxmemory_policy") != "noeviction" or used_bytes < limit_bytes * _NEARLY_FULL or not limit_bytes:
@@ -70,7 +72,7 @@ def _read_replica(facts: dict[str, str]) -> Reading:
     primary = facts.get("master_host", "")
     reported_facts = {"primary": primary, "offset": facts.get("slave_repl_offset", "")}
     if facts.get("master_sync_in_progress") == "1":
-        progress = _progress(facts, "master_sync_read_bytes", "master_sync_total_bytes")
+        progress = _read_progress(facts, "master_sync_read_bytes", "master_sync_total_bytes")
         return Reading(
             State.STARTING, REPLICA, f"it is copying the data of {primary}", reported_facts, progress=progress
         )
@@ -92,14 +94,14 @@ def read_sentinel(output: Output) -> Reading:
         return Reading(State.OK, facts={"sentinels": answer.split()[1]})
     if "NOQUORUM" in answer:
         return Reading(State.DEGRADED, reason="too few sentinels in reach: no failover is possible now")
-    return Reading(State.DOWN, reason=f"the sentinel does not answer: {_last(output)}")
+    return Reading(State.DOWN, reason=f"the sentinel does not answer: {_last_line(output)}")
 
 
 def read_sentinel_only(output: Output) -> Reading:
     """Read ``SENTINEL CKQUORUM`` on a host that only runs a sentinel."""
-    return replace(read_sentinel(output), role=WATCHER)
+    return replace(read_sentinel(output), role=SENTINEL_ROLE)
 
 
-def _last(output: Output) -> str:
+def _last_line(output: Output) -> str:
     lines = (output.stderr.strip() or output.stdout.strip()).splitlines()
     return lines[-1] if lines else "no answer"

@@ -7,9 +7,9 @@ from pydantic import AfterValidator, Field, PlainValidator
 
 from holdfast.components.valkey.names import names_of
 from holdfast.model.component import Context
-from holdfast.model.fields import WordError, size, size_form
+from holdfast.model.fields import FieldError, size_schema, size_validator
 from holdfast.model.note import Note, Topic
-from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
+from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
 
 SENTINELS = 3
@@ -22,17 +22,22 @@ MEMORY_MIN = "4mb"
 ANY_KEY = "allkeys-lru"
 
 
-def _bytes(memory: str) -> int:
+def _parse_bytes(memory: str) -> int:
     return int(memory[:-2]) * _UNITS[memory[-2:]]
 
 
-def _enough(memory: str) -> str:
-    if _bytes(memory) < _bytes(MEMORY_MIN):
-        raise WordError(f"must be {MEMORY_MIN} or more: an empty server takes 1mb", "256mb is the default")
+def _check_minimum_memory(memory: str) -> str:
+    if _parse_bytes(memory) < _parse_bytes(MEMORY_MIN):
+        raise FieldError(f"must be {MEMORY_MIN} or more: an empty server takes 1mb", "256mb is the default")
     return memory
 
 
-Memory = Annotated[str, PlainValidator(size("256mb", tuple(_UNITS))), AfterValidator(_enough), size_form(*_UNITS)]
+Memory = Annotated[
+    str,
+    PlainValidator(size_validator("256mb", tuple(_UNITS))),
+    AfterValidator(_check_minimum_memory),
+    size_schema(*_UNITS),
+]
 
 
 class ValkeyOptions(Options):
@@ -50,7 +55,7 @@ class ValkeyOptions(Options):
 
     def memory_bytes(self, _host: str) -> int:
         """Return the size of the cache."""
-        return _bytes(self.maxmemory)
+        return _parse_bytes(self.maxmemory)
 
     def memory_percent(self, _host: str) -> int:
         """Return a small share, as saving the data can double the memory use; 0 if ``maxmemory`` is set."""
@@ -97,10 +102,10 @@ def min_replicas(layer: Layer) -> int:
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return the findings about evicted jobs, and about the loss of a host or zone."""
-    return (*_lost_jobs(spec, layer), *_lost_hosts(spec, layer))
+    return (*_eviction_findings(spec, layer), *_redundancy_findings(spec, layer))
 
 
-def _lost_jobs(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def _eviction_findings(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return a finding if an application has workers, but all its caches may evict keys without expiry."""
     site = spec.layers.get(layer.owner)
     if site is None or not isinstance(site.options, SiteOptions) or not site.options.keeps_jobs:
@@ -112,7 +117,7 @@ def _lost_jobs(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     return (Finding(description, f"layers.{layer.written}.eviction", remedy),)
 
 
-def _lost_hosts(spec: Spec, layer: Layer) -> Iterator[Finding]:
+def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
     data_hosts, sentinels = layer.hosts, sentinel_hosts(spec, layer)
     if len(data_hosts) == 1:
         description = "one host keeps the cache: without it the cache is gone"
@@ -131,7 +136,7 @@ def _lost_hosts(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(description, ", ".join(data_hosts), "add a third cache host", severity="info")
 
 
-def _outage(seconds: float, description: str, lost: str = "") -> Outage:
+def _cache_outage(seconds: float, description: str, lost: str = "") -> Outage:
     return Outage(seconds, description, lost, Impact.CACHE)
 
 
@@ -140,14 +145,14 @@ def outage(context: Context, loss: Loss) -> Outage:
     spec, layer = context.spec, context.layer
     data_hosts = loss.left & set(layer.hosts)
     if not data_hosts:
-        return _outage(LASTING, "the cache is down", "all its entries")
+        return _cache_outage(UNTIL_REPAIRED, "the cache is down", "all its entries")
     if len(data_hosts) == len(layer.hosts) == 1:
-        return NONE
+        return NO_OUTAGE
     if len(loss.left & set(sentinel_hosts(spec, layer))) < quorum(spec, layer):
-        return _outage(LASTING, "the cache has no quorum and refuses writes", "its newest entries")
+        return _cache_outage(UNTIL_REPAIRED, "the cache has no quorum and refuses writes", "its newest entries")
     if len(data_hosts) <= min_replicas(layer):
-        return _outage(LASTING, "the cache has no replica and refuses writes", "its newest entries")
-    return _outage(FAILOVER_S, "the cache fails over", "its newest entries")
+        return _cache_outage(UNTIL_REPAIRED, "the cache has no replica and refuses writes", "its newest entries")
+    return _cache_outage(FAILOVER_S, "the cache fails over", "its newest entries")
 
 
 def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:

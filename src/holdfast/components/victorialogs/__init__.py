@@ -1,6 +1,6 @@
 """VictoriaLogs: stores the log lines of all hosts on two servers, each with a full copy."""
 
-from holdfast.components.victorialogs.build import ARCHIVE, DAYS, build, declare, history
+from holdfast.components.victorialogs.build import ARCHIVE, PARTITIONS, build, declare, history
 from holdfast.components.victorialogs.probes import probes
 from holdfast.components.victorialogs.search import log_search
 from holdfast.components.victorialogs.spec import LogsOptions, notes, servers, weaknesses
@@ -18,7 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda _context: (DAYS, ARCHIVE), archives=servers, history=history),
+    membership=Membership(data=lambda _context: (PARTITIONS, ARCHIVE), archives=servers, history=history),
     rules=Rules(weaknesses=weaknesses, notes=notes),
     monitoring=Monitoring(log_search=log_search),
 )

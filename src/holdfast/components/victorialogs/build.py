@@ -5,12 +5,12 @@ from collections.abc import Iterable
 
 from holdfast.components.victorialogs.spec import LogsOptions
 from holdfast.model.component import Context, Declaration, Need, Offer
-from holdfast.model.damaged_data import put_aside
+from holdfast.model.damaged_data import quarantine_setting
 from holdfast.model.history import History
 from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 from holdfast.model.terms import KeptFilesTerms, LogStoreTerms
 
 PORT = 9428
@@ -21,17 +21,17 @@ UNIT, TIMER, UPKEEP_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NAME}-u
 # One file for each hour.
 ARCHIVE = f"/var/lib/{NAME}-archive"
 # Each day has a folder of its own.
-DAYS = f"/var/lib/{NAME}/partitions"
+PARTITIONS = f"/var/lib/{NAME}/partitions"
 LOGIN, PASSWORD = "holdfast", "logs/password"
 # The URL names the fields that hold a line's time, message and origin.
-INSERT = "/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file"
+INSERT_PATH = "/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file"
 # Compiling takes a minute on two processors, and longer on a small, busy server.
-BUILD_S = 1800.0
+BUILD_TIMEOUT_S = 1800.0
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Offer log storage to every host, and need the other server to fetch missing lines from."""
-    store = Offer(LogStoreTerms(path=INSERT, user=LOGIN, secret=PASSWORD), PORT)
+    store = Offer(LogStoreTerms(path=INSERT_PATH, user=LOGIN, secret=PASSWORD), PORT)
     archive = Offer(KeptFilesTerms(layer.name, folders=(ARCHIVE,), user=NAME), PORT)
     offers = (store, archive) if is_archived(spec) else (store,)
     return Declaration(offers, needs=(Need("log-store", first=False),))
@@ -58,19 +58,19 @@ def build(context: Context) -> tuple[Part, ...]:
         Secret(PASSWORD, length=48),
         File.private(f"{FOLDER}/password", value(PASSWORD), NAME),
         File.private(f"{FOLDER}/curl", curl, NAME),
-        Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", check_script), timeout_s=BUILD_S, ahead=True),
-        *running_unit(UNIT, _unit(context)),
-        *_upkeep(context),
+        Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", check_script), timeout_s=BUILD_TIMEOUT_S, ahead=True),
+        *running_unit(UNIT, _render_unit(context)),
+        *_upkeep_parts(context),
     )
 
 
-def _unit(context: Context) -> str:
+def _render_unit(context: Context) -> str:
     options = LogsOptions.of(context.layer)
     return render(
         __package__,
         "server.service.j2",
         server=SERVER,
-        before=put_aside(UNIT, NAME, DAYS, "FATAL|panic"),
+        before=quarantine_setting(UNIT, NAME, PARTITIONS, "FATAL|panic"),
         name=NAME,
         address=context.host.address,
         port=PORT,
@@ -81,7 +81,7 @@ def _unit(context: Context) -> str:
     )
 
 
-def _upkeep(context: Context) -> Iterable[Part]:
+def _upkeep_parts(context: Context) -> Iterable[Part]:
     """Yield the parts of the timer that fetches missing lines from the other server and archives them."""
     options, stores = LogsOptions.of(context.layer), context.bound(LogStoreTerms)
     quota_bytes = options.room_gb * 10**9
@@ -94,7 +94,7 @@ def _upkeep(context: Context) -> Iterable[Part]:
     yield Package("python3")
     yield Directory(ARCHIVE, NAME, NAME, 0o700)
     yield File(f"{FOLDER}/upkeep.json", json.dumps(settings, indent=1) + "\n")
-    yield File(UPKEEP, program(__package__, "upkeep"), mode=0o755)
+    yield File(UPKEEP, program_source(__package__, "upkeep"), mode=0o755)
     service = render(__package__, "upkeep.service.j2", program=UPKEEP, name=NAME, folder=FOLDER, lock=ARCHIVE)
     yield File(f"/etc/systemd/system/{UPKEEP_UNIT}", service)
     timer = render(__package__, "upkeep.timer.j2")
@@ -104,6 +104,6 @@ def _upkeep(context: Context) -> Iterable[Part]:
 def history(context: Context) -> History:
     """Return the archive to copy. Live lines are backfilled, as hosts also send a new server their journals."""
     # The program is passed inline, as a leaving host is not upgraded. The lock excludes the run of a killed apply.
-    python = ("env", f"--chdir={LIBRARY}", "python3", "-BEs", "-c", program(__package__, "upkeep"))
+    python = ("env", f"--chdir={LIBRARY}", "python3", "-BEs", "-c", program_source(__package__, "upkeep"))
     backfill = ("runuser", "-u", NAME, "--", "flock", ARCHIVE, *python, FOLDER, f"{context.host.name}:{PORT}")
     return History(ARCHIVE, NAME, ("[0-9]*", "[0-9]*/*.gz"), lock=ARCHIVE, backfill=backfill)

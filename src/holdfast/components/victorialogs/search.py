@@ -10,7 +10,7 @@ from holdfast.model.component import Context
 from holdfast.model.logs import LEVELS, LogLine, LogQuery, LogSearch
 from holdfast.model.probes import object_in
 
-MILDEST = len(LEVELS) - 1
+LEAST_SEVERE_LEVEL = len(LEVELS) - 1
 
 
 def log_search(context: Context) -> LogSearch:
@@ -18,24 +18,24 @@ def log_search(context: Context) -> LogSearch:
     argv = ("curl", "--config", f"{FOLDER}/curl", f"https://{context.host.name}:{PORT}/select/logsql/query")
 
     def search(query: LogQuery) -> tuple[str, ...]:
-        return (*argv, "--data", f"limit={query.most}", "--data-urlencode", f"query={condition(query)}")
+        return (*argv, "--data", f"limit={query.most}", "--data-urlencode", f"query={to_logsql(query)}")
 
     return LogSearch(search, read_lines)
 
 
-def condition(query: LogQuery) -> str:
+def to_logsql(query: LogQuery) -> str:
     """Translate a query into LogsQL."""
     return " ".join(_conditions(query)) or "*"
 
 
 def _conditions(query: LogQuery) -> Iterator[str]:
     if query.since or query.until:
-        begin = _moment(query.since or datetime.fromtimestamp(0, UTC))
-        yield f"_time:[{begin}, {_moment(query.until or datetime(2200, 1, 1, tzinfo=UTC))}]"
+        begin = _format_time(query.since or datetime.fromtimestamp(0, UTC))
+        yield f"_time:[{begin}, {_format_time(query.until or datetime(2200, 1, 1, tzinfo=UTC))}]"
     for name, values in (("host", query.hosts), ("unit", query.units)):
         if values:
             yield f"{{{name}=~{json.dumps('|'.join(map(re.escape, values)))}}}"
-    if query.level < MILDEST:
+    if query.level < LEAST_SEVERE_LEVEL:
         yield f"level:<={query.level}"
     for word in query.words:
         # Match the common capitalisations through the index. A case-insensitive search would read every line.
@@ -43,17 +43,17 @@ def _conditions(query: LogQuery) -> Iterator[str]:
         yield f"({' or '.join(json.dumps(spelling, ensure_ascii=False) for spelling in spellings)})"
 
 
-def _moment(moment: datetime) -> str:
+def _format_time(moment: datetime) -> str:
     return f"{moment.astimezone(UTC):%FT%T.%fZ}"
 
 
 def read_lines(text: str) -> tuple[LogLine, ...]:
     """Parse a search result. Raises ValueError if it is malformed."""
     # Not splitlines(): messages may contain other characters that Python treats as line breaks.
-    return tuple(_line(line) for line in text.split("\n") if line)
+    return tuple(_parse_line(line) for line in text.split("\n") if line)
 
 
-def _line(text: str) -> LogLine:
+def _parse_line(text: str) -> LogLine:
     record = object_in(text)
     if "_time" not in record:
         raise ValueError(text)
@@ -62,6 +62,6 @@ def _line(text: str) -> LogLine:
         record.get("host", ""),
         # The journal records no unit for a process that had already exited when its line was read.
         record.get("unit") or record.get("program", ""),
-        int(record.get("level", MILDEST)),
+        int(record.get("level", LEAST_SEVERE_LEVEL)),
         record.get("_msg", ""),
     )

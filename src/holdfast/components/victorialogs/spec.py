@@ -5,7 +5,7 @@ from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
-from holdfast.model.fields import size, size_form
+from holdfast.model.fields import size_schema, size_validator
 from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Finding, Layer, Options, Spec
 from holdfast.model.storage import Days
@@ -14,7 +14,7 @@ LINE_BYTES = 50
 # A rule of thumb: even a quiet server writes a line a second.
 QUIET_LINES_A_DAY = 86_400
 
-Room = Annotated[str, PlainValidator(size("10gb", ("gb", "tb"))), size_form("gb", "tb")]
+DiskQuota = Annotated[str, PlainValidator(size_validator("10gb", ("gb", "tb"))), size_schema("gb", "tb")]
 
 
 class LogsOptions(Options):
@@ -25,7 +25,7 @@ class LogsOptions(Options):
         default="90d",
         description="With a layer backup: how long each hour is also kept as a compressed file, for the backups.",
     )
-    room: Room = Field(
+    room: DiskQuota = Field(
         default="10gb",
         description="Disk limit on each server (about 50 bytes a line). Beyond it, the oldest day is deleted.",
     )

@@ -1,6 +1,6 @@
 """holdfast-watch: fences and deposes a dead leader within seconds, instead of waiting for its lease to expire."""
 
-from holdfast.components.watcher.build import build, declare, lift_fence, place
+from holdfast.components.watcher.build import build, declare, lift_fence_command, place
 from holdfast.components.watcher.probes import probes
 from holdfast.model.contract import Component, Membership
 
@@ -12,6 +12,6 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(forget=lift_fence),
+    membership=Membership(forget=lift_fence_command),
     vital=False,
 )

@@ -93,13 +93,15 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory("/etc/holdfast"),
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
-        _restarting(names, names.settings, json.dumps(settings(context), indent=2, sort_keys=True) + "\n"),
-        _restarting(names, f"/etc/systemd/system/{names.unit}", unit),
+        _restarting_file(
+            names, names.settings, json.dumps(watcher_settings(context), indent=2, sort_keys=True) + "\n"
+        ),
+        _restarting_file(names, f"/etc/systemd/system/{names.unit}", unit),
         Unit(names.unit, verify=("python3", "-I", "-m", "json.tool", names.settings, "/dev/null")),
     )
 
 
-def lift_fence(context: Context, host: Host) -> tuple[str, ...]:
+def lift_fence_command(context: Context, host: Host) -> tuple[str, ...]:
     """Return the command that lifts a fence only if it targets ``host``. It works without the watcher's files."""
     script = 'if "$1" list table inet "$2" | grep -qF "ip daddr $3 "; then "$1" delete table inet "$2"; fi'
     return ("sh", "-c", script, "-", "/usr/sbin/nft", names_of(context.layer).tables["fence"], host.address)
@@ -109,7 +111,7 @@ def _certificates(names: Names, host: str) -> Iterable[File]:
     """Yield the client certificates, keys and trusted CAs for the dcs and for the database's API."""
     for use, purpose, ca_certificate in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
         # A reload only adds trusted CAs. Removing one takes a restart.
-        yield _restarting(names, f"{names.tls}/{use}-ca.crt", value(ca_certificate))
+        yield _restarting_file(names, f"{names.tls}/{use}-ca.crt", value(ca_certificate))
         yield _certificate(names, f"{use}.crt", f"pki/{purpose}/{host}.crt")
         yield _certificate(names, f"{use}.key", f"pki/{purpose}/{host}.key", mode=0o600)
 
@@ -119,13 +121,13 @@ def _certificate(names: Names, name: str, content: str, mode: int = 0o644) -> Fi
     return File(path, text, mode=mode, unit=names.unit, effect=Effect.RELOAD, sensitive=mode == 0o600)
 
 
-def _restarting(names: Names, path: str, content: str) -> File:
+def _restarting_file(names: Names, path: str, content: str) -> File:
     # A restart is harmless: a fence stays in force, and the new process resumes where the old one stopped.
     return File(path, content, unit=names.unit, effect=Effect.RESTART)
 
 
-def settings(context: Context) -> dict[str, object]:
-    """Return the fields of `Settings` in `service/settings.py`."""
+def watcher_settings(context: Context) -> dict[str, object]:
+    """Return the fields of `WatcherSettings` in `service/settings.py`."""
     databases, names = context.bound(FailoverTerms), names_of(context.layer)
     near, far = ([f"https://{endpoint}" for endpoint in group] for group in context.endpoints(DcsTerms))
     return {
@@ -149,14 +151,14 @@ def settings(context: Context) -> dict[str, object]:
             "gateway": context.bound(DcsTerms)[0].offer.terms.gateway,
             "endpoints": [*near, *far],
             # Used to move the dcs leader and keep managers on the local member. One watcher per host does that.
-            "near": near[0] if near and _is_first(context) else "",
+            "near": near[0] if near and _is_first_watcher(context) else "",
             "far": far,
         },
         "database": {**asdict(databases[0].offer.terms), "port": databases[0].offer.port},
     }
 
 
-def _is_first(context: Context) -> bool:
+def _is_first_watcher(context: Context) -> bool:
     """Return whether this is the host's first watched database: the default layer, then in order of name."""
     sort_keys = (
         (layer.name != layer.kind, layer.name)

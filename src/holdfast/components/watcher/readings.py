@@ -6,11 +6,11 @@ from typing import Any
 from holdfast.model.probes import Output, Reading, State
 
 # The watcher writes its status every 5 s.
-OLD_S = 20.0
+STALE_AFTER_S = 20.0
 # A dcs outage longer than this is more than an election.
 DCS_SILENT_S = 10.0
 # How long the status mentions that a hung database was killed.
-KILLED_S = 3600.0
+REPORT_KILL_FOR_S = 3600.0
 
 
 def read_watch(output: Output) -> Reading:
@@ -20,18 +20,18 @@ def read_watch(output: Output) -> Reading:
         return Reading(State.DOWN, reason=f"{reason} ({output.stderr.strip() or 'no answer'})")
     host_time, _, status_json = output.stdout.partition("\n")
     status: dict[str, Any] = json.loads(status_json)
-    facts = _facts(status)
-    if (problem := _wrong(status, float(host_time))) != "":
+    facts = _status_facts(status)
+    if (problem := _describe_problem(status, float(host_time))) != "":
         return Reading(State.DEGRADED, reason=problem, facts=facts)
-    reason = _killed(status, float(host_time)) or ("" if status["acts"] else str(status["why"]))
+    reason = _describe_recent_kill(status, float(host_time)) or ("" if status["acts"] else str(status["why"]))
     return Reading(State.OK, reason=reason, facts=facts)
 
 
-def _wrong(status: dict[str, Any], now: float) -> str:
-    if now - status["at"] > OLD_S:
+def _describe_problem(status: dict[str, Any], now: float) -> str:
+    if now - status["at"] > STALE_AFTER_S:
         return f"hangs: its status is {now - status['at']:.0f} s old"
     if fence := status["fence"]:
-        return _fence(fence, str(status["why"]))
+        return _describe_fence(fence, str(status["why"]))
     if status.get("self_fenced_s"):
         description = "reaches neither a majority of the hosts nor the dcs, so clients of its database must wait"
         return f"{description} (since {status['self_fenced_s']:.0f} s)"
@@ -42,17 +42,17 @@ def _wrong(status: dict[str, Any], now: float) -> str:
     return ""
 
 
-def _killed(status: dict[str, Any], now: float) -> str:
+def _describe_recent_kill(status: dict[str, Any], now: float) -> str:
     killed = status.get("killed")
-    return f"at {killed['since']}: {killed['why']}" if killed and now - killed["at"] < KILLED_S else ""
+    return f"at {killed['since']}: {killed['why']}" if killed and now - killed["at"] < REPORT_KILL_FOR_S else ""
 
 
-def _fence(fence: dict[str, Any], reason: str) -> str:
+def _describe_fence(fence: dict[str, Any], reason: str) -> str:
     limit = "until it is back as a replica" if fence["used"] else f"for at most {fence['limit_s']:.0f} s"
     return f"fences {fence['against']} since {fence['since']} ({fence['owner']}), {limit}: {reason}"
 
 
-def _facts(status: dict[str, Any]) -> dict[str, str]:
+def _status_facts(status: dict[str, Any]) -> dict[str, str]:
     fence = status["fence"] or {}
     facts = {
         "leader": status["leader"],

@@ -8,7 +8,7 @@ from holdfast.model.parts import PUBLIC, Effect, File, KeyPair, Package, Part, S
 from holdfast.model.programs import LIBRARY
 from holdfast.model.rotation import Phase
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program_source, render
 
 PORT = 51820
 UNIT, FOLLOWER = "holdfast-wireguard.service", "holdfast-wireguard-follow.service"
@@ -35,21 +35,21 @@ def build(context: Context) -> tuple[Part, ...]:
     unit = render(__package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL, keys=KEYS)
     return (
         *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
-        File(PROGRAM, program(__package__, "tunnel"), mode=0o755, early=True),
-        KeyPair(_public_keys(context.host), make=(PROGRAM, make_verb), show=(PROGRAM, "show")),
+        File(PROGRAM, program_source(__package__, "tunnel"), mode=0o755, early=True),
+        KeyPair(_public_keys_name(context.host), make=(PROGRAM, make_verb), show=(PROGRAM, "show")),
         # Never a restart: that would cut the host off.
-        File(SETTINGS, json.dumps(settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
+        File(SETTINGS, json.dumps(tunnel_settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RELOAD),
         Unit(UNIT),
         # The unit stays "active" when somebody removes the interface or adds a peer.
         Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
         # Only once, so that a dead host does not block later applies.
         Step("reach the other hosts", (PROGRAM, "greet"), unless=("test", "-e", f"{KEYS}/greeted"), timeout_s=120),
-        *(_switching() if phase is Phase.SWITCH else ()),
+        *(_switch_phase_parts() if phase is Phase.SWITCH else ()),
     )
 
 
-def _switching() -> tuple[Part, ...]:
+def _switch_phase_parts() -> tuple[Part, ...]:
     """Return the parts of a rotation's second phase. Its step waits until the follower runs on all hosts."""
     follower = running_unit(FOLLOWER, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
     # The effect makes hosts take turns. If two begin a handshake at once, both may have to wait 5 s.
@@ -57,7 +57,7 @@ def _switching() -> tuple[Part, ...]:
     return (*follower, switch)
 
 
-def settings(context: Context) -> dict[str, object]:
+def tunnel_settings(context: Context) -> dict[str, object]:
     """Return the settings of the tunnel program."""
     spec, other_site = context.spec, context.spec.other
     hosts = (*spec.hosts, *(other_site.hosts if other_site else ()))
@@ -70,14 +70,14 @@ def settings(context: Context) -> dict[str, object]:
         # Keys are generated after planning, so this flag lets the plan show that the file will change.
         "rotating": spec.rotation.overlaps,
         # Includes the host's own keys, so that new ones trigger a reload.
-        "host": _described(context.host),
-        "peers": [_described(host) for host in hosts if host != context.host],
+        "host": _host_settings(context.host),
+        "peers": [_host_settings(host) for host in hosts if host != context.host],
     }
 
 
-def _described(host: Host) -> dict[str, str]:
-    return {"name": host.name, "address": host.address, "public": host.public, "keys": value(_public_keys(host))}
+def _host_settings(host: Host) -> dict[str, str]:
+    return {"name": host.name, "address": host.address, "public": host.public, "keys": value(_public_keys_name(host))}
 
 
-def _public_keys(host: Host) -> str:
+def _public_keys_name(host: Host) -> str:
     return f"{PUBLIC}/wireguard/{host.name}"

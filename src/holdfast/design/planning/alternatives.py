@@ -12,30 +12,50 @@ from math import ceil, isinf
 from holdfast.design.design import Design, make_design
 from holdfast.design.failures import Failure, cost_of
 from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, SecondPlace, Staff
-from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, Servers, first_file, lab_servers, spec_of
+from holdfast.design.planning.first_file import (
+    LAB_VIP,
+    MIN_SERVERS,
+    SERVERS_FOR_TWO_FAILURES,
+    Servers,
+    first_file,
+    lab_servers,
+    spec_of,
+)
 from holdfast.design.planning.parsers import Hardware
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Costs, Size
-from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import LEAST_DISK_GB, Duties, backups_gb, load_of, processors, sizes_of
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount
+from holdfast.design.planning.reading import interpret_answers
+from holdfast.design.planning.size import (
+    LEAST_DISK_GB,
+    Duties,
+    backups_gb,
+    estimate_load,
+    processors_needed,
+    size_servers,
+)
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, format_rough_duration
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.storage import repositories
 
 # A server stops about once a year. In 8 % of the years its hardware fails, too (Vishwanath and Nagappan, 2010).
-DEATHS = 1.08
+FAILURES_PER_YEAR = 1.08
 # Each month's updates cost a cluster a switchover (docs/measured.md), and a single server a reboot.
-UPDATES, SWITCHOVER_S, REBOOT_S = 12, 0.7, 3 * MINUTE_S
+UPDATES_PER_YEAR, SWITCHOVER_S, REBOOT_S = 12, 0.7, 3 * MINUTE_S
 # Once a year the site loses power or network, for slightly less than an SLA of 99.95 % allows. A hyperscaler
 # promises 99.99 % for servers in several zones.
-PLACE_S = dict.fromkeys(Hosting, 4 * HOUR_S) | {Hosting.HYPERSCALER: 45 * MINUTE_S}
+SITE_DOWNTIME_S = dict.fromkeys(Hosting, 4 * HOUR_S) | {Hosting.HYPERSCALER: 45 * MINUTE_S}
 # Time for a person to see the alert, decide, switch over, and redirect visitors.
-BY_HAND_S = {Staff.TEAM: 20 * MINUTE_S, Staff.ADMINISTRATOR: HOUR_S, Staff.DEVELOPER: 2 * HOUR_S, Staff.NOBODY: DAY_S}
-BY_HAND_S[Staff.PART_TIME] = 12 * HOUR_S
+MANUAL_RESPONSE_S = {
+    Staff.TEAM: 20 * MINUTE_S,
+    Staff.ADMINISTRATOR: HOUR_S,
+    Staff.DEVELOPER: 2 * HOUR_S,
+    Staff.NOBODY: DAY_S,
+}
+MANUAL_RESPONSE_S[Staff.PART_TIME] = 12 * HOUR_S
 HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
-_REBUILT = (
+_REBUILD_TEXT = (
     "A dead server, once a person has restored off-site backups on another one. That assumes {} until somebody "
     f"starts, even at night, {{}} to set up a spare server, and {{}} to restore at {1000 / RESTORE_GB_S:g} MB/s."
 )
@@ -46,39 +66,41 @@ APP_PROCESSORS = 16
 DNS_FAILOVER = "DNS failover"
 
 
-def sketch(answers: Answers, servers: Servers) -> Design:
+def sketch_design(answers: Answers, servers: Servers) -> Design:
     """Return a reduced design with the failure behaviour of the planned one: one application of each kind."""
     single_apps = tuple(replace(app, count=1) for app in answers.apps)
     reduced = replace(answers, apps=single_apps, logs_s=DAY_S, page_ms=0, data_gb=0, data_growth_gb=0)
-    return _design(first_file("plan", servers, reduced))
+    return _design_from_text(first_file("plan", servers, reduced))
 
 
 @lru_cache(maxsize=16)
-def _design(text: str) -> Design:
+def _design_from_text(text: str) -> Design:
     return make_design(spec_of(text))
 
 
-def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | None:
+def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alternative | None:
     """Evaluate a design as an alternative; return None if no server class is large enough for it."""
     main_site, *standby_sites = design.spec.by_site
-    count, manual_s = len(main_site.hosts), BY_HAND_S[answers.staff]
+    count, manual_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
     design = design.at(main_site.site.name) if main_site.site else design
     tolerated, outage_s, loses, survives = (
-        _failover(answers, design) if count > 1 else _alone(answers, bool(standby_sites))
+        _cluster_resilience(answers, design) if count > 1 else _single_server_resilience(answers, bool(standby_sites))
     )
-    sizes = sizes_of(answers, prices, _duties(main_site), min(tolerated, 1))
-    standby_sizes = sizes_of(answers, prices, _duties(standby_sites[0]), 0) if standby_sites else ()
+    sizes = size_servers(answers, prices, _host_duties(main_site), min(tolerated, 1))
+    standby_sizes = size_servers(answers, prices, _host_duties(standby_sites[0]), 0) if standby_sites else ()
     if not sizes or (standby_sites and not standby_sizes):
         return None
     sizes += tuple(replace(size, role=f"standby {size.role}".strip()) for size in standby_sizes)
-    site_downtime_s, name = PLACE_S[answers.hosting], f"cluster of {count}" if count > 1 else "single server"
+    site_downtime_s, name = SITE_DOWNTIME_S[answers.hosting], f"cluster of {count}" if count > 1 else "single server"
     if standby_sites:
         site_downtime_s, name = min(site_downtime_s, manual_s), f"{name} + second site"
-        survives += f" Also the loss of the main site: a person switches over, in about {amount(manual_s)}."
+        survives += (
+            f" Also the loss of the main site: a person switches over, in about {format_rough_duration(manual_s)}."
+        )
         survives += " The latest changes may then be lost." if answers.has_data else ""
-    costs = _costs(answers, prices, sizes, sum(len(site.hosts) > 1 for site in (main_site, *standby_sites)))
-    updates_s = UPDATES * (SWITCHOVER_S if tolerated else REBOOT_S)
-    downtime_s = DEATHS * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
+    costs = _monthly_costs(answers, prices, sizes, sum(len(site.hosts) > 1 for site in (main_site, *standby_sites)))
+    updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if tolerated else REBOOT_S)
+    downtime_s = FAILURES_PER_YEAR * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
     work = "Somebody who knows Linux reads alerts, checks updates and replaces dead servers."
     hours = (
         2
@@ -90,10 +112,10 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     alternative = Alternative(
         name, sizes, costs, outage_s, downtime_s, loses, survives, work, hours, by_holdfast=True
     )
-    return replace(alternative, misses=tuple(_misses(alternative, answers, prices)))
+    return replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
 
 
-def _failover(answers: Answers, design: Design) -> tuple[int, float, Loss | None, str]:
+def _cluster_resilience(answers: Answers, design: Design) -> tuple[int, float, Loss | None, str]:
     """Return the number of server failures tolerated, the outage and data loss of one failure, and a summary."""
     spec, names = design.spec, [host.name for host in design.spec.hosts]
     # The lab's floating address is a placeholder for the real entry point, and cluster files cannot describe DNS
@@ -110,40 +132,40 @@ def _failover(answers: Answers, design: Design) -> tuple[int, float, Loss | None
             cost, outages={name: outage for name, outage in cost.outages.items() if name not in ignored_edges}
         ).noticed_s
 
-    longest_s = max(*map(outage_s, names), entry_s(answers.hosting) if external_entry else 0)
+    longest_s = max(*map(outage_s, names), entry_failover_s(answers.hosting) if external_entry else 0)
     copies = len(spec.hosts_of("database"))
     loses = Loss.SECONDS if spec.promises.durability is Durability.PERFORMANCE or copies == 1 else Loss.NEVER
     if isinf(longest_s):
         return 0, longest_s, loses, "The death of some servers only."
-    if copies < FOR_TWO or any(isinf(outage_s(*pair)) for pair in combinations(names, 2)):
+    if copies < SERVERS_FOR_TWO_FAILURES or any(isinf(outage_s(*pair)) for pair in combinations(names, 2)):
         return 1, longest_s, loses, "The death of any one server, with automatic failover."
     return 2, longest_s, loses, "The death of any two servers, with automatic failover; it is sized for one."
 
 
-def _alone(answers: Answers, has_standby: bool) -> tuple[int, float, Loss | None, str]:
-    """Return the values of `_failover` for a single server."""
+def _single_server_resilience(answers: Answers, has_standby: bool) -> tuple[int, float, Loss | None, str]:
+    """Return the values of `_cluster_resilience` for a single server."""
     if has_standby:
-        return 0, BY_HAND_S[answers.staff], Loss.SECONDS, "A dead server, by a switch of sites."
-    times_s = rebuild_s(answers)
+        return 0, MANUAL_RESPONSE_S[answers.staff], Loss.SECONDS, "A dead server, by a switch of sites."
+    times_s = rebuild_times_s(answers)
     loses = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
-    return 0, sum(times_s), loses, _REBUILT.format(*map(amount, times_s))
+    return 0, sum(times_s), loses, _REBUILD_TEXT.format(*map(format_rough_duration, times_s))
 
 
-def rebuild_s(answers: Answers) -> tuple[float, float, float]:
+def rebuild_times_s(answers: Answers) -> tuple[float, float, float]:
     """Return the times until a person responds, to set up servers, and to restore off-site backups."""
-    load = load_of(answers)
-    return BY_HAND_S[answers.staff], REBUILD_S, RESTORE_GB_S * (load.data_gb + load.uploads_gb)
+    load = estimate_load(answers)
+    return MANUAL_RESPONSE_S[answers.staff], REBUILD_S, RESTORE_GB_S * (load.data_gb + load.uploads_gb)
 
 
 @cache
-def entry_s(hosting: Hosting) -> float:
+def entry_failover_s(hosting: Hosting) -> float:
     """Return how long visitors are still routed to a failed server."""
-    servers = replace(lab_servers(FEWEST), vip="198.51.100.100" if hosting.provider else "")
-    design = sketch(understood({"database": "none", "uploads": "none", "hosting": hosting}), servers)
+    servers = replace(lab_servers(MIN_SERVERS), vip="198.51.100.100" if hosting.provider else "")
+    design = sketch_design(interpret_answers({"database": "none", "uploads": "none", "hosting": hosting}), servers)
     return {Hosting.OWN: 0, Hosting.VPS: DNS_S}.get(hosting, cost_of(design, Failure("", frozenset("a"))).noticed_s)
 
 
-def _duties(spec: Spec) -> list[Duties]:
+def _host_duties(spec: Spec) -> list[Duties]:
     """Return, for each host of one site, the kinds of layers that use its resources."""
     hosts_by_kind = {kind: spec.hosts_of(kind) for kind in ("app", "database")}
     hosts_by_kind["files"] = spec.hosts_of("files") or hosts_by_kind["app"]
@@ -154,47 +176,47 @@ def _duties(spec: Spec) -> list[Duties]:
     return [frozenset(kind for kind, hosts in hosts_by_kind.items() if host.name in hosts) for host in spec.hosts]
 
 
-def without_holdfast(answers: Answers, prices: Prices) -> Iterator[Alternative]:
+def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternative]:
     """Yield the hosted alternatives that do not use Holdfast, if a server class is large enough for them."""
-    load, has_database = load_of(answers), bool(answers.databases)
+    load, has_database = estimate_load(answers), bool(answers.databases)
     rented = replace(answers, existing=0, hosting=Hosting.RENTED)
-    if answers.hosted and (sizes := sizes_of(answers, prices, [frozenset({"app", "files", "database"})], 0)):
-        name, costs = "managed hosting", _costs(rented, prices, sizes, 0, prices.managed)
-        is_small = processors(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
+    if answers.hosted and (sizes := size_servers(answers, prices, [frozenset({"app", "files", "database"})], 0)):
+        name, costs = "managed hosting", _monthly_costs(rented, prices, sizes, 0, prices.managed)
+        is_small = processors_needed(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
         if is_small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
             name, costs = "shared hosting", (("web space", ceil(prices.shared * answers.app_count)),)
-        downtime_s = DEATHS * HOSTER_S + UPDATES * REBOOT_S + PLACE_S[Hosting.RENTED]
+        downtime_s = FAILURES_PER_YEAR * HOSTER_S + UPDATES_PER_YEAR * REBOOT_S + SITE_DOWNTIME_S[Hosting.RENTED]
         survives = "A dead server, once the provider has repaired it."
         work = "A hosting company runs the server and its daily backups. You keep the application up to date."
         hours = 1 + answers.app_count // 4
         alternative = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, hours)
-        yield replace(alternative, misses=tuple(_misses(alternative, answers, prices)))
-    hosts = [frozenset({"app", "files"})] * app_servers(answers) + [
+        yield replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
+    hosts = [frozenset({"app", "files"})] * app_server_count(answers) + [
         frozenset({"database", "backup"})
     ] * 2 * has_database
-    if sizes := sizes_of(answers, prices, hosts, 1):
+    if sizes := size_servers(answers, prices, hosts, 1):
         cloud = replace(rented, hosting=answers.hosting) if answers.hosting is Hosting.HYPERSCALER else rented
-        name, costs = "managed cloud hosting", _costs(cloud, prices, sizes, 1, prices.managed)
-        downtime_s = DEATHS * MANAGED_S + UPDATES * MINUTE_S + PLACE_S[cloud.hosting]
+        name, costs = "managed cloud hosting", _monthly_costs(cloud, prices, sizes, 1, prices.managed)
+        downtime_s = FAILURES_PER_YEAR * MANAGED_S + UPDATES_PER_YEAR * MINUTE_S + SITE_DOWNTIME_S[cloud.hosting]
         survives = "The death of any one server, with the provider's automatic failover."
         work = "A cloud provider runs the platform and any database. A developer adapts the application to them."
         hours = 3 + answers.app_count // 2
         alternative = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, survives, work, hours)
-        yield replace(alternative, misses=tuple(_misses(alternative, answers, prices)))
+        yield replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
 
 
-def app_servers(answers: Answers) -> int:
+def app_server_count(answers: Answers) -> int:
     """Return how many dedicated servers the applications need, including one spare."""
-    return min(ceil(processors(answers, load_of(answers)) / APP_PROCESSORS), 24) + 1
+    return min(ceil(processors_needed(answers, estimate_load(answers)) / APP_PROCESSORS), 24) + 1
 
 
-def least_price(answers: Answers, prices: Prices) -> int:
+def minimum_price(answers: Answers, prices: Prices) -> int:
     """Return the price of the smallest server, excluding the costs that later answers add."""
     size = Size(1, "", min(prices.servers, key=lambda server: server.price), 0, (), Hardware(0, 0, LEAST_DISK_GB), 0)
-    return sum(price for item, price in _costs(answers, prices, [size], 0) if item in ("servers", "disks"))
+    return sum(price for item, price in _monthly_costs(answers, prices, [size], 0) if item in ("servers", "disks"))
 
 
-def _costs(
+def _monthly_costs(
     answers: Answers, prices: Prices, sizes: Sequence[Size], entry_count: int, managed_factor: float = 1
 ) -> Costs:
     """Return the monthly price of each item.
@@ -208,7 +230,7 @@ def _costs(
     all_servers, existing_size, load = (
         [size for size in sizes for _ in range(size.count)],
         answers.existing_size,
-        load_of(answers),
+        estimate_load(answers),
     )
     reused, to_buy = all_servers[: answers.existing], all_servers[answers.existing :]
     to_buy += [size for size in reused if existing_size and not existing_size.runs(size.need)]
@@ -232,16 +254,24 @@ def _costs(
     return tuple((item, ceil(round(price * provider_factor, 2))) for item, price in items.items() if price)
 
 
-def _misses(alternative: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
+def _unmet_goals(alternative: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
     if alternative.outage_s > answers.outage_s:
-        duration = "until it is back" if isinf(alternative.outage_s) else f"for up to {amount(alternative.outage_s)}"
-        limit = f"{'your' if 'outage' in answers.given else 'the assumed'} limit is {amount(answers.outage_s)}"
+        duration = (
+            "until it is back"
+            if isinf(alternative.outage_s)
+            else f"for up to {format_rough_duration(alternative.outage_s)}"
+        )
+        limit = (
+            f"{'your' if 'outage' in answers.given else 'the assumed'} "
+            f"limit is {format_rough_duration(answers.outage_s)}"
+        )
         yield "outage", f"a dead server interrupts the service {duration}, and {limit}"
     if alternative.downtime_s > answers.downtime_s:
-        limit = amount(answers.downtime_s)
+        limit = format_rough_duration(answers.downtime_s)
         yield (
             "downtime",
-            f"it would be down for about {amount(alternative.downtime_s)} a year, and your limit is {limit}",
+            f"it would be down for about {format_rough_duration(alternative.downtime_s)} a year, "
+            f"and your limit is {limit}",
         )
     if answers.has_data and (
         not alternative.loses or list(Loss).index(alternative.loses) < list(Loss).index(answers.loss)

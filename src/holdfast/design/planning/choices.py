@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, NamedTuple, Self
 
-from holdfast.design.planning.units import NEGATION, plain
-from holdfast.model.fields import WordError, shown
+from holdfast.design.planning.units import NEGATION, normalize_answer
+from holdfast.model.fields import FieldError, quote_input
 
 # Choice → its description. A choice is named by its `str`, and by the examples that follow a colon.
 Menu = Mapping[Any, str]
@@ -45,7 +45,7 @@ class Pick(NamedTuple):
     rest: str
 
 
-def menu_lines(menu: Menu) -> list[str]:
+def format_menu(menu: Menu) -> list[str]:
     """Return the numbered lines that display a menu."""
     width = max((len(str(choice)) for choice in menu), default=0)
     return [
@@ -54,19 +54,19 @@ def menu_lines(menu: Menu) -> list[str]:
     ]
 
 
-def picks(text: str, menu: Menu, other: Choice | None = None) -> list[Pick]:
+def parse_picks(text: str, menu: Menu, other: Choice | None = None) -> list[Pick]:
     """Parse a list of choices, such as "2, 5" or "12 wordpress and node". Raises WordError."""
     parts = re.split(r"[,;+&]|\b(?:and|plus)\b|(?<=[0-9]) (?=[0-9 ]+$)", text)
-    return [pick(part, menu, other) for part in [piece.strip() for piece in parts if piece.strip()] or [text]]
+    return [parse_pick(part, menu, other) for part in [piece.strip() for piece in parts if piece.strip()] or [text]]
 
 
-def pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
+def parse_pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
     """Return the choice that ``text`` names, else ``other``. Raises WordError if it is ambiguous or negated."""
     phrase, times = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
     if count_match := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", phrase):
         phrase, times = count_match[2], int(count_match[1])
     phrase = {str(number): str(choice).lower() for number, choice in enumerate(menu, start=1)}.get(phrase, phrase)
-    names, rest = named(phrase, menu)
+    names, rest = find_choices(phrase, menu)
     chosen = [
         choice for choice in names if not any(str(choice) in _NARROWS.get(str(candidate), ()) for candidate in names)
     ]
@@ -77,12 +77,12 @@ def pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
         return Pick(chosen[0], name, times, f"{name} {rest}" if is_version else rest)
     if other and not names and re.search("[a-z]", phrase):
         return Pick(other, "", 1, text)
-    hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *menu_lines(menu)))
+    hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *format_menu(menu)))
     fault = f"names several choices ({', '.join(map(str, chosen))})" if chosen[1:] else "is not one of the choices"
-    raise WordError(f"{shown(text)} {fault}", hint)
+    raise FieldError(f"{quote_input(text)} {fault}", hint)
 
 
-def named(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
+def find_choices(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
     """Return the choices named in ``text``, each with its longest match, and the text with … for each name."""
     choice_by_name = {
         name: choice
@@ -94,7 +94,7 @@ def named(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
     for name in sorted(
         (candidate for candidate in choice_by_name if candidate[:2].lower() in text), key=len, reverse=True
     ):
-        pattern = "[ _-]".join(map(re.escape, re.split("[ -]", plain(name))))
+        pattern = "[ _-]".join(map(re.escape, re.split("[ -]", normalize_answer(name))))
         text, count = re.subn(rf"(?<![\w-]){pattern}('?s|\.[0-9])?(?![\w-])", " … ", text)
         if count:
             matches.setdefault(choice_by_name[name], name)

@@ -10,24 +10,24 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.design.planning.answers import Answers, App, Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Size
-from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import MOST_CONNECTIONS, connections, load_of
+from holdfast.design.planning.reading import interpret_answers
+from holdfast.design.planning.size import MOST_CONNECTIONS, connections_needed, estimate_load
 from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP
-from holdfast.design.planning.units import DAY_S, slug
+from holdfast.design.planning.units import DAY_S, slugify
 from holdfast.design.tunnel import is_public
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.templates import render
 
 # The fewest servers that tolerate one failure, and two failures.
-FEWEST, FOR_TWO = 3, 5
+MIN_SERVERS, SERVERS_FOR_TWO_FAILURES = 3, 5
 # The RTO that every engine meets with its default settings.
 USUAL_RTO_S = 30.0
-_LAB, _LAB_STANDBY = "10.77.0", "10.78.0"
-LAB_VIP = f"{_LAB}.100"
+_LAB_PREFIX, _LAB_STANDBY_PREFIX = "10.77.0", "10.78.0"
+LAB_VIP = f"{_LAB_PREFIX}.100"
 TOKEN_FILE = "provider.token"  # noqa: S105 (its name)
 # The answers assumed when a file is generated without any.
-BARE = understood({"software": "python", "uploads": "none", "hosting": "own"})
+DEFAULT_ANSWERS = interpret_answers({"software": "python", "uploads": "none", "hosting": "own"})
 _FOLDERS = {"python": "app", "php": "site", "static": "site"}
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
@@ -90,14 +90,14 @@ class Servers:
 def lab_servers(count: int, standby: int = 0) -> Servers:
     """Return ``count`` lab machines in the main site and ``standby`` machines in a second site."""
     names = ascii_lowercase if count <= len(ascii_lowercase) else [f"s{number + 1:02}" for number in range(count)]
-    standby_hosts = {f"standby{number + 1}": f"{_LAB_STANDBY}.{11 + number}" for number in range(standby)}
-    return Servers({names[number]: f"{_LAB}.{11 + number}" for number in range(count)}, LAB_VIP, standby_hosts)
+    standby_hosts = {f"standby{number + 1}": f"{_LAB_STANDBY_PREFIX}.{11 + number}" for number in range(standby)}
+    return Servers({names[number]: f"{_LAB_PREFIX}.{11 + number}" for number in range(count)}, LAB_VIP, standby_hosts)
 
 
 def app_folders(answers: Answers) -> dict[str, App]:
     """Return the applications, keyed by folder name."""
     apps = [app for app in answers.apps for _ in range(app.count)]
-    names = [slug(app.name.split()[-1] if app.software.fixed else app.name) for app in apps]
+    names = [slugify(app.name.split()[-1] if app.software.fixed else app.name) for app in apps]
     numbered = (
         f"{name}-{names[: index + 1].count(name)}" if names.count(name) > 1 else name
         for index, name in enumerate(names)
@@ -106,12 +106,12 @@ def app_folders(answers: Answers) -> dict[str, App]:
     return dict(zip(numbered if len(apps) > 1 else [_FOLDERS.get(first_sample, first_sample)], apps, strict=True))
 
 
-def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequence[Size] = ()) -> str:
+def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, sizes: Sequence[Size] = ()) -> str:
     """Return the text of a cluster file, which begins with the reasons for the ``sizes`` of its servers."""
-    load, count = load_of(answers), len(servers.hosts)
+    load, count = estimate_load(answers), len(servers.hosts)
     # Drills measure the layer that is called database.
     databases = {
-        database: slug(database.name) if index else "database" for index, database in enumerate(answers.databases)
+        database: slugify(database.name) if index else "database" for index, database in enumerate(answers.databases)
     }
     # The kernel's page cache holds the rest of the hot data.
     text = render(
@@ -120,7 +120,7 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
         name=name,
         servers=servers,
         answers=answers,
-        planned=answers is not BARE,
+        planned=answers is not DEFAULT_ANSWERS,
         sizes=sizes,
         apps=app_folders(answers),
         databases=databases,
@@ -128,17 +128,17 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
         on=_placement(servers, bool(databases)),
         backup_hosts=_backup_hosts(list(servers.hosts), bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
-        connections=min(connections(answers), MOST_CONNECTIONS),
+        connections=min(connections_needed(answers), MOST_CONNECTIONS),
         logs={"days": round(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
-        standby_vip=f", vip: {_LAB_STANDBY}.100" if servers.in_lab and len(servers.standby) > 1 else "",
+        standby_vip=f", vip: {_LAB_STANDBY_PREFIX}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,
         # Waiting for a replica costs so little that no plan does without it.
         durability=Durability.PROTECTION if answers.loss is Loss.NEVER and count > 1 else Durability.AVAILABILITY,
     )
-    return _apart(text) if answers.app_count > 1 else text
+    return _resolve_layer_clashes(text) if answers.app_count > 1 else text
 
 
-def _apart(text: str) -> str:
+def _resolve_layer_clashes(text: str) -> str:
     """Rename layers until none collide; ports and user IDs are derived from a hash of the layer name."""
     try:
         spec_of(text)
@@ -146,7 +146,7 @@ def _apart(text: str) -> str:
         keys = {text.splitlines()[problem.line - 1] for problem in error.problems if "the same" in problem.message}
         if key := max((line for line in keys if line.endswith(":")), default=""):
             renamed = f"{key[:-1]}b:\n    # The b avoids a clash of port numbers."
-            return _apart(text.replace(f"\n{key}\n", f"\n{renamed}\n"))
+            return _resolve_layer_clashes(text.replace(f"\n{key}\n", f"\n{renamed}\n"))
     return text
 
 
@@ -158,10 +158,10 @@ def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
     """
     hosts_by_kind: dict[str, list[str]] = {"app": [], "database": [], "files": [], "cache": []}
     for names in (list(servers.hosts), list(servers.standby)):
-        app_hosts = names[FEWEST:] if has_database and len(names) > FOR_TWO else names
-        copies = FOR_TWO if len(names) == FOR_TWO else FEWEST
+        app_hosts = names[MIN_SERVERS:] if has_database and len(names) > SERVERS_FOR_TWO_FAILURES else names
+        copies = SERVERS_FOR_TWO_FAILURES if len(names) == SERVERS_FOR_TWO_FAILURES else MIN_SERVERS
         for kind, hosts in zip(
-            hosts_by_kind, (app_hosts, names[:copies], app_hosts[:FEWEST], app_hosts[:copies]), strict=True
+            hosts_by_kind, (app_hosts, names[:copies], app_hosts[:MIN_SERVERS], app_hosts[:copies]), strict=True
         ):
             hosts_by_kind[kind] += hosts
     all_hosts = [*servers.hosts, *servers.standby]
@@ -172,7 +172,11 @@ def _placement(servers: Servers, has_database: bool) -> dict[str, str]:
 
 def _backup_hosts(names: list[str], has_database: bool) -> list[str]:
     """Return the hosts that `backup: {}` chooses, so that listing them next to a bucket moves no repository."""
-    return sorted(names if len(names) == FOR_TWO else names[:FEWEST])[-2:] if has_database else sorted(names)[:2]
+    return (
+        sorted(names if len(names) == SERVERS_FOR_TWO_FAILURES else names[:MIN_SERVERS])[-2:]
+        if has_database
+        else sorted(names)[:2]
+    )
 
 
 def spec_of(text: str) -> Spec:
@@ -180,11 +184,11 @@ def spec_of(text: str) -> Spec:
     return parse(text, "cluster.yaml", lambda *_: "0" * 64)
 
 
-def stamped(text: str, stamp: str = _STAMP) -> str:
-    """Append a checksum line, by which `untouched` detects later edits."""
+def add_stamp(text: str, stamp: str = _STAMP) -> str:
+    """Append a checksum line, by which `is_unedited` detects later edits."""
     return f"{text}{stamp}{sha256(text.encode()).hexdigest()[:12]}\n"
 
 
-def untouched(text: str, stamp: str = _STAMP) -> bool:
-    """Return whether ``text`` is unchanged since `stamped` produced it."""
-    return text == stamped(text.rpartition(stamp)[0], stamp)
+def is_unedited(text: str, stamp: str = _STAMP) -> bool:
+    """Return whether ``text`` is unchanged since `add_stamp` produced it."""
+    return text == add_stamp(text.rpartition(stamp)[0], stamp)

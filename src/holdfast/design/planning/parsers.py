@@ -1,4 +1,7 @@
-"""Parsers for answers that are quantities. They take text normalized by `units.plain`, and raise WordError."""
+"""Parsers for answers that are quantities.
+
+They take text normalized by `units.normalize_answer`, and raise WordError.
+"""
 
 import re
 from collections.abc import Callable
@@ -9,11 +12,21 @@ from math import inf
 from typing import Any
 
 from holdfast.design.planning import units
-from holdfast.design.planning.units import DAY_S, MONTH_S, NUMBER, YEAR_S, factor, number, per, time_s, unclear
-from holdfast.model.fields import WordError, shown
+from holdfast.design.planning.units import (
+    DAY_S,
+    MONTH_S,
+    NUMBER,
+    YEAR_S,
+    parse_duration_s,
+    parse_factor,
+    parse_number,
+    split_period,
+    unclear_error,
+)
+from holdfast.model.fields import FieldError, quote_input
 
 
-class Counted(StrEnum):
+class TrafficUnit(StrEnum):
     """The unit in which traffic is counted."""
 
     VISITS = "visits"
@@ -28,14 +41,14 @@ class Traffic:
     """The load on a usual day. A rate per hour, minute or second is that of the day's busy time."""
 
     count: float
-    counted: Counted
+    counted: TrafficUnit
     period_s: float
 
     def __str__(self) -> str:
-        period = units.amount(self.period_s)
+        period = units.format_rough_duration(self.period_s)
         period_names = {"1 s": "a second", "1 hour": "an hour", "7 days": "a week", "30 days": "a month"}
         period = period_names.get(period, f"a {period[2:]}" if period.startswith("1 ") else f"in {period}")
-        return f"{self.count:,.15g} {self.counted}" + ("" if self.counted is Counted.ONLINE else f" {period}")
+        return f"{self.count:,.15g} {self.counted}" + ("" if self.counted is TrafficUnit.ONLINE else f" {period}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,26 +79,28 @@ class Hardware:
         return f"{processors}, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
 
 
-MOST_SERVERS = 30
+MAX_SERVERS = 30
 # A larger bare number is more likely a count of orders than a multiple.
-LIKELY_PEAK = 50
+MAX_BARE_PEAK = 50
 _PERIOD = r"^(in )?an?\b|(/ ?|\ban? )(hour|day|week|month|year)|\b(per|each|every|(dai|week|month|year|annual)ly)\b"
 _COMPARISON = r"\b(as|than|like|same|more|less|fewer|faster|slower|twice|half|minus|down|drop|declin|shrink)"
 _MEANINGFUL = rf"\b[0-9]|[%$€£]|^and a\b|{_PERIOD}|{_COMPARISON}(e?s?|p?ing)\b|{units.NEGATION}"
 _PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|readers|people|members|staff|"
 _PEOPLE += "students|pupils|players|patients)"
-_COUNTED = {
-    Counted.ONLINE: f"(concurrent|simultaneous) {_PEOPLE}|({_PEOPLE} )?(online|all day|at once|at (a|the same) time)",
-    Counted.VISITS: f"visits?|sessions|logins|{_PEOPLE}",
-    Counted.ORDERS: "orders?|bookings?|sales|tickets|registrations|donations",
-    Counted.PAGES: "pages?|(?:page ?)?views",
-    Counted.REQUESTS: "(?:api )?(?:requests?|reqs?|hits|calls)",
+_TRAFFIC_UNIT_PATTERNS = {
+    TrafficUnit.ONLINE: (
+        f"(concurrent|simultaneous) {_PEOPLE}|({_PEOPLE} )?(online|all day|at once|at (a|the same) time)"
+    ),
+    TrafficUnit.VISITS: f"visits?|sessions|logins|{_PEOPLE}",
+    TrafficUnit.ORDERS: "orders?|bookings?|sales|tickets|registrations|donations",
+    TrafficUnit.PAGES: "pages?|(?:page ?)?views",
+    TrafficUnit.REQUESTS: "(?:api )?(?:requests?|reqs?|hits|calls)",
 }
 _CURRENCIES = {"€": "EUR", "euro": "EUR", "euros": "EUR", "$": "USD", "dollars": "USD", "£": "GBP", "pounds": "GBP"}
 _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 
 
-def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
+def parse_quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
     """Parse the quantity in ``text`` with ``read``; return it and the surrounding text. Ranges use their upper end.
 
     Text that could change the meaning is never left over: a number, unit, period, comparison or negation.
@@ -99,127 +114,132 @@ def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
         tokens = text.removeprefix(prefix).split()
         for end in range(len(tokens), 0, -1):
             head, rest = " ".join(tokens[:end]).rstrip(",;"), " ".join(tokens[end:])
-            is_bare = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and read is not servers
+            is_bare = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and read is not parse_server_count
             if not (rest and (is_bare or re.search(_MEANINGFUL, rest))):
-                with suppress(WordError):
+                with suppress(FieldError):
                     return read(head), (prefix + rest).strip(" ,;:")
     return read(text), ""
 
 
-def hardware(text: str) -> tuple[Hardware | None, str]:
+def extract_hardware(text: str) -> tuple[Hardware | None, str]:
     """Return the processors, memory and disk in ``text``, and the other text. An incomplete size becomes a remark."""
     pattern = (
         r"(?i)\b(\d+(?:[.,]\d+)?) ?(?:cores?|v?cpus?|processors?|([gt]b)(?: (?:of|ram|memory|disks?|ssd|nvme))*)\b"
     )
-    cores = [number(count) for count, unit in re.findall(pattern, text) if not unit]
-    sizes = sorted(data_gb(count + unit.lower()) for count, unit in re.findall(pattern, text) if unit)
+    cores = [parse_number(count) for count, unit in re.findall(pattern, text) if not unit]
+    sizes = sorted(parse_data_gb(count + unit.lower()) for count, unit in re.findall(pattern, text) if unit)
     if len(cores) == 1 and len(sizes) == 2:
         return Hardware(cores[0], *sizes), re.sub(rf"{pattern}|\b(each|with|and)\b|[,;/]", "", text)
     return None, text if "(" in text else re.sub(f"{pattern}.*", r"(\g<0>)", text)
 
 
-def traffic(text: str) -> Traffic:
+def parse_traffic(text: str) -> Traffic:
     """Parse a rate of visits, orders, pages or requests, or a number of concurrent users."""
-    quantity_text, period_s = per(re.sub(r" (daily|monthly)( .+)", r"\2 \1", re.sub(" ?rps$", " requests/s", text)))
-    for counted, pattern in _COUNTED.items():
+    quantity_text, period_s = split_period(
+        re.sub(r" (daily|monthly)( .+)", r"\2 \1", re.sub(" ?rps$", " requests/s", text))
+    )
+    for counted, pattern in _TRAFFIC_UNIT_PATTERNS.items():
         if match := re.fullmatch(f"({NUMBER}) ?(?:{pattern})", quantity_text):
-            period_s = 1.0 if counted is Counted.ONLINE else period_s
+            period_s = 1.0 if counted is TrafficUnit.ONLINE else period_s
             if period_s < 1:
-                raise WordError(
-                    f"{shown(text)} needs a period", f"write {quantity_text} a day, or {quantity_text} in 10 minutes"
+                raise FieldError(
+                    f"{quote_input(text)} needs a period",
+                    f"write {quantity_text} a day, or {quantity_text} in 10 minutes",
                 )
-            return Traffic(_within(number(match[1], whole=True), 0.1, 1e12), counted, period_s)
-    raise unclear(text)
+            return Traffic(_check_range(parse_number(match[1], whole=True), 0.1, 1e12), counted, period_s)
+    raise unclear_error(text)
 
 
-def peak(text: str) -> float | Traffic:
+def parse_peak(text: str) -> float | Traffic:
     """Parse the peak load, given as a multiple of the usual traffic or as absolute traffic."""
-    if re.search(rf"(?:{'|'.join(_COUNTED.values())}|rps)\b", text):
-        return traffic(text)
-    if re.fullmatch(NUMBER, text) and number(text, whole=True) > LIKELY_PEAK:
-        raise WordError(f"{text} needs a unit", f"write {text} times, or {text} visits a day")
-    return _within(factor(text), 1, 1000, " times")
+    if re.search(rf"(?:{'|'.join(_TRAFFIC_UNIT_PATTERNS.values())}|rps)\b", text):
+        return parse_traffic(text)
+    if re.fullmatch(NUMBER, text) and parse_number(text, whole=True) > MAX_BARE_PEAK:
+        raise FieldError(f"{text} needs a unit", f"write {text} times, or {text} visits a day")
+    return _check_range(parse_factor(text), 1, 1000, " times")
 
 
-def growth(text: str) -> float:
+def parse_growth(text: str) -> float:
     """Parse traffic growth; return next year's traffic as a multiple of today's."""
-    quantity_text, period_s = per(text)
-    if re.fullmatch(NUMBER, quantity_text) and number(quantity_text) > 1:
-        raise WordError(f"{quantity_text} needs a unit", f"write {quantity_text} times or {quantity_text} %")
+    quantity_text, period_s = split_period(text)
+    if re.fullmatch(NUMBER, quantity_text) and parse_number(quantity_text) > 1:
+        raise FieldError(f"{quantity_text} needs a unit", f"write {quantity_text} times or {quantity_text} %")
     if 0 < period_s < MONTH_S:
-        raise unclear(text)
-    period_factor = _within(factor(quantity_text) or 1, 1, 1000, " times")
-    return _within(period_factor ** (YEAR_S / (period_s or YEAR_S)), 1, 1000, " times a year")
+        raise unclear_error(text)
+    period_factor = _check_range(parse_factor(quantity_text) or 1, 1, 1000, " times")
+    return _check_range(period_factor ** (YEAR_S / (period_s or YEAR_S)), 1, 1000, " times a year")
 
 
-def data_gb(text: str) -> float:
+def parse_data_gb(text: str) -> float:
     """Parse an amount of data, or a sum of several."""
-    return _within(sum(map(units.size_gb, re.split(r" and | plus | ?\+ ?", text))), 0, 1e7, " GB")
+    return _check_range(sum(map(units.parse_size_gb, re.split(r" and | plus | ?\+ ?", text))), 0, 1e7, " GB")
 
 
 class Multiple(float):
     """Growth as a multiple of today's size."""
 
 
-def yearly_gb(text: str) -> float:
+def parse_yearly_gb(text: str) -> float:
     """Parse data growth per period, by default a year; return GB per year, or a `Multiple`."""
-    quantity_text, period_s = per(text)
+    quantity_text, period_s = split_period(text)
     # "The same" may mean no growth, or that of the previous answer.
     if not re.fullmatch(f"{NUMBER}|.*same.*", quantity_text):
-        with suppress(WordError):
-            return Multiple(growth(text))
-    return data_gb(quantity_text.removesuffix(" more")) * (YEAR_S / (period_s or YEAR_S))
+        with suppress(FieldError):
+            return Multiple(parse_growth(text))
+    return parse_data_gb(quantity_text.removesuffix(" more")) * (YEAR_S / (period_s or YEAR_S))
 
 
-def downtime_s(text: str) -> float:
+def parse_downtime_s(text: str) -> float:
     """Parse an availability in percent, or a downtime per period; return seconds of downtime per year."""
     if re.fullmatch("no|no goal|no limit|any", text):
         return inf
     if text == "none":
-        raise WordError("'none' can be read in two ways", "write no goal or 100 %")
+        raise FieldError("'none' can be read in two ways", "write no goal or 100 %")
     if match := re.fullmatch("([0-9]{1,3}(?:[.,][0-9]+)?) ?(?:%|percent)", re.sub("^(99[.,0-9]*)$", r"\1%", text)):
-        return round((1 - _within(float(match[1].replace(",", ".")), 50, 100, " %") / 100) * YEAR_S, 3)
-    quantity_text, period_s = per(text)
-    return time_s(quantity_text) * (YEAR_S / (period_s or YEAR_S))
+        return round((1 - _check_range(float(match[1].replace(",", ".")), 50, 100, " %") / 100) * YEAR_S, 3)
+    quantity_text, period_s = split_period(text)
+    return parse_duration_s(quantity_text) * (YEAR_S / (period_s or YEAR_S))
 
 
-def budget(text: str) -> Money | None:
+def parse_budget(text: str) -> Money | None:
     """Parse an amount of money per period, by default a month; return None for no limit."""
     if re.fullmatch("no limit|any|unlimited", text):
         return None
-    quantity_text, period_s = per(re.sub("(once|one-off|one-time)$", "in 5 years", text))
+    quantity_text, period_s = split_period(re.sub("(once|one-off|one-time)$", "in 5 years", text))
     signs = "|".join(map(re.escape, _CURRENCIES))
     match = re.fullmatch(f"({signs})? ?({NUMBER}) ?(?(1)|({signs})?)", quantity_text)
     if not match:
-        raise unclear(text)
-    monthly = number(match[2], whole=True) * (MONTH_S / (period_s or MONTH_S))
+        raise unclear_error(text)
+    monthly = parse_number(match[2], whole=True) * (MONTH_S / (period_s or MONTH_S))
     return Money(monthly, _CURRENCIES.get(match[1] or match[3], ""))
 
 
-def servers(text: str) -> int:
+def parse_server_count(text: str) -> int:
     """Parse a number of servers; "any" and "none" give 0."""
-    count = 0.0 if re.fullmatch("any|none|no", text) else number(re.sub(" servers?$", "", text), whole=True)
+    count = 0.0 if re.fullmatch("any|none|no", text) else parse_number(re.sub(" servers?$", "", text), whole=True)
     if not count.is_integer():
-        raise unclear(text)
-    return int(_within(count, 0, MOST_SERVERS))
+        raise unclear_error(text)
+    return int(_check_range(count, 0, MAX_SERVERS))
 
 
-def logs_s(text: str) -> float:
+def parse_log_retention_s(text: str) -> float:
     """Parse the retention period of logs."""
-    return _within(time_s(text) / DAY_S, 1, 9999, " days") * DAY_S
+    return _check_range(parse_duration_s(text) / DAY_S, 1, 9999, " days") * DAY_S
 
 
-def horizon_s(text: str) -> float:
+def parse_horizon_s(text: str) -> float:
     """Parse the planning horizon, rounded to whole months."""
-    return _within(round(time_s(text) / MONTH_S), 1, 60, " months") * MONTH_S
+    return _check_range(round(parse_duration_s(text) / MONTH_S), 1, 60, " months") * MONTH_S
 
 
-def page_ms(text: str) -> float:
+def parse_page_ms(text: str) -> float:
     """Parse the processor time per page; a bare number is in ms."""
-    return _within(number(text) if text[-1:].isdigit() else time_s(text) * 1000, 0.1, 60_000, " ms")
+    return _check_range(
+        parse_number(text) if text[-1:].isdigit() else parse_duration_s(text) * 1000, 0.1, 60_000, " ms"
+    )
 
 
-def _within(value: float, minimum: float, maximum: float, unit: str = "") -> float:
+def _check_range(value: float, minimum: float, maximum: float, unit: str = "") -> float:
     if not minimum <= value <= maximum:
-        raise WordError(f"must be between {minimum:g} and {maximum:,.0f}{unit}")
+        raise FieldError(f"must be between {minimum:g} and {maximum:,.0f}{unit}")
     return value

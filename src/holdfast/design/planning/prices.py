@@ -11,7 +11,7 @@ from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
 from holdfast.design.field_validation import validate
 from holdfast.design.load import cluster_text
-from holdfast.design.parse import located
+from holdfast.design.parse import locate_problems
 from holdfast.design.planning.parsers import Money
 from holdfast.model.fields import Section
 from holdfast.model.templates import render
@@ -75,8 +75,8 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
         raise SpecError(syntax_errors or [Located(file, 1, 1, "this file contains no prices", "remove it")])
     known_keys = frozenset((*Prices.model_fields, *ServerClass.model_fields))
     defaults = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
-    prices, faults = validate(Prices, defaults | yamltext.plain(root), (), lambda _: known_keys, {})
-    errors = [*located(text, file, faults)]
+    prices, faults = validate(Prices, defaults | yamltext.to_plain_data(root), (), lambda _: known_keys, {})
+    errors = [*locate_problems(text, file, faults)]
     for line_number, line in enumerate(text.splitlines(), start=1):
         # To YAML, 1.200 is 1.2; to many people it is 1200.
         if price := re.search(r"(?<= )[1-9][0-9]{0,2}\.[0-9]{3}\b", line.partition("#")[0]):

@@ -6,19 +6,31 @@ from dataclasses import replace
 
 from holdfast.design.design import Design
 from holdfast.design.planning import verdict
-from holdfast.design.planning.alternatives import APP_PROCESSORS, app_servers, cluster, sketch, without_holdfast
+from holdfast.design.planning.alternatives import (
+    APP_PROCESSORS,
+    app_server_count,
+    cluster_alternative,
+    hosted_alternatives,
+    sketch_design,
+)
 from holdfast.design.planning.answers import Answers, Hosting, Loss, SecondPlace
-from holdfast.design.planning.first_file import FEWEST, FOR_TWO, Servers, first_file, lab_servers
+from holdfast.design.planning.first_file import (
+    MIN_SERVERS,
+    SERVERS_FOR_TWO_FAILURES,
+    Servers,
+    first_file,
+    lab_servers,
+)
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Remedy
-from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import load_of, processors
+from holdfast.design.planning.reading import interpret_answers
+from holdfast.design.planning.size import estimate_load, processors_needed
 from holdfast.model.errors import UsageError
-from holdfast.model.fields import WordError
+from holdfast.model.fields import FieldError
 
 Planner = Callable[[Answers], Proposal]
 # A saving is suggested only if it reduces the price to less than this share.
-WORTH_IT = 0.75
+MAX_SAVING_RATIO = 0.75
 # The busiest day between rare peaks, as a multiple of the usual traffic.
 OFF_PEAK = 3
 
@@ -32,55 +44,59 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
 
     def plan(variant: Answers) -> Proposal:
         if servers:
-            variant = understood({"servers": str(len(servers.hosts)), **variant.given})
+            variant = interpret_answers({"servers": str(len(servers.hosts)), **variant.given})
         if refusals := tuple(verdict.deal_breakers(variant, prices)):
-            return Proposal(variant, prices, load_of(variant), refusals=refusals)
-        return _judged(
-            variant, prices, sketch(variant, servers.suited(variant) if servers else _best(variant, prices))
+            return Proposal(variant, prices, estimate_load(variant), refusals=refusals)
+        return _evaluate_design(
+            variant,
+            prices,
+            sketch_design(variant, servers.suited(variant) if servers else _choose_servers(variant, prices)),
         )
 
-    proposal = _with_remedies(plan, answers)
+    proposal = _plan_with_remedies(plan, answers)
     if proposal.refusals or not proposal.cluster:
         return proposal, ""
-    return proposal, first_file(name, servers or _best(answers, prices), answers, proposal.cluster.sizes)
+    return proposal, first_file(name, servers or _choose_servers(answers, prices), answers, proposal.cluster.sizes)
 
 
 def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
     """Return the proposal for an existing design's hosts and layers, ignoring the answered number of servers."""
 
     def plan(variant: Answers) -> Proposal:
-        proposal = _judged(replace(variant, servers=0), prices, design)
+        proposal = _evaluate_design(replace(variant, servers=0), prices, design)
         breakers = (refusal for refusal in verdict.deal_breakers(proposal.answers, prices) if refusal.key != "budget")
         return replace(proposal, refusals=(*breakers, *verdict.mismatches(variant, design.spec), *proposal.refusals))
 
-    return _with_remedies(plan, answers)
+    return _plan_with_remedies(plan, answers)
 
 
 def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alternative]]:
     """Yield the clusters worth comparing, each with the smallest sufficient standby site if one is requested."""
-    counts = {1, FEWEST, FOR_TWO, answers.servers or 1}
-    if (needed_processors := processors(answers, load_of(answers))) > FEWEST:
+    counts = {1, MIN_SERVERS, SERVERS_FOR_TWO_FAILURES, answers.servers or 1}
+    if (needed_processors := processors_needed(answers, estimate_load(answers))) > MIN_SERVERS:
         # A fourth server survives no more failures, but it may let all be a size smaller.
-        counts.add(FEWEST + 1)
+        counts.add(MIN_SERVERS + 1)
     if needed_processors > APP_PROCESSORS:
-        counts.add(max(FEWEST, FEWEST * bool(answers.databases) + app_servers(answers)))
+        counts.add(max(MIN_SERVERS, MIN_SERVERS * bool(answers.databases) + app_server_count(answers)))
     for count in sorted(counts):
         # With the loss goal `never`, a site of one server could not accept writes.
-        standby_counts = [min(count, FEWEST), count] if answers.loss is Loss.NEVER else [1, min(count, FEWEST), count]
+        standby_counts = (
+            [min(count, MIN_SERVERS), count] if answers.loss is Loss.NEVER else [1, min(count, MIN_SERVERS), count]
+        )
         for standby in standby_counts if answers.second_place is SecondPlace.STANDBY else [0]:
             servers = lab_servers(count, standby)
-            if alternative := cluster(answers, prices, sketch(answers, servers)):
+            if alternative := cluster_alternative(answers, prices, sketch_design(answers, servers)):
                 yield servers, alternative
                 break
 
 
-def _best(answers: Answers, prices: Prices) -> Servers:
+def _choose_servers(answers: Answers, prices: Prices) -> Servers:
     """Return the servers of the cheapest cluster that meets the goals, or else misses only the budget."""
 
     def rank(candidate: tuple[Servers, Alternative]) -> tuple[float, ...]:
         servers, alternative = candidate
         missed, single = dict(alternative.misses).keys(), len(servers.hosts) == 1
-        is_unwise_single = single and bool(missed - {"budget"} or answers.existing >= FEWEST)
+        is_unwise_single = single and bool(missed - {"budget"} or answers.existing >= MIN_SERVERS)
         price_over_budget = alternative.monthly if "budget" in missed else 0
         return (
             len(missed - {"budget"}),
@@ -94,30 +110,32 @@ def _best(answers: Answers, prices: Prices) -> Servers:
         candidate for candidate in _candidates(answers, prices) if answers.servers in (0, len(candidate[0].hosts))
     )
     best = min(eligible, key=rank, default=None)
-    return best[0] if best else lab_servers(answers.servers or FEWEST)
+    return best[0] if best else lab_servers(answers.servers or MIN_SERVERS)
 
 
-def _judged(answers: Answers, prices: Prices, design: Design) -> Proposal:
+def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Proposal:
     chosen, clusters = (
-        cluster(answers, prices, design),
+        cluster_alternative(answers, prices, design),
         (alternative for _, alternative in _candidates(answers, prices)),
     )
     by_name = {
         alternative.name: alternative
-        for alternative in (*without_holdfast(answers, prices), *clusters, chosen)
+        for alternative in (*hosted_alternatives(answers, prices), *clusters, chosen)
         if alternative
     }
     alternatives = tuple(sorted(by_name.values(), key=lambda alternative: alternative.monthly))
-    proposal = Proposal(answers, prices, load_of(answers), chosen, alternatives, verdict.advice(answers, design.spec))
+    proposal = Proposal(
+        answers, prices, estimate_load(answers), chosen, alternatives, verdict.advice(answers, design.spec)
+    )
     if chosen and answers.peak >= verdict.RARE_PEAK and answers.hosting not in (Hosting.OWN, Hosting.VPS):
-        off_peak = cluster(replace(answers, peak=OFF_PEAK, rush=None), prices, design)
+        off_peak = cluster_alternative(replace(answers, peak=OFF_PEAK, rush=None), prices, design)
         proposal = replace(
-            proposal, off_peak=off_peak if off_peak and off_peak.monthly < WORTH_IT * chosen.monthly else None
+            proposal, off_peak=off_peak if off_peak and off_peak.monthly < MAX_SAVING_RATIO * chosen.monthly else None
         )
     return replace(proposal, refusals=tuple(verdict.missed_goals(proposal)))
 
 
-def _with_remedies(plan: Planner, answers: Answers) -> Proposal:
+def _plan_with_remedies(plan: Planner, answers: Answers) -> Proposal:
     """Return the proposal with the verified changes that resolve its refusal or save much; within budget first."""
     proposal = plan(answers)
     key, changes = next(
@@ -126,11 +144,11 @@ def _with_remedies(plan: Planner, answers: Answers) -> Proposal:
     tried = {
         frozenset(remedy.change.answers.items()): remedy
         for change in changes
-        for remedy in _followed(plan, answers, change, key)
+        for remedy in _try_change(plan, answers, change, key)
     }
     remedies = [remedy for edits, remedy in tried.items() if not any(other_edits < edits for other_edits in tried)]
     if proposal.cluster and key in ("", "budget"):
-        max_price = WORTH_IT * proposal.cluster.monthly
+        max_price = MAX_SAVING_RATIO * proposal.cluster.monthly
         sufficient = [
             remedy for remedy in remedies if key and (remedy.change in changes or key not in remedy.change.answers)
         ]
@@ -138,15 +156,15 @@ def _with_remedies(plan: Planner, answers: Answers) -> Proposal:
     return replace(proposal, remedies=tuple(sorted(remedies, key=lambda remedy: "budget" in remedy.change.answers)))
 
 
-def _followed(
+def _try_change(
     plan: Planner, answers: Answers, change: Change, refusal_key: str, last: bool = False
 ) -> Iterator[Remedy]:
     """Yield the remedies that start with ``change``, which must resolve the refusal ``refusal_key``.
 
     Unless ``last`` is set, the change is extended by those that any remaining refusal suggests.
     """
-    with suppress(UsageError, WordError):
-        proposal = plan(understood({**answers.given, **change.answers}))
+    with suppress(UsageError, FieldError):
+        proposal = plan(interpret_answers({**answers.given, **change.answers}))
         missed = [refusal.key for refusal in proposal.refusals]
         if proposal.cluster and not missed:
             yield Remedy(change, proposal.cluster)
@@ -155,6 +173,6 @@ def _followed(
             savings = tuple(verdict.savings(proposal)) if missed == ["budget"] else ()
             for further_change in (*savings, *proposal.refusals[0].changes[:1]):
                 if further_change.answers.keys().isdisjoint(change.answers):
-                    yield from _followed(
+                    yield from _try_change(
                         plan, answers, change + further_change, refusal_key, last=further_change in savings
                     )

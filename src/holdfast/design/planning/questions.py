@@ -35,28 +35,46 @@ QUESTIONS = {
     "trust": Question("A hacked MySQL application can reach the others' data. May they share?", "yes", menu=_TRUST),
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),
-    "existing": Question("How many machines do you already have, of what size?", "none", _MACHINES, parsers.servers),
-    "budget": Question("What may it cost a month, without wages?", "no limit", "0; $90; 5k EUR once", parsers.budget),
+    "existing": Question(
+        "How many machines do you already have, of what size?", "none", _MACHINES, parsers.parse_server_count
+    ),
+    "budget": Question(
+        "What may it cost a month, without wages?", "no limit", "0; $90; 5k EUR once", parsers.parse_budget
+    ),
     "business": Question("How is it mainly used?", "other", menu=Business.menu()),
     "extras": Question("What else do the applications need?", "mail", "queue, cache, mail", menu=Extra.menu()),
-    "traffic": Question("How busy is it usually, in all?", "1,000 visits a day", _TRAFFIC, parsers.traffic),
-    "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK, parsers.peak),
-    "growth": Question("How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.growth),
-    "horizon": Question("How long must the sizes last?", "", "6 months; 2 years", parsers.horizon_s, "_s"),
-    "data": Question("How large are the databases, without uploads?", "2 GB", "500 MB; 1 TB", parsers.data_gb, "_gb"),
-    "data_growth": Question("How fast do the databases grow?", "", "1 GB a month; 30 %", parsers.yearly_gb, "_gb"),
-    "uploads": Question("How large are uploads and other files?", "", "5 GB; none", parsers.data_gb, "_gb"),
-    "uploads_growth": Question("How fast do uploads grow?", "", "5 GB a year; none", parsers.yearly_gb, "_gb"),
+    "traffic": Question("How busy is it usually, in all?", "1,000 visits a day", _TRAFFIC, parsers.parse_traffic),
+    "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK, parsers.parse_peak),
+    "growth": Question(
+        "How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.parse_growth
+    ),
+    "horizon": Question("How long must the sizes last?", "", "6 months; 2 years", parsers.parse_horizon_s, "_s"),
+    "data": Question(
+        "How large are the databases, without uploads?", "2 GB", "500 MB; 1 TB", parsers.parse_data_gb, "_gb"
+    ),
+    "data_growth": Question(
+        "How fast do the databases grow?", "", "1 GB a month; 30 %", parsers.parse_yearly_gb, "_gb"
+    ),
+    "uploads": Question("How large are uploads and other files?", "", "5 GB; none", parsers.parse_data_gb, "_gb"),
+    "uploads_growth": Question("How fast do uploads grow?", "", "5 GB a year; none", parsers.parse_yearly_gb, "_gb"),
     "storage": Question("Where will uploads be kept?", menu=Storage.menu()),
-    "servers": Question("How many servers do you want at the main site?", "any", "1; 3; 5", parsers.servers),
-    "outage": Question("When a server dies, how long may you be down?", "", "30 s; 1 day", units.time_s, "_s"),
-    "downtime": Question("How much downtime may a year have?", "no goal", "8 h; 99.9 %", parsers.downtime_s, "_s"),
+    "servers": Question(
+        "How many servers do you want at the main site?", "any", "1; 3; 5", parsers.parse_server_count
+    ),
+    "outage": Question(
+        "When a server dies, how long may you be down?", "", "30 s; 1 day", units.parse_duration_s, "_s"
+    ),
+    "downtime": Question(
+        "How much downtime may a year have?", "no goal", "8 h; 99.9 %", parsers.parse_downtime_s, "_s"
+    ),
     "loss": Question("When a server dies, how much saved data may be lost?", menu=Loss.menu()),
     "second_place": Question("In case of a fire, what do you want elsewhere?", "backups", menu=SecondPlace.menu()),
-    "logs": Question("How long must logs be kept?", "30 days", "90 days; 10 years", parsers.logs_s, "_s"),
-    "page_ms": Question("How much processor time does one request take?", "", "30 ms", parsers.page_ms),
+    "logs": Question(
+        "How long must logs be kept?", "30 days", "90 days; 10 years", parsers.parse_log_retention_s, "_s"
+    ),
+    "page_ms": Question("How much processor time does one request take?", "", "30 ms", parsers.parse_page_ms),
     "name": Question("What is the cluster called?", "the folder's name"),
     "notes": Question("Does anything else matter? It will be listed as an open question.", "no"),
 }
-SEVERAL = ("software", "database", "extras")
+MULTIPLE_CHOICE_KEYS = ("software", "database", "extras")
 NOT_ASKED = ("horizon", "servers", "page_ms")

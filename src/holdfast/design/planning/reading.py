@@ -17,13 +17,23 @@ from holdfast.design.errors import Located, SpecError
 from holdfast.design.load import STDIN, cluster_text
 from holdfast.design.planning import software
 from holdfast.design.planning.answers import Answers, App, Business, Extra, Hosting, Loss, SecondPlace, Storage
-from holdfast.design.planning.choices import Pick, named, pick, picks
-from holdfast.design.planning.parsers import Multiple, Traffic, hardware, quantity
-from holdfast.design.planning.questions import QUESTIONS, SEVERAL
+from holdfast.design.planning.choices import Pick, find_choices, parse_pick, parse_picks
+from holdfast.design.planning.parsers import Multiple, Traffic, extract_hardware, parse_quantity
+from holdfast.design.planning.questions import MULTIPLE_CHOICE_KEYS, QUESTIONS
 from holdfast.design.planning.size import busy_per_s
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, NEGATION, YEAR_S, amount, months, plain, time_s
+from holdfast.design.planning.units import (
+    DAY_S,
+    HOUR_S,
+    MINUTE_S,
+    NEGATION,
+    YEAR_S,
+    format_months,
+    format_rough_duration,
+    normalize_answer,
+    parse_duration_s,
+)
 from holdfast.model.errors import UsageError
-from holdfast.model.fields import WordError
+from holdfast.model.fields import FieldError
 
 ANSWERS_FILE = "answers.yaml"
 LONGEST_ANSWER = 400
@@ -36,80 +46,88 @@ _AT_PEAK = r"\b((at|during|in|on) (the |our )?(peak|busiest)\b|(?<!off.)(?<!non.
 _REMARK = r"\(([^()]*)\)"
 
 
-def checked(key: str, text: str) -> str:
+def validate_answer(key: str, text: str) -> str:
     """Validate an answer and return it normalized, or "" for "I don't know". Raises WordError."""
     text = " ".join(text.split())
     if len(text) > LONGEST_ANSWER or not text.isprintable():
-        raise WordError(f"must be at most {LONGEST_ANSWER} printable characters")
+        raise FieldError(f"must be at most {LONGEST_ANSWER} printable characters")
     if key not in QUESTIONS:
         suggestions = get_close_matches(key.lower(), QUESTIONS, n=1, cutoff=0.75)
         hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"known: {', '.join(QUESTIONS)}"
-        raise WordError("no such question", hint)
-    if re.fullmatch(f"{_NOT_KNOWN}|{_SMALL}" if key in ("traffic", "data", "uploads") else _NOT_KNOWN, plain(text)):
+        raise FieldError("no such question", hint)
+    if re.fullmatch(
+        f"{_NOT_KNOWN}|{_SMALL}" if key in ("traffic", "data", "uploads") else _NOT_KNOWN, normalize_answer(text)
+    ):
         return ""
     try:
-        _read(key, text)
-    except WordError as error:
+        _parse_answer(key, text)
+    except FieldError as error:
         hint = f"write for example {QUESTIONS[key].examples}. Put any remark in brackets"
-        raise WordError(str(error), error.hint or hint) from None
+        raise FieldError(str(error), error.hint or hint) from None
     # Replace menu numbers with names, because the numbers change when the menu does.
     names = {str(number): str(choice) for number, choice in enumerate(QUESTIONS[key].menu, start=1)}
     numbers = re.split("[, ]+", text)
     return ", ".join(names[number] for number in numbers) if names.keys() >= set(numbers) else text
 
 
-def _read(key: str, text: str) -> tuple[Any, list[str]]:
+def _parse_answer(key: str, text: str) -> tuple[Any, list[str]]:
     """Return the value of an answer, and the parts of its text that were not used."""
-    text = hardware(text)[1] if key == "existing" else text
-    question, normalized, remarks = QUESTIONS[key], plain(re.sub(_REMARK, " ", text)), re.findall(_REMARK, text)
+    text = extract_hardware(text)[1] if key == "existing" else text
+    question, normalized, remarks = (
+        QUESTIONS[key],
+        normalize_answer(re.sub(_REMARK, " ", text)),
+        re.findall(_REMARK, text),
+    )
     if question.read:
-        value, rest = quantity(question.read, normalized)
+        value, rest = parse_quantity(question.read, normalized)
         return value, [rest, *remarks]
     if not question.menu:
         return text, [text] if key == "notes" and normalized not in ("no", "none", "nothing") else []
-    if key == "software" and not re.search("[0-9]", normalized) and not named(normalized, question.menu)[0]:
-        normalized, remarks = plain(re.sub("[()]", " ", text)), []  # As in "Omeka (PHP)".
-    value, leftovers = _loss(normalized) if key == "loss" else _chosen(key, normalized)
+    if key == "software" and not re.search("[0-9]", normalized) and not find_choices(normalized, question.menu)[0]:
+        normalized, remarks = normalize_answer(re.sub("[()]", " ", text)), []  # As in "Omeka (PHP)".
+    value, leftovers = _parse_loss(normalized) if key == "loss" else _parse_menu_answer(key, normalized)
     return value, [*leftovers, *remarks]
 
 
-def _loss(normalized: str) -> tuple[Loss, list[str]]:
+def _parse_loss(normalized: str) -> tuple[Loss, list[str]]:
     """Parse a data loss goal, which may also be given as a duration, or as "no order may be lost"."""
     if re.match(r"0|[0-9.-]+ ?[a-z]|an? ", normalized):
-        lost_s, rest = quantity(time_s, normalized.replace("'s ", " of "))
+        lost_s, rest = parse_quantity(parse_duration_s, normalized.replace("'s ", " of "))
         return next(loss for loss, least_s in _LOSSES_S.items() if lost_s >= least_s), [rest]
-    return _chosen("loss", re.sub(r"^no (lost \w+|\w+ ((may|must|can) be )?lost)$", Loss.NONE, normalized))
+    return _parse_menu_answer("loss", re.sub(r"^no (lost \w+|\w+ ((may|must|can) be )?lost)$", Loss.NONE, normalized))
 
 
-def _chosen(key: str, normalized: str) -> tuple[Any, list[str]]:
+def _parse_menu_answer(key: str, normalized: str) -> tuple[Any, list[str]]:
     """Return the choice (a list of picks for a multiple-choice question), and the unused text."""
-    if key in ("software", "database") and _implied(normalized):
-        normalized = named(normalized, _IMPLIED)[1].replace("…", "") or normalized
+    if key in ("software", "database") and _implied_extras(normalized):
+        normalized = find_choices(normalized, _IMPLIED)[1].replace("…", "") or normalized
     menu, other = QUESTIONS[key].menu, {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
-    selections = picks(normalized, menu, other) if key in SEVERAL else [pick(normalized, menu, other)]
+    selections = (
+        parse_picks(normalized, menu, other) if key in MULTIPLE_CHOICE_KEYS else [parse_pick(normalized, menu, other)]
+    )
     countable = key in ("software", "staff")
     leftovers = [
         selection.rest if countable or selection.times == 1 else f"{selection.times} {selection.rest}".strip()
         for selection in selections
     ]
     leftovers += [selection.name for selection in selections if selection.choice is Extra.OTHER]
-    return selections if key in SEVERAL else selections[0].choice, leftovers
+    return selections if key in MULTIPLE_CHOICE_KEYS else selections[0].choice, leftovers
 
 
-def _implied(normalized: str) -> list[Extra]:
-    return [] if re.search(NEGATION, normalized) else list(named(re.sub(_REMARK, "", normalized), _IMPLIED)[0])
+def _implied_extras(normalized: str) -> list[Extra]:
+    return [] if re.search(NEGATION, normalized) else list(find_choices(re.sub(_REMARK, "", normalized), _IMPLIED)[0])
 
 
-def understood(given: Mapping[str, str]) -> Answers:
-    """Interpret `checked` answers, assuming defaults for missing ones. Raises WordError if they conflict."""
+def interpret_answers(given: Mapping[str, str]) -> Answers:
+    """Interpret `validate_answer` answers, assuming defaults for missing ones. Raises WordError if they conflict."""
     given = {key: given[key] for key in QUESTIONS if given.get(key)}
-    values: dict[str, Any] = {"rush": None, "existing_size": hardware(given.get("existing", ""))[0]}
+    values: dict[str, Any] = {"rush": None, "existing_size": extract_hardware(given.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
         text = given.get(key, question.usual)
         if key == "peak" and not text and re.search(_AT_PEAK, given.get("traffic", "").lower()):
             text, unused = "the same", [entry for entry in unused if not re.match(_AT_PEAK, entry[1])]
-        value, leftovers = _read(key, text) if text else (_assumed(key, values), [])
+        value, leftovers = _parse_answer(key, text) if text else (_derive_default(key, values), [])
         if isinstance(value, Multiple):
             today_gb, years = values[key.replace("growth", "gb")], values["horizon_s"] / YEAR_S
             value = today_gb * (value**years - 1) / years
@@ -118,13 +136,15 @@ def understood(given: Mapping[str, str]) -> Answers:
             values["rush"], value = value, max(1.0, busiest / usual)
         values[key + question.unit] = value
         unused += [(key, leftover) for leftover in leftovers if leftover.strip()]
-    apps = tuple(_apps(values.pop("software"), values.pop("database")))
-    implied = [extra for key in ("software", "database") for extra in _implied(plain(given.get(key, "")))]
+    apps = tuple(_build_apps(values.pop("software"), values.pop("database")))
+    implied = [
+        extra for key in ("software", "database") for extra in _implied_extras(normalize_answer(given.get(key, "")))
+    ]
     values["extras"] = tuple(dict.fromkeys([selection.choice for selection in values["extras"]] + implied))
-    return _reconciled(Answers(**values, apps=apps, given=given, unused=tuple(unused)))
+    return _reconcile(Answers(**values, apps=apps, given=given, unused=tuple(unused)))
 
 
-def _reconciled(answers: Answers) -> Answers:
+def _reconcile(answers: Answers) -> Answers:
     """Mark as unused the answers that other answers make pointless or impossible."""
     apps, given, unused = answers.apps, answers.given, list(answers.unused)
     if answers.rush and answers.peak == 1:
@@ -144,10 +164,10 @@ def _reconciled(answers: Answers) -> Answers:
     return replace(answers, unused=tuple(unused))
 
 
-def _apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> Iterator[App]:
+def _build_apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> Iterator[App]:
     """Pair each application with its database. The answer may omit applications whose database is fixed."""
     # "MySQL for Drupal" applies to Drupal regardless of its position in the list.
-    order = {plain(app.name): index for index, app in enumerate(app_picks)}
+    order = {normalize_answer(app.name): index for index, app in enumerate(app_picks)}
     positions = [
         next((order[app] for app in order if app in database_pick.rest), index)
         for index, database_pick in enumerate(database_picks)
@@ -161,9 +181,9 @@ def _apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> Iterator
         if app_pick.choice.fixed and len(databases) > len(configurable) and app_pick.choice.database in databases:
             databases.remove(app_pick.choice.database)
     if databases and not configurable:
-        raise WordError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
+        raise FieldError(f"{app_picks[0].name} is planned with the database {app_picks[0].choice.database} only")
     if len(set(databases)) > 1 and len(databases) != len(configurable):
-        raise WordError(
+        raise FieldError(
             "each application has one database", f"name one for all, or one each for {', '.join(configurable)}"
         )
     database_cycle = cycle(databases)
@@ -171,7 +191,7 @@ def _apps(app_picks: Sequence[Pick], database_picks: Sequence[Pick]) -> Iterator
         yield App(name, times, kind, kind.database if kind.fixed else next(database_cycle, kind.database))
 
 
-def _assumed(key: str, earlier: Mapping[str, Any]) -> Any:
+def _derive_default(key: str, earlier: Mapping[str, Any]) -> Any:
     """Derive a default from earlier answers. At constant traffic, data is assumed to grow by 25 % a year."""
     match key:
         case "peak":
@@ -196,7 +216,7 @@ def _assumed(key: str, earlier: Mapping[str, Any]) -> Any:
     return []
 
 
-def matters(answers: Answers, key: str) -> bool:
+def is_relevant(answers: Answers, key: str) -> bool:
     """Return whether a question affects the plan, given the other answers."""
     return {
         "database": not all(app.software.fixed for app in answers.apps),
@@ -212,12 +232,12 @@ def matters(answers: Answers, key: str) -> bool:
 def assumptions(answers: Answers) -> list[tuple[str, str]]:
     """Return the relevant answers that were assumed rather than given, as (key, value)."""
     keys = (key for key in QUESTIONS if key not in (*answers.given, "horizon", "servers", "name", "notes"))
-    return [(key, in_words(answers, key)) for key in keys if matters(answers, key)]
+    return [(key, format_answer(answers, key)) for key in keys if is_relevant(answers, key)]
 
 
-def in_words(answers: Answers, key: str) -> str:
+def format_answer(answers: Answers, key: str) -> str:
     """Format a parsed or assumed answer as text that is itself a valid answer."""
-    if key in SEVERAL:
+    if key in MULTIPLE_CHOICE_KEYS:
         databases = [app.database for app in answers.apps]
         return ", ".join(map(str, {"software": answers.apps, "extras": answers.extras}.get(key, databases)))
     question = QUESTIONS[key]
@@ -227,7 +247,13 @@ def in_words(answers: Answers, key: str) -> str:
         averaged = bool(yearly and value) and answers.horizon_s != YEAR_S
         return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}" + (" on average" if averaged else "")
     if question.unit == "_s":
-        return question.usual if isinf(value) else months(value) if key == "horizon" else amount(value) + yearly
+        return (
+            question.usual
+            if isinf(value)
+            else format_months(value)
+            if key == "horizon"
+            else format_rough_duration(value) + yearly
+        )
     if key == "growth":
         return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
     formats = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}
@@ -257,26 +283,26 @@ def read_answers(text: str, file: str) -> Answers:
     # The databases must fit the applications, so they are read last.
     for key, entry in sorted(root.value.items(), key=lambda item: item[0] == "database"):
         try:
-            given[key] = checked(key, _as_written(entry.node))
+            given[key] = validate_answer(key, _as_written(entry.node))
             if key == "database" and not errors:
-                understood(given)
-        except WordError as error:
+                interpret_answers(given)
+        except FieldError as error:
             errors.append(Located(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
     if errors:
         raise SpecError(errors)
-    return understood(given)
+    return interpret_answers(given)
 
 
 def _as_written(node: yamltext.Node) -> str:
     """Return a value as it was typed: to YAML, 40.000 is forty."""
     if isinstance(node.value, dict):
-        raise WordError("must be an answer or a list, not a mapping")
+        raise FieldError("must be an answer or a list, not a mapping")
     if isinstance(node.value, tuple):
         return ", ".join(map(_as_written, node.value)) or "none"
     return "" if node.value is None else getattr(node.value, "written", str(node.value))
 
 
-def answers_text(answers: Answers) -> str:
+def format_answers_file(answers: Answers) -> str:
     """Return the text of the answers file: each answer in its original wording, below its question."""
     lines = ["# Your answers to `holdfast init`. Change them and run it again. `holdfast describe` reads them, too."]
     for key, question in QUESTIONS.items():
@@ -285,5 +311,5 @@ def answers_text(answers: Answers) -> str:
         text = answers.given.get(key, "")
         needs_quotes = not re.fullmatch(r"(?i)(?!true|false|null)\w[^:#]*", text)
         written = json.dumps(text, ensure_ascii=False) if needs_quotes else text
-        lines.append(f"{key}: {written if text else f' # assumed: {in_words(answers, key)}'}")
+        lines.append(f"{key}: {written if text else f' # assumed: {format_answer(answers, key)}'}")
     return "\n".join((*lines, ""))

@@ -5,10 +5,10 @@ from dataclasses import replace
 from math import ceil, inf, prod
 
 from holdfast.design.planning.answers import Answers, Business, Extra, SecondPlace, Storage
-from holdfast.design.planning.parsers import Counted, Hardware, Traffic
+from holdfast.design.planning.parsers import Hardware, Traffic, TrafficUnit
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, months, rounded
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, format_estimate, format_months
 
 # The kinds of layers that use the resources of one server.
 Duties = frozenset[str]
@@ -18,34 +18,34 @@ VISITS_PER_ORDER, VISITS_PER_SURE_ORDER = 30, 5
 REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
 REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
 # Background jobs add to the work of requests. An idle application, worker or cache still takes memory.
-WITH_JOBS, IDLE_GB = 1.25, 0.25
+JOBS_FACTOR, IDLE_GB = 1.25, 0.25
 MOST_CONNECTIONS = 1000
 # The busiest hour's share of a day, and its busiest minutes as a multiple of its average.
 BUSY_HOUR, BUSY_MINUTES = 0.12, 2.0
 # Above this processor utilization, requests start to queue.
-FULL = 0.7
+MAX_CPU_LOAD = 0.7
 # A disk that is fuller than this should be enlarged.
-DISK_FULL = 0.8
+MAX_DISK_USAGE = 0.8
 # Measured (`benchmarks/price.py`, `benchmarks/idle.py`): a page's processor time on a cluster as a multiple of that
 # on one plain server, and the processors used by an idle host that runs every layer.
-CLUSTER_PRICE, AT_REST = 1.25, 0.15
+CLUSTER_OVERHEAD, IDLE_PROCESSORS = 1.25, 0.15
 # The database's share of the work for a request. It all falls on the leader, however many replicas there are.
 DATABASE_SHARE = 0.2
 SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, LEAST_LOGS_GB = 2.0, 20, 8, 10
 LEAST_DISK_GB, LARGEST_DISK_GB = 40, 30_000
 # The share of the data that should be cached in memory, and the largest useful cache.
-HOT, MOST_HOT_GB = 0.1, 48
+HOT_DATA_SHARE, MOST_HOT_GB = 0.1, 48
 # Multiples of the data size: the database with its log and index rebuilds; two weeks of compressed backups.
-WORKING, DATABASE_BACKUPS, UPLOAD_BACKUPS = 1.5, 1.5, 1.2
+DATABASE_DISK_FACTOR, DATABASE_BACKUPS, UPLOAD_BACKUPS = 1.5, 1.5, 1.2
 LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 
 
-def load_of(answers: Answers) -> Load:
+def estimate_load(answers: Answers) -> Load:
     """Return the load to plan for."""
     traffic, usual = answers.rush or answers.traffic, answers.traffic
     growth, years = answers.growth ** (answers.traffic_horizon_s / YEAR_S), answers.horizon_s / YEAR_S
     future_factors = [] if answers.rush else [(answers.peak, "on the busiest day")]
-    future_factors.append((growth, f"in {months(answers.traffic_horizon_s)}"))
+    future_factors.append((growth, f"in {format_months(answers.traffic_horizon_s)}"))
     steps = (
         (f"× {round(factor, 2):g}", meaning)
         for factor, meaning in (*_factors(traffic, answers.business), *future_factors)
@@ -62,7 +62,7 @@ def load_of(answers: Answers) -> Load:
         answers.data_gb + years * answers.data_growth_gb,
         uploads_gb * answers.on_disk,
         uploads_gb if answers.storage is Storage.BUCKET else 0,
-        _up(lines * LINE_GB, LEAST_LOGS_GB),
+        _round_up(lines * LINE_GB, LEAST_LOGS_GB),
     )
 
 
@@ -72,32 +72,38 @@ def busy_per_s(traffic: Traffic, business: Business) -> float:
 
 
 def _factors(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]]:
-    if traffic.counted is Counted.ONLINE:
+    if traffic.counted is TrafficUnit.ONLINE:
         yield 0.1, "requests a second from each"
-    if traffic.counted is Counted.ORDERS:
+    if traffic.counted is TrafficUnit.ORDERS:
         browsing = business in (Business.SHOP, Business.SITE) and traffic.period_s > HOUR_S
         yield VISITS_PER_ORDER if browsing else VISITS_PER_SURE_ORDER, "visits per order"
-    if traffic.counted in (Counted.ORDERS, Counted.VISITS):
+    if traffic.counted in (TrafficUnit.ORDERS, TrafficUnit.VISITS):
         yield REQUESTS_PER_VISIT[business], "requests per visit"
     if traffic.period_s >= DAY_S:
         yield BUSY_HOUR * 24, f"in the busiest hour ({BUSY_HOUR * 100:.0f} % of the day's traffic)"
-    if traffic.period_s > MINUTE_S or (traffic.counted is Counted.ORDERS and traffic.period_s == MINUTE_S):
+    if traffic.period_s > MINUTE_S or (traffic.counted is TrafficUnit.ORDERS and traffic.period_s == MINUTE_S):
         yield BUSY_MINUTES, "in the busiest moments"
 
 
-def processors(answers: Answers, load: Load) -> float:
+def processors_needed(answers: Answers, load: Load) -> float:
     """Return how many processors the applications, their workers and their databases need together."""
-    return load.planned_per_s * answers.page_ms / 1000 / FULL * (WITH_JOBS if Extra.QUEUE in answers.extras else 1)
+    return (
+        load.planned_per_s
+        * answers.page_ms
+        / 1000
+        / MAX_CPU_LOAD
+        * (JOBS_FACTOR if Extra.QUEUE in answers.extras else 1)
+    )
 
 
-def connections(answers: Answers) -> int:
+def connections_needed(answers: Answers) -> int:
     """Return how many connections a database must allow: four for each busy processor, ten for each application."""
-    return _up(4 * processors(answers, load_of(answers)) + 10 * answers.app_count, 100)
+    return _round_up(4 * processors_needed(answers, estimate_load(answers)) + 10 * answers.app_count, 100)
 
 
 def hot_gb(load: Load) -> float:
     """Return the memory for the database's cache."""
-    return min(HOT * load.data_gb, MOST_HOT_GB)
+    return min(HOT_DATA_SHARE * load.data_gb, MOST_HOT_GB)
 
 
 def backups_gb(load: Load, has_database: bool) -> float:
@@ -105,13 +111,13 @@ def backups_gb(load: Load, has_database: bool) -> float:
     return DATABASE_BACKUPS * load.data_gb * has_database + UPLOAD_BACKUPS * load.uploads_gb
 
 
-def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: int) -> tuple[Size, ...]:
+def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: int) -> tuple[Size, ...]:
     """Return a size for each role among the hosts of one site; () if no server class is large enough.
 
     ``dead`` is the number of hosts that may be down at peak load.
     """
-    load, load_today, sizes = load_of(answers), load_of(replace(answers, horizon_s=0)), []
-    cpus = processors(answers, load) * CLUSTER_PRICE
+    load, load_today, sizes = estimate_load(answers), estimate_load(replace(answers, horizon_s=0)), []
+    cpus = processors_needed(answers, load) * CLUSTER_OVERHEAD
     serving = max(1, sum("app" in duties for duties in hosts) - dead)
     has_database = any("database" in duties for duties in hosts)
     worker_gb = max(app.software.worker_gb for app in answers.apps)
@@ -131,11 +137,11 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
             "the database's cache": runs_db * max(hot_gb(load), IDLE_GB * len(answers.databases)),
         }
         disk = max(
-            (_disk(answers, load, duties, has_database) for duties in role_hosts),
+            (_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts),
             key=lambda usage: sum(usage.values()),
         )
-        disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()) / DISK_FULL, 20))
-        min_cpus = busy + AT_REST
+        disk_gb = max(LEAST_DISK_GB, _round_up(sum(disk.values()) / MAX_DISK_USAGE, 20))
+        min_cpus = busy + IDLE_PROCESSORS
         adequate = [
             candidate
             for candidate in prices.servers
@@ -149,10 +155,14 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         reasons = (
             (
                 "processors",
-                f"{ceil(10 * min_cpus) / 10:g} needed to stay below {FULL * 100:.0f} % load at the peak{down_text}",
+                f"{ceil(10 * min_cpus) / 10:g} needed to stay below "
+                f"{MAX_CPU_LOAD * 100:.0f} % load at the peak{down_text}",
             ),
-            ("memory", _shares(memory)),
-            ("disk", f"in {months(answers.horizon_s)}, {disk_text} {_shares(disk)}; a fifth stays free"),
+            ("memory", _format_breakdown(memory)),
+            (
+                "disk",
+                f"in {format_months(answers.horizon_s)}, {disk_text} {_format_breakdown(disk)}; a fifth stays free",
+            ),
         )
         need, owned = Hardware(ceil(min_cpus), ceil(sum(memory.values())), disk_gb), answers.existing_size
         if (
@@ -164,9 +174,11 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
             server = server.model_copy(
                 update={"processors": int(owned.processors), "memory_gb": int(owned.memory_gb)}
             )
-        capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
-        today_gb = max(sum(_disk(answers, load_today, duties, has_database).values()) for duties in role_hosts)
-        sizes.append(Size(len(role_hosts), role, server, capacity_per_s, reasons, need, today_gb / DISK_FULL))
+        capacity_per_s = load.planned_per_s * (server.processors - IDLE_PROCESSORS) / busy if busy else inf
+        today_gb = max(
+            sum(_disk_usage_gb(answers, load_today, duties, has_database).values()) for duties in role_hosts
+        )
+        sizes.append(Size(len(role_hosts), role, server, capacity_per_s, reasons, need, today_gb / MAX_DISK_USAGE))
     return tuple(sizes)
 
 
@@ -180,7 +192,7 @@ def _role(duties: Duties, has_database: bool) -> str:
     return " and ".join(name for kind, name in names.items() if kind in duties) or "auxiliary"
 
 
-def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
+def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
     # Any kind of application may hold nearly all of the data. Those of one kind share it evenly.
     sharing_apps = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
     staged_share, logs_copies = (
@@ -188,7 +200,7 @@ def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> d
         2 if load.logs_gb > LEAST_LOGS_GB else 1,
     )
     uses = (
-        ("database", "the database with room to work", WORKING * load.data_gb),
+        ("database", "the database with room to work", DATABASE_DISK_FACTOR * load.data_gb),
         ("database", "a restore test", load.data_gb),
         ("files", "working files" if load.bucket_gb else "uploads", load.uploads_gb),
         ("backup", "backups", backups_gb(load, has_database)),
@@ -200,9 +212,9 @@ def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> d
     return {"the system": SYSTEM_DISK_GB, **{purpose: size for kind, purpose, size in uses if kind in duties}}
 
 
-def _shares(sizes_gb: dict[str, float]) -> str:
-    return ", ".join(f"{rounded(size)} GB for {purpose}" for purpose, size in sizes_gb.items() if size)
+def _format_breakdown(sizes_gb: dict[str, float]) -> str:
+    return ", ".join(f"{format_estimate(size)} GB for {purpose}" for purpose, size in sizes_gb.items() if size)
 
 
-def _up(value: float, step: int) -> int:
+def _round_up(value: float, step: int) -> int:
     return ceil(value / step) * step

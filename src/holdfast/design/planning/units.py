@@ -7,7 +7,7 @@ import math
 import re
 import unicodedata
 
-from holdfast.model.fields import WordError, shown
+from holdfast.model.fields import FieldError, quote_input
 
 MINUTE_S, HOUR_S, DAY_S = 60.0, 3600.0, 86400.0
 YEAR_S = 365 * DAY_S
@@ -41,7 +41,7 @@ _HEDGE = (
 NEGATION = r"\b(?:no|not|never|without|except|cannot|instead|formerly|away|\w+n't)\b"
 
 
-def plain(text: str) -> str:
+def normalize_answer(text: str) -> str:
     """Return ``text`` in lower case, with numbers as digits, and without hedges such as "about"."""
     text = re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
     for pattern, value in (_ROUGHLY | _SPELLED).items():
@@ -49,87 +49,87 @@ def plain(text: str) -> str:
     return text
 
 
-def slug(text: str) -> str:
+def slugify(text: str) -> str:
     """Convert ``text`` to a valid cluster or layer name; "" if it has no Latin letter."""
     letters = unicodedata.normalize("NFKD", text.casefold()).encode("ascii", "ignore").decode()
     return re.sub("[^a-z0-9]+", "-", letters.replace(".", "")).lstrip("-0123456789")[:31].rstrip("-")
 
 
-def unclear(text: str) -> WordError:
+def unclear_error(text: str) -> FieldError:
     """Return the error for a text that is not understood."""
-    return WordError(f"{shown(text)} is not clear")
+    return FieldError(f"{quote_input(text)} is not clear")
 
 
-def number(text: str, whole: bool = False) -> float:
+def parse_number(text: str, whole: bool = False) -> float:
     """Parse a number in English or continental notation. ``whole``: the number is a count, so 1.500 is 1500."""
     match = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
     if not match:
-        raise unclear(text)
+        raise unclear_error(text)
     digits, multiplier = match[1], _MULTIPLES.get(match[2], 1)
     if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (whole and multiplier == 1):
         decimal = float(digits.replace(",", "."))
-        raise WordError(f"{digits} can be read in two ways", f"write {decimal * 1000:.0f} or {round(decimal, 2):g}")
+        raise FieldError(f"{digits} can be read in two ways", f"write {decimal * 1000:.0f} or {round(decimal, 2):g}")
     if grouped := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):
         digits = grouped[1].replace(grouped[2], "") + (grouped[3] or "")
     if not re.fullmatch(r"[0-9]+([.,][0-9]+)?(e[0-9])?", digits):
-        raise unclear(text)
+        raise unclear_error(text)
     return float(digits.replace(",", ".")) * multiplier
 
 
-def time_s(text: str) -> float:
+def parse_duration_s(text: str) -> float:
     """Parse a duration, such as 90s, 1 hour, 1h30m or half a day."""
     part_pattern, normalized = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?", re.sub("^(an?|next) ", "1 ", text)
     if re.fullmatch("0|zero|none|never", normalized):
         return 0.0
     if re.fullmatch(_DIGITS, normalized):
-        raise WordError(
+        raise FieldError(
             f"{normalized} needs a unit", f"write {normalized} seconds, {normalized} minutes or {normalized} hours"
         )
     parts = re.findall(part_pattern, normalized)
     if not parts or re.sub(part_pattern, "", normalized) or not all(_unit_s(unit) for _, unit in parts):
-        raise unclear(text)
-    return sum(number(digits) * _unit_s(unit) for digits, unit in parts)
+        raise unclear_error(text)
+    return sum(parse_number(digits) * _unit_s(unit) for digits, unit in parts)
 
 
-def size_gb(text: str) -> float:
+def parse_size_gb(text: str) -> float:
     """Parse an amount of data, such as 500 MB or 1,5 TB."""
     if re.fullmatch("0|no( uploads| files)?|none|nothing", text):
         return 0.0
     if re.fullmatch(_DIGITS, text):
-        raise WordError(f"{text} needs a unit", f"write {text} MB, {text} GB or {text} TB")
+        raise FieldError(f"{text} needs a unit", f"write {text} MB, {text} GB or {text} TB")
     match = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|igs?|(?<=[gt]))", text)
     if not match:
-        raise unclear(text)
+        raise unclear_error(text)
     binary = 1.024 ** (list(_SIZES_GB).index(match[2]) + 1) if match[3] == "ib" else 1.0
-    return number(match[1]) * _SIZES_GB[match[2]] * binary
+    return parse_number(match[1]) * _SIZES_GB[match[2]] * binary
 
 
-def per(text: str) -> tuple[str, float]:
+def split_period(text: str) -> tuple[str, float]:
     """Split "40 orders a month" into "40 orders" and the period in seconds, which is 0 if the text names none."""
     separator = r" ?/ ?| (?:(?:in|within|over)(?: an?| the first)?|on a|an?|per|each|every) | (?=\w+ly$)"
     match = re.fullmatch(rf"(.+?)(?:{separator})({_DIGITS})? ?([a-z]+(?: day)?)", text)
     # "/m" may be a minute or a month.
-    period_s = number(match[2] or "1") * _unit_s(match[3]) if match and match[3] != "m" else 0.0
+    period_s = parse_number(match[2] or "1") * _unit_s(match[3]) if match and match[3] != "m" else 0.0
     return (match[1], period_s) if match and period_s else (text, 0.0)
 
 
-def factor(text: str) -> float:
+def parse_factor(text: str) -> float:
     """Parse a multiplier, such as 3, x10, twice or 20 % more."""
     text = re.sub("(?: as (?:many|much)|(?<=times) more)?(?: (?:as|than) (?:usual|normal|now)| all year)?$", "", text)
     for pattern, value in _FACTORS.items():
         if re.fullmatch(pattern, text):
             return value
     if match := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
-        share = number(match[2]) / 100
+        share = parse_number(match[2]) / 100
         if share > 1 and not (match[1] or match[3]):
-            raise WordError(f"{text} can be read in two ways", f"write {share:g} times or {text} more")
+            raise FieldError(f"{text} can be read in two ways", f"write {share:g} times or {text} more")
         return 1 + share
     if match := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?", text):
-        return number(match[1])
-    raise unclear(text)
+        return parse_number(match[1])
+    raise unclear_error(text)
 
 
-def amount(length_s: float) -> str:
+def format_rough_duration(length_s: float) -> str:
     """Format a duration as a round number with a suitable unit."""
     for unit_s, name in ((YEAR_S, "year"), (DAY_S, "day"), (HOUR_S, "hour"), (MINUTE_S, "minute")):
         if length_s >= 2 * unit_s or length_s == unit_s:
@@ -138,13 +138,13 @@ def amount(length_s: float) -> str:
     return f"{length_s:.3g} s"
 
 
-def months(length_s: float) -> str:
+def format_months(length_s: float) -> str:
     """Format a duration in whole months."""
     count = round(length_s / MONTH_S)
     return f"{count} month{'s' * (count != 1)}"
 
 
-def rounded(value: float) -> str:
+def format_estimate(value: float) -> str:
     """Format an estimate with two significant figures."""
     digits = 1 - math.floor(math.log10(value)) if value > 0 else 0
     return f"{round(value, digits):,.15g}"

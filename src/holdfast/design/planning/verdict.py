@@ -5,13 +5,13 @@ from dataclasses import replace
 from math import ceil, isinf
 
 from holdfast.design.planning import software
-from holdfast.design.planning.alternatives import APP_PROCESSORS, least_price
+from holdfast.design.planning.alternatives import APP_PROCESSORS, minimum_price
 from holdfast.design.planning.answers import Answers, Business, Hosting, SecondPlace, Staff
 from holdfast.design.planning.first_file import USUAL_RTO_S
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Refusal
-from holdfast.design.planning.size import LARGEST_DISK_GB, connections, load_of, processors
-from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, months, rounded
+from holdfast.design.planning.size import LARGEST_DISK_GB, connections_needed, estimate_load, processors_needed
+from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, format_estimate, format_months
 from holdfast.model.spec import Spec
 from holdfast.model.storage import BackupOptions
 from holdfast.model.templates import render
@@ -21,15 +21,17 @@ MUCH_DATA_GB, DEDICATED_GB = 100, 500
 MUCH_LOGS_GB = 30
 MOST_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
 _DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
-_ONE = Change("do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"})
-_ANY = Change("let Holdfast choose the number of servers", {"servers": "any"})
+_SINGLE_SERVER = Change(
+    "do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"}
+)
+_ANY_SERVER_COUNT = Change("let Holdfast choose the number of servers", {"servers": "any"})
 _BUCKET = Change("keep uploads in object storage, if your software supports that", {"storage": "S3"})
 _NO_STANDBY = Change("keep off-site backups, without a standby site", {"second_place": "backups"})
 
 
 def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     """Yield the refusals that rule out every cluster, regardless of the answers to later questions."""
-    yield from _unsupported(answers)
+    yield from _unsupported_software(answers)
     hosting_advice = (
         "Take a managed platform or the maker's hosted version, where the provider runs servers and backups."
     )
@@ -53,7 +55,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     if answers.hosting is Hosting.SHARED:
         rent = Change("rent servers", {"hosting": "rented"})
         yield Refusal("hosting", "it needs whole servers with root access", hosting_advice, (rent,))
-    elif answers.budget and budget < (min_price := least_price(answers, prices)):
+    elif answers.budget and budget < (min_price := minimum_price(answers, prices)):
         reason = f"even one small server costs about {prices.money(min_price)} a month, and your budget is "
         yield Refusal("budget", reason + prices.in_words(answers.budget), hosting_advice)
     if answers.has_uploads and all(app.software is software.CONTAINER for app in answers.apps):
@@ -62,10 +64,10 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
     if answers.servers == 2:
         reason = "automatic failover takes three servers: two cannot tell which of them is cut off"
         add_third = Change("add a third server", {"servers": "3"})
-        yield Refusal("servers", reason, "Use three servers, or one.", (add_third, _ONE))
+        yield Refusal("servers", reason, "Use three servers, or one.", (add_third, _SINGLE_SERVER))
 
 
-def _unsupported(answers: Answers) -> Iterator[Refusal]:
+def _unsupported_software(answers: Answers) -> Iterator[Refusal]:
     supported = [app for app in answers.apps if not app.software.unfit]
     unsupported_names = ", ".join(app.name for app in answers.apps if app.software.unfit)
     reduced_answers = {
@@ -113,7 +115,10 @@ def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
     """Yield a refusal for each goal that the best cluster misses."""
     if cluster := proposal.cluster:
         for key, reason in cluster.misses:
-            changes = (*_ways_out(key, proposal, cluster), *([_ANY] if proposal.answers.servers else []))
+            changes = (
+                *_changes_for_goal(key, proposal, cluster),
+                *([_ANY_SERVER_COUNT] if proposal.answers.servers else []),
+            )
             yield Refusal(key, f"with a {cluster.name}, {reason}", _DOWNTIME if key == "downtime" else "", changes)
         return
     load, max_cpus = proposal.load, max(server.processors for server in proposal.prices.servers)
@@ -121,35 +126,36 @@ def missed_goals(proposal: Proposal) -> Iterator[Refusal]:
         "traffic",
         f"a server would need more than the price table offers ({max_cpus} processors, "
         f"{LARGEST_DISK_GB:,} GB of disk). "
-        f"{rounded(load.planned_per_s)} requests a second take {rounded(max(1, processors(proposal.answers, load)))} "
-        f"processors. Data and uploads reach {rounded(load.data_gb + load.uploads_gb)} GB",
+        f"{format_estimate(load.planned_per_s)} requests a second take "
+        f"{format_estimate(max(1, processors_needed(proposal.answers, load)))} "
+        f"processors. Data and uploads reach {format_estimate(load.data_gb + load.uploads_gb)} GB",
         "Check the factors of the load first. If they hold, you need a specialist to design for this scale.",
-        (_ANY, *savings(proposal), _NO_STANDBY),
+        (_ANY_SERVER_COUNT, *savings(proposal), _NO_STANDBY),
     )
 
 
-def _ways_out(key: str, proposal: Proposal, cluster: Alternative) -> Iterator[Change]:
+def _changes_for_goal(key: str, proposal: Proposal, cluster: Alternative) -> Iterator[Change]:
     """Yield changes that address a missed goal. The first one relaxes the goal."""
     match key:
         case "budget":
             currency = proposal.prices.currency if proposal.prices.currency in proposal.prices.rates else ""
             yield Change("raise the budget", {key: f"{cluster.monthly}{currency}"})
             has_standby = proposal.answers.second_place is SecondPlace.STANDBY
-            yield from (*savings(proposal), *([_NO_STANDBY] if has_standby else []), _ONE)
+            yield from (*savings(proposal), *([_NO_STANDBY] if has_standby else []), _SINGLE_SERVER)
         case "loss" if cluster.loses:
             yield Change("accept the loss of the latest changes", {key: cluster.loses})
         case "loss" | "second_place":
             yield _NO_STANDBY
         case "outage" if not isinf(cluster.outage_s):
-            yield Change("accept a longer outage", {key: _at_least(cluster.outage_s)})
+            yield Change("accept a longer outage", {key: _format_rounded_up(cluster.outage_s)})
             yield Change("rent servers behind a load balancer", {"hosting": "rented"})
         case "downtime":
-            yield Change("accept more downtime", {key: _at_least(cluster.downtime_s)})
+            yield Change("accept more downtime", {key: _format_rounded_up(cluster.downtime_s)})
             yield Change("add a standby site", {"second_place": "standby"})
             yield Change("have a standby site and a team on call", {"second_place": "standby", "staff": "on-call"})
 
 
-def _at_least(length_s: float) -> str:
+def _format_rounded_up(length_s: float) -> str:
     unit_s, unit = (HOUR_S, "h") if length_s > 2 * HOUR_S else (MINUTE_S, "min") if length_s > MINUTE_S else (1, "s")
     return f"{ceil(length_s / unit_s)}{unit}"
 
@@ -192,9 +198,9 @@ def advice(answers: Answers, spec: Spec) -> tuple[str, ...]:
             destination.elsewhere for layer in spec.of_kind("backup") for destination in BackupOptions.of(layer).to
         ),
         "early_failover": software.DEFAULT_DATABASE in answers.databases and answers.outage_s < USUAL_RTO_S,
-        "busy": processors(answers, load_of(answers)) > APP_PROCESSORS,
-        "connections": connections(answers),
-        "horizon": months(answers.horizon_s),
+        "busy": processors_needed(answers, estimate_load(answers)) > APP_PROCESSORS,
+        "connections": connections_needed(answers),
+        "horizon": format_months(answers.horizon_s),
     }
     text = render(__package__, "advice.txt.j2", answers=answers, spec=spec, software=software, **facts)
     return tuple(filter(None, text.splitlines()))

@@ -2,21 +2,21 @@
 
 from collections.abc import Iterator
 
-from holdfast.drills.check.messages import at, judged, unknown
+from holdfast.drills.check.messages import format_time, make_result, unknown_result
 from holdfast.drills.check.values import BankHistory
 from holdfast.drills.record import CheckResult
 
 
 def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
     """Check that every read, including the final one, shows the initial total and no negative balance."""
-    snapshots = tuple(_answers(history))
+    snapshots = tuple(_balance_snapshots(history))
     if not snapshots:
-        return unknown("bank total", "No balance was ever read."), unknown(
+        return unknown_result("bank total", "No balance was ever read."), unknown_result(
             "bank negative", "No balance was ever read."
         )
     final_remark = "the end among them" if history.final else "but nothing could be read in the end"
     return (
-        judged(
+        make_result(
             "bank total",
             [
                 f"{sum(balances)} instead of {history.total}: {source}"
@@ -27,7 +27,7 @@ def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
             f"after {history.transfers_ok} acknowledged transfers.",
             f"{{count}} of {len(snapshots)} reads saw another total than {history.total}.",
         ),
-        judged(
+        make_result(
             "bank negative",
             [f"a balance of {min(balances)}: {source}" for source, balances in snapshots if min(balances) < 0],
             f"No balance was negative in any of {len(snapshots)} reads ({final_remark}).",
@@ -36,10 +36,10 @@ def check_bank(history: BankHistory) -> tuple[CheckResult, ...]:
     )
 
 
-def _answers(history: BankHistory) -> Iterator[tuple[str, tuple[int, ...]]]:
+def _balance_snapshots(history: BankHistory) -> Iterator[tuple[str, tuple[int, ...]]]:
     """Yield a description and the balances of each read. A read without accounts counts as a total of 0."""
     for read in history.reads:
         on_node = f" on {read.node}" if read.node else ""
-        yield f"read by {read.session}{on_node} at {at(read.started_s)}", read.balances or (0,)
+        yield f"read by {read.session}{on_node} at {format_time(read.started_s)}", read.balances or (0,)
     if history.final:
         yield "in the end", history.final

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterable, Sequence
 
-from holdfast.drills.check.messages import at, judged, unknown
+from holdfast.drills.check.messages import format_time, make_result, unknown_result
 from holdfast.drills.check.values import CacheHistory
 from holdfast.drills.history import Outcome, Request
 from holdfast.drills.record import CheckResult
@@ -19,24 +19,28 @@ def check_cache(history: CacheHistory) -> tuple[CheckResult, ...]:
     losses are violations even if the failure lasts, or a split brain would never be detected.
     """
     if history.final is None:
-        return (unknown(RULE, "The keys of the cache could not be read in the end."),)
+        return (unknown_result(RULE, "The keys of the cache could not be read in the end."),)
     acked = [write for write in history.writes if write.outcome is Outcome.OK]
     if not acked:
-        return (unknown(RULE, "No write to the cache was acknowledged."),)
+        return (unknown_result(RULE, "No write to the cache was acknowledged."),)
     lost = [write for write in acked if write.key not in history.final]
     counts = f"{len(lost)} of {len(acked)} acknowledged keys are gone"
     return (
-        judged(
+        make_result(
             RULE,
-            [_in_words(write, history) for write in lost if abs(age_s(write, history.failures_s)) > history.bound_s],
-            f"{counts}{_measured(lost, history)} (allowed: {history.bound_s:g} s).",
-            f"{counts}{_measured(lost, history)}; {{count}} of them farther from a failure's begin than the allowed "
-            f"{history.bound_s:g} s.",
+            [
+                _describe_lost_write(write, history)
+                for write in lost
+                if abs(age_at_failure_s(write, history.failures_s)) > history.bound_s
+            ],
+            f"{counts}{_describe_loss_window(lost, history)} (allowed: {history.bound_s:g} s).",
+            f"{counts}{_describe_loss_window(lost, history)}; {{count}} of them farther from a failure's begin "
+            f"than the allowed {history.bound_s:g} s.",
         ),
     )
 
 
-def age_s(write: Request, failures_s: Iterable[tuple[float, float]]) -> float:
+def age_at_failure_s(write: Request, failures_s: Iterable[tuple[float, float]]) -> float:
     """Return how long before the start of a failure a write was acknowledged; negative if it was after the start.
 
     Uses the failure with the nearest start among those that had not ended yet, since only they can explain the
@@ -46,15 +50,15 @@ def age_s(write: Request, failures_s: Iterable[tuple[float, float]]) -> float:
     return min(ages_s, key=abs, default=math.inf)
 
 
-def _in_words(write: Request, history: CacheHistory) -> str:
-    distance_s = abs(age_s(write, history.failures_s))
+def _describe_lost_write(write: Request, history: CacheHistory) -> str:
+    distance_s = abs(age_at_failure_s(write, history.failures_s))
     timing = f"{distance_s:.3f} s from a failure's begin" if math.isfinite(distance_s) else "with no failure after it"
-    return f"{write.key}, acknowledged at {at(write.ended_s)}, {timing}"
+    return f"{write.key}, acknowledged at {format_time(write.ended_s)}, {timing}"
 
 
-def _measured(lost: Sequence[Request], history: CacheHistory) -> str:
+def _describe_loss_window(lost: Sequence[Request], history: CacheHistory) -> str:
     """Describe the measured bound: how far the lost writes reach before and after the start of a failure."""
-    ages_s = [age_s(write, history.failures_s) for write in lost]
+    ages_s = [age_at_failure_s(write, history.failures_s) for write in lost]
     before = [age for age in ages_s if 0 <= age < math.inf]
     during = [-age for age in ages_s if age < 0]
     parts = [

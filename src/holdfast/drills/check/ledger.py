@@ -7,13 +7,13 @@ reads at the primary endpoint. See docs/explanation/checker.md.
 from collections import Counter
 from collections.abc import Iterable
 
-from holdfast.drills.check.ledger_index import LedgerIndex, index_of, places, union
-from holdfast.drills.check.messages import at, few, judged, unknown
-from holdfast.drills.check.ordering import dual_primary, fork, future, session, stale
+from holdfast.drills.check.ledger_index import LedgerIndex, bit_positions, build_index, union
+from holdfast.drills.check.messages import abbreviate, format_time, make_result, unknown_result
+from holdfast.drills.check.ordering import check_dual_primary, check_fork, check_future, check_session, check_stale
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.record import CheckResult
 
-NO_FINAL = "Nothing could be read back in the end."
+NO_FINAL_READ = "Nothing could be read back in the end."
 NO_READ = "Nothing was ever read."
 
 
@@ -23,59 +23,62 @@ def check_ledger(history: LedgerHistory) -> tuple[CheckResult, ...]:
     Raises ValueError if the history is malformed: two operations wrote the same key, an operation ended before it
     began, or an endpoint is neither primary nor replica.
     """
-    indexed = index_of(history)
+    indexed = build_index(history)
     return (
-        _lost(indexed),
-        _phantom(indexed),
-        _resurrected(indexed),
-        _duplicated(indexed),
-        _vanished(indexed),
-        stale(indexed),
-        fork(indexed),
-        future(indexed),
-        dual_primary(indexed),
-        session(indexed),
-        _members_differ(history),
+        _check_lost(indexed),
+        _check_phantom(indexed),
+        _check_resurrected(indexed),
+        _check_duplicated(indexed),
+        _check_vanished(indexed),
+        check_stale(indexed),
+        check_fork(indexed),
+        check_future(indexed),
+        check_dual_primary(indexed),
+        check_session(indexed),
+        _check_members_agree(history),
     )
 
 
-def _lost(indexed: LedgerIndex) -> CheckResult:
+def _check_lost(indexed: LedgerIndex) -> CheckResult:
     """Check that every member has every acknowledged key, since any member may become the leader."""
     total = indexed.acked.bit_count()
     if not indexed.finals:
-        return unknown("lost", NO_FINAL)
+        return unknown_result("lost", NO_FINAL_READ)
     if not total:
-        return unknown("lost", "No write was acknowledged.")
-    return judged(
+        return unknown_result("lost", "No write was acknowledged.")
+    return make_result(
         "lost",
-        [_missing(indexed, position) for position in places(indexed.acked & ~indexed.kept_everywhere)],
+        [
+            _describe_lost_write(indexed, position)
+            for position in bit_positions(indexed.acked & ~indexed.kept_everywhere)
+        ],
         f"All {total} acknowledged writes are there in the end.",
         f"{{count}} of {total} acknowledged writes are gone in the end.",
     )
 
 
-def _missing(indexed: LedgerIndex, position: int) -> str:
+def _describe_lost_write(indexed: LedgerIndex, position: int) -> str:
     write = indexed.writes[position]
     lacking = [member for member, keys in indexed.finals.items() if not keys.bits >> position & 1]
-    return f"{write.key}, acknowledged at {at(write.ended_s)}, is not on {few(lacking)}"
+    return f"{write.key}, acknowledged at {format_time(write.ended_s)}, is not on {abbreviate(lacking)}"
 
 
-def _phantom(indexed: LedgerIndex) -> CheckResult:
+def _check_phantom(indexed: LedgerIndex) -> CheckResult:
     if not indexed.answers:
-        return unknown("phantom", NO_READ)
-    return judged(
+        return unknown_result("phantom", NO_READ)
+    return make_result(
         "phantom",
-        _each_once(answer.unexpected for answer in indexed.answers),
+        _unique_keys(answer.unexpected for answer in indexed.answers),
         f"Nothing was read that nobody wrote ({len(indexed.answers)} reads).",
         "{count} keys were read that nobody wrote.",
     )
 
 
-def _resurrected(indexed: LedgerIndex) -> CheckResult:
+def _check_resurrected(indexed: LedgerIndex) -> CheckResult:
     if not indexed.answers:
-        return unknown("resurrected", NO_READ)
+        return unknown_result("resurrected", NO_READ)
     total = indexed.refused.bit_count()
-    return judged(
+    return make_result(
         "resurrected",
         indexed.names(indexed.refused & union(answer.bits for answer in indexed.answers)),
         f"None of {total} refused writes had an effect.",
@@ -83,28 +86,28 @@ def _resurrected(indexed: LedgerIndex) -> CheckResult:
     )
 
 
-def _duplicated(indexed: LedgerIndex) -> CheckResult:
+def _check_duplicated(indexed: LedgerIndex) -> CheckResult:
     if not indexed.answers:
-        return unknown("duplicated", NO_READ)
-    return judged(
+        return unknown_result("duplicated", NO_READ)
+    return make_result(
         "duplicated",
-        _each_once(answer.doubled for answer in indexed.answers),
+        _unique_keys(answer.doubled for answer in indexed.answers),
         f"Each key was there once in each of {len(indexed.answers)} reads.",
         "{count} keys were there more than once.",
     )
 
 
-def _each_once(groups: Iterable[Iterable[str]]) -> list[str]:
+def _unique_keys(groups: Iterable[Iterable[str]]) -> list[str]:
     return sorted({key for keys in groups for key in keys})
 
 
-def _vanished(indexed: LedgerIndex) -> CheckResult:
+def _check_vanished(indexed: LedgerIndex) -> CheckResult:
     seen = union(read.bits for read in indexed.reads)
     if not indexed.finals:
-        return unknown("vanished", NO_FINAL)
+        return unknown_result("vanished", NO_FINAL_READ)
     if not seen:
-        return unknown("vanished", "No read saw any key before the end.")
-    return judged(
+        return unknown_result("vanished", "No read saw any key before the end.")
+    return make_result(
         "vanished",
         indexed.names(seen & ~indexed.kept_everywhere),
         f"All {seen.bit_count()} keys that a client ever saw are there in the end.",
@@ -112,24 +115,27 @@ def _vanished(indexed: LedgerIndex) -> CheckResult:
     )
 
 
-def _members_differ(history: LedgerHistory) -> CheckResult:
+def _check_members_agree(history: LedgerHistory) -> CheckResult:
     """Compare the members' final reads. Earlier reads are not compared, because replicas may lag."""
     members = sorted(history.final)
     if len(members) < 2:
-        return unknown("members differ", f"{len(members)} members could be read in the end: nothing to compare.")
+        return unknown_result(
+            "members differ", f"{len(members)} members could be read in the end: nothing to compare."
+        )
     first, *others = members
     counts = Counter(history.final[first])
-    return judged(
+    return make_result(
         "members differ",
         [
-            f"{_some(counts - other_counts)} on {first} only, {_some(other_counts - counts)} on {other} only"
+            f"{_format_keys(counts - other_counts)} on {first} only, "
+            f"{_format_keys(other_counts - counts)} on {other} only"
             for other in others
             if (other_counts := Counter(history.final[other])) != counts
         ],
-        f"{len(members)} members have the same {counts.total()} keys: {few(members)}.",
+        f"{len(members)} members have the same {counts.total()} keys: {abbreviate(members)}.",
         f"{{count}} of {len(members)} members have other keys than {first}.",
     )
 
 
-def _some(keys: Counter[str]) -> str:
-    return few(sorted(keys.elements())) or "nothing"
+def _format_keys(keys: Counter[str]) -> str:
+    return abbreviate(sorted(keys.elements())) or "nothing"

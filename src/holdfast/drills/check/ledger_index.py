@@ -15,7 +15,7 @@ from operator import and_, or_
 from holdfast.drills.check.values import PRIMARY, REPLICA, LedgerHistory, SetRead
 from holdfast.drills.history import Outcome, Request
 
-ONE = ord("1")
+ASCII_ONE = ord("1")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Keys:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class IndexedRead:
     """A read and the keys it saw."""
 
     read: SetRead
@@ -51,14 +51,14 @@ class LedgerIndex:
     writes: tuple[Request, ...]
     acked: int
     refused: int
-    primary: tuple[Seen, ...]
-    replicas: tuple[Seen, ...]
+    primary: tuple[IndexedRead, ...]
+    replicas: tuple[IndexedRead, ...]
     finals: Mapping[str, Keys]
     replica_bound_s: float | None
     known_s: tuple[float, ...]
 
     @property
-    def reads(self) -> tuple[Seen, ...]:
+    def reads(self) -> tuple[IndexedRead, ...]:
         """Return all reads but the final ones."""
         return self.primary + self.replicas
 
@@ -74,53 +74,53 @@ class LedgerIndex:
 
     def names(self, bits: int) -> tuple[str, ...]:
         """Return the keys that a bitset stands for."""
-        return tuple(self.writes[position].key for position in places(bits))
+        return tuple(self.writes[position].key for position in bit_positions(bits))
 
 
-def index_of(history: LedgerHistory) -> LedgerIndex:
+def build_index(history: LedgerHistory) -> LedgerIndex:
     """Build the index of a history.
 
     Raises ValueError if two operations wrote one key, an operation ended before it began, or an endpoint is unknown.
     """
-    _must_make_sense(history)
+    _validate_history(history)
     writes = tuple(sorted(history.writes, key=lambda write: write.started_s))
     index = {write.key: position for position, write in enumerate(writes)}
-    reads = tuple(Seen(read, keys_of(read.keys, index)) for read in history.reads)
+    reads = tuple(IndexedRead(read, encode_keys(read.keys, index)) for read in history.reads)
     primary = tuple(seen for seen in reads if seen.read.endpoint == PRIMARY)
     return LedgerIndex(
         writes=writes,
-        acked=_with_outcome(writes, Outcome.OK),
-        refused=_with_outcome(writes, Outcome.FAIL),
+        acked=_outcome_bitset(writes, Outcome.OK),
+        refused=_outcome_bitset(writes, Outcome.FAIL),
         primary=primary,
         replicas=tuple(seen for seen in reads if seen.read.endpoint == REPLICA),
-        finals={member: keys_of(keys, index) for member, keys in history.final.items()},
+        finals={member: encode_keys(keys, index) for member, keys in history.final.items()},
         replica_bound_s=history.replica_bound_s,
-        known_s=known(writes, primary),
+        known_s=visibility_deadlines(writes, primary),
     )
 
 
-def keys_of(keys: Sequence[str], index: Mapping[str, int]) -> Keys:
+def encode_keys(keys: Sequence[str], index: Mapping[str, int]) -> Keys:
     """Encode a multiset of keys. ``index`` maps each written key to its bit position."""
     try:
-        bits, unexpected = bits_of(map(index.__getitem__, keys), len(index)), set()
+        bits, unexpected = make_bitset(map(index.__getitem__, keys), len(index)), set()
     except KeyError:
-        bits = bits_of((index[key] for key in keys if key in index), len(index))
+        bits = make_bitset((index[key] for key in keys if key in index), len(index))
         unexpected = set(keys) - index.keys()
     is_unique = len(keys) == bits.bit_count() + len(unexpected)
     doubled = () if is_unique else tuple(sorted(key for key, count in Counter(keys).items() if count > 1))
     return Keys(bits, doubled, tuple(sorted(unexpected)))
 
 
-def bits_of(positions: Iterable[int], size: int) -> int:
+def make_bitset(positions: Iterable[int], size: int) -> int:
     """Return the bitset with the given positions set. All positions must be below ``size``."""
     flags = bytearray(b"0") * (size + 1)
     # An empty deque consumes the iterator three times faster than a loop, and there are millions of keys.
-    deque(map(flags.__setitem__, positions, repeat(ONE)), maxlen=0)
+    deque(map(flags.__setitem__, positions, repeat(ASCII_ONE)), maxlen=0)
     flags.reverse()
     return int(flags, 2)
 
 
-def places(bits: int) -> Iterator[int]:
+def bit_positions(bits: int) -> Iterator[int]:
     """Yield the positions of the set bits, lowest first."""
     text = bin(bits)[:1:-1]
     position = text.find("1")
@@ -134,7 +134,7 @@ def union(sets: Iterable[int]) -> int:
     return reduce(or_, sets, 0)
 
 
-def known(writes: Sequence[Request], primary: Iterable[Seen]) -> tuple[float, ...]:
+def visibility_deadlines(writes: Sequence[Request], primary: Iterable[IndexedRead]) -> tuple[float, ...]:
     """Return, for each write, the time after which reads must see it.
 
     Reads of replicas do not count: a replica may show a commit before the leader does, on a healthy cluster too.
@@ -142,17 +142,17 @@ def known(writes: Sequence[Request], primary: Iterable[Seen]) -> tuple[float, ..
     known_s = [write.ended_s if write.outcome is Outcome.OK else math.inf for write in writes]
     seen_bits = 0
     for seen in sorted(primary, key=lambda observed: observed.read.ended_s):
-        for position in places(seen.bits & ~seen_bits):
+        for position in bit_positions(seen.bits & ~seen_bits):
             known_s[position] = min(known_s[position], seen.read.ended_s)
         seen_bits |= seen.bits
     return tuple(known_s)
 
 
-def _with_outcome(writes: Sequence[Request], outcome: Outcome) -> int:
-    return bits_of((position for position, write in enumerate(writes) if write.outcome is outcome), len(writes))
+def _outcome_bitset(writes: Sequence[Request], outcome: Outcome) -> int:
+    return make_bitset((position for position, write in enumerate(writes) if write.outcome is outcome), len(writes))
 
 
-def _must_make_sense(history: LedgerHistory) -> None:
+def _validate_history(history: LedgerHistory) -> None:
     duplicate_keys = [key for key, count in Counter(write.key for write in history.writes).items() if count > 1]
     if duplicate_keys:
         raise ValueError(f"key {duplicate_keys[0]} is written by two operations: a retry belongs to the same write")

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from holdfast.drills.check.values import RegisterRead, RegisterWrite
 from holdfast.drills.history import Outcome
 
-STATES = 100_000
+MAX_STATES = 100_000
 """So many states are tried at most; then the search gives up without an answer."""
 
 Value = tuple[str, int]
@@ -44,7 +44,7 @@ class Configuration:
 
 
 @dataclass(frozen=True, slots=True)
-class Puzzle:
+class SearchProblem:
     """The calls sorted by start, the indeterminate writes by expected value, and the acknowledged versions."""
 
     calls: tuple[Call, ...]
@@ -61,27 +61,29 @@ class SearchResult:
     value: Value
 
 
-def explain(
+def find_linearization(
     initial: Value, writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: Value | None
 ) -> SearchResult:
     """Search for a linearization of one register. ``final`` is its state in the end, or None if it was not read."""
-    problem = _puzzle(writes, reads, final)
-    best = start = _read_on(problem, Configuration(0, 0, initial))
+    problem = _build_problem(writes, reads, final)
+    best = start = _apply_reads(problem, Configuration(0, 0, initial))
     stack, visited = [start], {start}
     while stack:
         state = stack.pop()
         best = max(best, state, key=lambda candidate: candidate.done.bit_count())
         if state.done.bit_count() == len(problem.calls):
             return SearchResult(True, len(problem.calls), state.value)
-        if len(visited) > STATES:
+        if len(visited) > MAX_STATES:
             return SearchResult(None, best.done.bit_count(), best.value)
-        successors = {_read_on(problem, candidate) for candidate in _written(problem, state)} - visited
+        successors = {_apply_reads(problem, candidate) for candidate in _write_successors(problem, state)} - visited
         visited |= successors
         stack.extend(sorted(successors, key=lambda candidate: (candidate.done, candidate.used)))
     return SearchResult(False, best.done.bit_count(), best.value)
 
 
-def _puzzle(writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: Value | None) -> Puzzle:
+def _build_problem(
+    writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], final: Value | None
+) -> SearchProblem:
     acked = [write for write in writes if write.outcome is Outcome.OK]
     calls = [
         Call(write.started_s, write.ended_s, (write.value, version_of(write)), write.expected) for write in acked
@@ -91,7 +93,7 @@ def _puzzle(writes: Sequence[RegisterWrite], reads: Sequence[RegisterRead], fina
     doubtful: dict[str, list[tuple[int, RegisterWrite]]] = {}
     for position, write in enumerate(write for write in writes if write.outcome is Outcome.INDETERMINATE):
         doubtful.setdefault(write.expected, []).append((position, write))
-    return Puzzle(
+    return SearchProblem(
         tuple(sorted(calls, key=lambda call: call.started_s)),
         {value: tuple(group) for value, group in doubtful.items()},
         frozenset(map(version_of, acked)),
@@ -105,7 +107,7 @@ def version_of(write: RegisterWrite) -> int:
     return write.version
 
 
-def _ready(problem: Puzzle, done: int) -> tuple[list[int], float]:
+def _ready_calls(problem: SearchProblem, done: int) -> tuple[list[int], float]:
     """Return the positions of the calls that may come next, and the latest start time of any next operation."""
     deadline_s, ready = math.inf, []
     position = (~done & (done + 1)).bit_length() - 1
@@ -117,25 +119,25 @@ def _ready(problem: Puzzle, done: int) -> tuple[list[int], float]:
     return ready, deadline_s
 
 
-def _read_on(problem: Puzzle, state: Configuration) -> Configuration:
+def _apply_reads(problem: SearchProblem, state: Configuration) -> Configuration:
     """Linearize every read that matches the current value. Reads change nothing, so deferring them never helps."""
     done, progressed = state.done, True
     while progressed:
-        ready, _ = _ready(problem, done)
-        fitting = [position for position in ready if _reads(problem.calls[position], state.value)]
+        ready, _ = _ready_calls(problem, done)
+        fitting = [position for position in ready if _is_read_of(problem.calls[position], state.value)]
         progressed = bool(fitting)
         for position in fitting:
             done |= 1 << position
     return Configuration(done, state.used, state.value)
 
 
-def _reads(call: Call, value: Value) -> bool:
+def _is_read_of(call: Call, value: Value) -> bool:
     return call.expected is None and call.after == value
 
 
-def _written(problem: Puzzle, state: Configuration) -> Iterator[Configuration]:
+def _write_successors(problem: SearchProblem, state: Configuration) -> Iterator[Configuration]:
     """Yield the states that one more write can lead to."""
-    ready, deadline_s = _ready(problem, state.done)
+    ready, deadline_s = _ready_calls(problem, state.done)
     for position in ready:
         call = problem.calls[position]
         after = call.next(state.value)

@@ -4,29 +4,29 @@ from collections.abc import Iterable, Sequence
 
 from holdfast.drills.record import CheckResult, Verdict
 
-EXAMPLES = 5
+MAX_EXAMPLES = 5
 """So many violations are named; the count in the text is always that of all."""
 
 
-def judged(rule: str, violations: Iterable[str], kept: str, broken: str) -> CheckResult:
+def make_result(rule: str, violations: Iterable[str], kept: str, broken: str) -> CheckResult:
     """Return a rule's result with the message ``kept``, or on violations ``broken``, which may use ``{count}``."""
     all_violations = tuple(violations)
     if not all_violations:
         return CheckResult(rule, Verdict.KEPT, kept)
-    return CheckResult(rule, Verdict.BROKEN, broken.format(count=len(all_violations)), all_violations[:EXAMPLES])
+    return CheckResult(rule, Verdict.BROKEN, broken.format(count=len(all_violations)), all_violations[:MAX_EXAMPLES])
 
 
-def unknown(rule: str, reason: str) -> CheckResult:
+def unknown_result(rule: str, reason: str) -> CheckResult:
     """Return the result of a rule that could not be checked."""
     return CheckResult(rule, Verdict.UNKNOWN, reason)
 
 
-def at(moment_s: float) -> str:
+def format_time(moment_s: float) -> str:
     """Format a time on the drill's clock."""
     return f"{moment_s:.3f} s"
 
 
-def few(names: Sequence[str]) -> str:
+def abbreviate(names: Sequence[str]) -> str:
     """Join the first few names, and append the number of omitted ones."""
-    more = f" and {len(names) - EXAMPLES} more" if len(names) > EXAMPLES else ""
-    return ", ".join(names[:EXAMPLES]) + more
+    more = f" and {len(names) - MAX_EXAMPLES} more" if len(names) > MAX_EXAMPLES else ""
+    return ", ".join(names[:MAX_EXAMPLES]) + more

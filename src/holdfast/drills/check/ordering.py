@@ -8,14 +8,14 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 
-from holdfast.drills.check.ledger_index import LedgerIndex, Seen, places
-from holdfast.drills.check.messages import at, few, judged, unknown
+from holdfast.drills.check.ledger_index import IndexedRead, LedgerIndex, bit_positions
+from holdfast.drills.check.messages import abbreviate, format_time, make_result, unknown_result
 from holdfast.drills.history import Request
 from holdfast.drills.record import CheckResult
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 
 
-def stale(indexed: LedgerIndex) -> CheckResult:
+def check_stale(indexed: LedgerIndex) -> CheckResult:
     """Rule 6: a read contains all keys known at its start, or at the start of the latest write that it saw.
 
     A replica read only needs the keys known for longer than the declared bound. Without a bound it is not checked.
@@ -23,17 +23,17 @@ def stale(indexed: LedgerIndex) -> CheckResult:
     bound_s = indexed.replica_bound_s
     replicas = indexed.replicas if bound_s is not None else ()
     if not indexed.primary and not replicas:
-        return unknown("stale", "No read at the primary endpoint, and none at a replica that has a bound.")
+        return unknown_result("stale", "No read at the primary endpoint, and none at a replica that has a bound.")
     total = len(indexed.primary) + len(replicas)
-    return judged(
+    return make_result(
         "stale",
-        [*_lacking(indexed, indexed.primary, 0.0), *_lacking(indexed, replicas, bound_s or 0.0)],
-        f"Each of {_kinds(indexed)} held all it had to.",
-        f"{{count}} of {total} reads ({_kinds(indexed)}) lacked keys that were known before.",
+        [*_find_stale_reads(indexed, indexed.primary, 0.0), *_find_stale_reads(indexed, replicas, bound_s or 0.0)],
+        f"Each of {_describe_read_counts(indexed)} held all it had to.",
+        f"{{count}} of {total} reads ({_describe_read_counts(indexed)}) lacked keys that were known before.",
     )
 
 
-def _kinds(indexed: LedgerIndex) -> str:
+def _describe_read_counts(indexed: LedgerIndex) -> str:
     primary = f"{len(indexed.primary)} reads at the primary endpoint"
     if not indexed.replicas:
         return primary
@@ -42,96 +42,98 @@ def _kinds(indexed: LedgerIndex) -> str:
     return f"{primary} and {len(indexed.replicas)} at replicas (at most {indexed.replica_bound_s:g} s behind)"
 
 
-def _lacking(indexed: LedgerIndex, reads: Sequence[Seen], bound_s: float) -> Iterator[str]:
+def _find_stale_reads(indexed: LedgerIndex, reads: Sequence[IndexedRead], bound_s: float) -> Iterator[str]:
     """Describe each read that lacks required keys. Reads are visited in time order, so the required set grows."""
     order = sorted(range(len(indexed.writes)), key=indexed.known_s.__getitem__)
     required = cursor = 0
-    for moment_s, seen in sorted(((_moment_s(indexed, read), read) for read in reads), key=lambda pair: pair[0]):
+    for moment_s, seen in sorted(
+        ((_earliest_effect_s(indexed, read), read) for read in reads), key=lambda pair: pair[0]
+    ):
         while cursor < len(order) and indexed.known_s[order[cursor]] < moment_s - bound_s:
             required |= 1 << order[cursor]
             cursor += 1
         if required & ~seen.bits:
-            yield f"{said(seen)} lacks {few(indexed.names(required & ~seen.bits))}"
+            yield f"{format_read(seen)} lacks {abbreviate(indexed.names(required & ~seen.bits))}"
 
 
-def _moment_s(indexed: LedgerIndex, seen: Seen) -> float:
+def _earliest_effect_s(indexed: LedgerIndex, seen: IndexedRead) -> float:
     """Return the earliest time a read can take effect: its start, or the latest start of a write that it saw."""
     latest = indexed.writes[seen.bits.bit_length() - 1].started_s if seen.bits else seen.read.started_s
     return max(latest, seen.read.started_s)
 
 
-def said(seen: Seen) -> str:
+def format_read(seen: IndexedRead) -> str:
     """Describe a read by its endpoint, node, session and start time."""
     on_node = f" on {seen.read.node}" if seen.read.node else ""
-    return f"{seen.read.endpoint} read{on_node} by {seen.read.session} at {at(seen.read.started_s)}"
+    return f"{seen.read.endpoint} read{on_node} by {seen.read.session} at {format_time(seen.read.started_s)}"
 
 
-def fork(indexed: LedgerIndex) -> CheckResult:
+def check_fork(indexed: LedgerIndex) -> CheckResult:
     """Rule 7: of any two primary reads, one contains the other.
 
     Replica reads are exempt: two healthy replicas may show concurrent commits in different orders.
     """
     if len(indexed.primary) < 2:
-        return unknown("fork", f"{len(indexed.primary)} reads at the primary endpoint: nothing to compare.")
+        return unknown_result("fork", f"{len(indexed.primary)} reads at the primary endpoint: nothing to compare.")
     by_size = sorted(indexed.primary, key=lambda seen: seen.bits.bit_count())
-    return judged(
+    return make_result(
         "fork",
-        [_split(indexed, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
+        [_describe_fork(indexed, small, large) for small, large in pairwise(by_size) if small.bits & ~large.bits],
         f"One order of writes explains all {len(indexed.primary)} reads at the primary endpoint.",
         f"{{count}} pairs of {len(indexed.primary)} reads at the primary endpoint each lack what the other saw.",
     )
 
 
-def _split(indexed: LedgerIndex, small: Seen, large: Seen) -> str:
+def _describe_fork(indexed: LedgerIndex, small: IndexedRead, large: IndexedRead) -> str:
     return (
-        f"{said(small)} saw {few(indexed.names(small.bits & ~large.bits))}, "
-        f"{said(large)} saw {few(indexed.names(large.bits & ~small.bits))} instead"
+        f"{format_read(small)} saw {abbreviate(indexed.names(small.bits & ~large.bits))}, "
+        f"{format_read(large)} saw {abbreviate(indexed.names(large.bits & ~small.bits))} instead"
     )
 
 
-def future(indexed: LedgerIndex) -> CheckResult:
+def check_future(indexed: LedgerIndex) -> CheckResult:
     """Rule 7, second half: no read sees a write that had not begun. A violation means the drill's clock is wrong."""
     if not indexed.reads:
-        return unknown("future", "No read before the end.")
+        return unknown_result("future", "No read before the end.")
     starts_s = [write.started_s for write in indexed.writes]
-    return judged(
+    return make_result(
         "future",
         [
-            f"{said(seen)} saw {few(indexed.names(early))}"
+            f"{format_read(seen)} saw {abbreviate(indexed.names(early))}"
             for seen in indexed.reads
-            if (early := _from(seen.bits, bisect_right(starts_s, seen.read.ended_s)))
+            if (early := _bits_from(seen.bits, bisect_right(starts_s, seen.read.ended_s)))
         ],
         f"None of {len(indexed.reads)} reads saw a write before it began.",
         f"{{count}} of {len(indexed.reads)} reads saw a write before it began: the measuring itself is wrong.",
     )
 
 
-def _from(bits: int, position: int) -> int:
+def _bits_from(bits: int, position: int) -> int:
     return bits >> position << position
 
 
-def dual_primary(indexed: LedgerIndex) -> CheckResult:
+def check_dual_primary(indexed: LedgerIndex) -> CheckResult:
     """Rule 8: after a newer timeline has acknowledged a write, no older one acknowledges a write begun later."""
     acknowledged = [(write, write.timeline) for write in indexed.writes if write.ok and write.timeline is not None]
     if not acknowledged:
-        return unknown("dual primary", "No acknowledgement told its timeline.")
+        return unknown_result("dual primary", "No acknowledgement told its timeline.")
     timelines = sorted({timeline for _, timeline in acknowledged})
-    return judged(
+    return make_result(
         "dual primary",
-        _second_writers(acknowledged),
-        f"{len(acknowledged)} acknowledgements came from {_in_turn(timelines)}.",
+        _find_old_timeline_writes(acknowledged),
+        f"{len(acknowledged)} acknowledgements came from {_format_timelines(timelines)}.",
         f"{{count}} of {len(acknowledged)} writes were acknowledged on an old timeline "
         "after a newer one had taken over.",
     )
 
 
-def _in_turn(timelines: Sequence[int]) -> str:
+def _format_timelines(timelines: Sequence[int]) -> str:
     if len(timelines) == 1:
         return f"timeline {timelines[0]} alone"
     return f"timelines {', '.join(map(str, timelines))}, one after the other"
 
 
-def _second_writers(acknowledged: Sequence[tuple[Request, int]]) -> Iterator[str]:
+def _find_old_timeline_writes(acknowledged: Sequence[tuple[Request, int]]) -> Iterator[str]:
     """Describe each write that an older timeline acknowledged although a newer one was active before it began."""
     ended = sorted(acknowledged, key=lambda pair: pair[0].ended_s)
     newest, cursor = -1, 0
@@ -141,27 +143,29 @@ def _second_writers(acknowledged: Sequence[tuple[Request, int]]) -> Iterator[str
         if timeline < newest:
             on_host = f" on {write.host}" if write.host else ""
             yield (
-                f"{write.key} was begun at {at(write.started_s)} and acknowledged{on_host} on timeline {timeline}; "
-                f"timeline {newest} had acknowledged before"
+                f"{write.key} was begun at {format_time(write.started_s)} and acknowledged{on_host} "
+                f"on timeline {timeline}; timeline {newest} had acknowledged before"
             )
 
 
-def session(indexed: LedgerIndex) -> CheckResult:
+def check_session(indexed: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes and every key it read before."""
     ordered = sorted(indexed.primary, key=lambda seen: (seen.read.session, seen.read.started_s))
-    reads = grouped((seen.read.session, seen) for seen in ordered)
-    required = _owed(indexed)
+    reads = group_by_key((seen.read.session, seen) for seen in ordered)
+    required = _required_by_session(indexed)
     checked_reads = sum(
         _has_history(required.get(name, ()), seen) for name, session_reads in reads.items() for seen in session_reads
     )
     if not checked_reads:
-        return unknown("session", "No session read at the primary endpoint after a write or a read of its own.")
-    return judged(
+        return unknown_result(
+            "session", "No session read at the primary endpoint after a write or a read of its own."
+        )
+    return make_result(
         "session",
         [
             text
             for name, session_reads in reads.items()
-            for text in _behind(indexed, session_reads, required.get(name, ()))
+            for text in _find_session_violations(indexed, session_reads, required.get(name, ()))
         ],
         f"{checked_reads} reads held what their own session had written and read before.",
         f"{{count}} of {checked_reads} reads lacked what their own session had written or read before.",
@@ -170,13 +174,13 @@ def session(indexed: LedgerIndex) -> CheckResult:
 
 # Entries of (time in seconds, bits, shift): after that time, reads must contain ``bits << shift``. The shift is
 # deferred because even a single shifted bit can take as much memory as a bitset of all keys.
-Owed = tuple[tuple[float, int, int], ...]
+RequiredKeys = tuple[tuple[float, int, int], ...]
 
 
-def _owed(indexed: LedgerIndex) -> dict[str, Owed]:
+def _required_by_session(indexed: LedgerIndex) -> dict[str, RequiredKeys]:
     """Return, for each session, the keys that its reads must contain and from when, sorted by time."""
     by_session: dict[str, list[tuple[float, int, int]]] = {}
-    for position in places(indexed.acked):
+    for position in bit_positions(indexed.acked):
         write = indexed.writes[position]
         by_session.setdefault(write.session, []).append((write.ended_s, 1, position))
     for seen in indexed.primary:
@@ -184,14 +188,16 @@ def _owed(indexed: LedgerIndex) -> dict[str, Owed]:
     return {name: tuple(sorted(requirements)) for name, requirements in by_session.items()}
 
 
-def _has_history(requirements: Owed, seen: Seen) -> bool:
+def _has_history(requirements: RequiredKeys, seen: IndexedRead) -> bool:
     return bool(requirements) and requirements[0][0] < seen.read.started_s
 
 
-def _behind(indexed: LedgerIndex, reads: Iterable[Seen], requirements: Owed) -> Iterator[str]:
+def _find_session_violations(
+    indexed: LedgerIndex, reads: Iterable[IndexedRead], requirements: RequiredKeys
+) -> Iterator[str]:
     required = cursor = 0
     for seen in reads:
         while cursor < len(requirements) and requirements[cursor][0] < seen.read.started_s:
             required, cursor = required | requirements[cursor][1] << requirements[cursor][2], cursor + 1
         if required & ~seen.bits:
-            yield f"{said(seen)} lacks {few(indexed.names(required & ~seen.bits))}"
+            yield f"{format_read(seen)} lacks {abbreviate(indexed.names(required & ~seen.bits))}"

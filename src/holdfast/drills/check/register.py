@@ -4,19 +4,19 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from holdfast.drills.check.linearizability import Value, explain, version_of
-from holdfast.drills.check.messages import at, few, judged, unknown
+from holdfast.drills.check.linearizability import Value, find_linearization, version_of
+from holdfast.drills.check.messages import abbreviate, format_time, make_result, unknown_result
 from holdfast.drills.check.values import RegisterHistory, RegisterRead, RegisterWrite
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 
-SEARCHED = 5_000
+MAX_SEARCH_OPERATIONS = 5_000
 """The search is asked about registers with at most so many operations."""
 
 
 @dataclass(frozen=True, slots=True)
-class Cell:
+class Register:
     """The history of one register. ``final`` is None if unread; ``gone`` means that the final read lacked it."""
 
     key: str
@@ -46,7 +46,10 @@ class VersionEvent:
     @property
     def said(self) -> str:
         """A description of the event for messages."""
-        return f"version {self.version} {'made' if self.made else 'read'} by {self.session} at {at(self.started_s)}"
+        return (
+            f"version {self.version} {'made' if self.made else 'read'} "
+            f"by {self.session} at {format_time(self.started_s)}"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,30 +57,30 @@ class Rule:
     """A rule that checks one register at a time. ``judges`` counts the checked items, the texts' ``{total}``."""
 
     name: str
-    judges: Callable[[Cell], int]
-    violations: Callable[[Cell], Iterable[str]]
+    judges: Callable[[Register], int]
+    violations: Callable[[Register], Iterable[str]]
     kept: str
     broken: str
     nothing: str
 
 
-def check_register(history: RegisterHistory, searched: int = SEARCHED) -> tuple[CheckResult, ...]:
+def check_register(history: RegisterHistory, searched: int = MAX_SEARCH_OPERATIONS) -> tuple[CheckResult, ...]:
     """Check a register history and return one result per rule, in a fixed order.
 
     Registers with more than ``searched`` operations skip the linearizability search. Raises ValueError if a register
     has no initial value, an acknowledged write has no version, or an operation ended before it began.
     """
-    registers = cells_of(history)
-    return (*(_result(rule, registers) for rule in RULES), _linearizable(registers, searched))
+    registers = split_by_register(history)
+    return (*(_apply_rule(rule, registers) for rule in RULES), _check_linearizable(registers, searched))
 
 
-def cells_of(history: RegisterHistory) -> tuple[Cell, ...]:
+def split_by_register(history: RegisterHistory) -> tuple[Register, ...]:
     """Validate the history and split it by register, sorted by key."""
-    _must_make_sense(history)
-    writes = grouped((write.key, write) for write in sorted(history.writes, key=lambda write: write.started_s))
-    reads = grouped((read.key, read) for read in sorted(history.reads, key=lambda read: read.started_s))
+    _validate_history(history)
+    writes = group_by_key((write.key, write) for write in sorted(history.writes, key=lambda write: write.started_s))
+    reads = group_by_key((read.key, read) for read in sorted(history.reads, key=lambda read: read.started_s))
     return tuple(
-        Cell(
+        Register(
             key=key,
             initial=initial,
             acked=tuple(write for write in writes.get(key, ()) if write.outcome is Outcome.OK),
@@ -90,7 +93,7 @@ def cells_of(history: RegisterHistory) -> tuple[Cell, ...]:
     )
 
 
-def _must_make_sense(history: RegisterHistory) -> None:
+def _validate_history(history: RegisterHistory) -> None:
     operations: tuple[RegisterWrite | RegisterRead, ...] = (*history.writes, *history.reads)
     for operation in operations:
         if operation.key not in history.initial:
@@ -104,30 +107,32 @@ def _must_make_sense(history: RegisterHistory) -> None:
             version_of(write)
 
 
-def _result(rule: Rule, registers: Sequence[Cell]) -> CheckResult:
+def _apply_rule(rule: Rule, registers: Sequence[Register]) -> CheckResult:
     total = sum(rule.judges(register) for register in registers)
     if not total:
-        return unknown(rule.name, rule.nothing)
+        return unknown_result(rule.name, rule.nothing)
     violations = [f"{register.key}: {text}" for register in registers for text in rule.violations(register)]
-    return judged(rule.name, violations, rule.kept.format(total=total), rule.broken.replace("{total}", str(total)))
+    return make_result(
+        rule.name, violations, rule.kept.format(total=total), rule.broken.replace("{total}", str(total))
+    )
 
 
-def _two_writers(register: Cell) -> Iterator[str]:
+def _find_duplicate_versions(register: Register) -> Iterator[str]:
     """Describe each version that was acknowledged twice: an update is lost, so two leaders accepted writes."""
     for version, group in groupby(sorted(register.acked, key=version_of), key=version_of):
-        writers = [f"{write.session} at {at(write.ended_s)}" for write in group]
+        writers = [f"{write.session} at {format_time(write.ended_s)}" for write in group]
         if len(writers) > 1:
-            yield f"version {version} was acknowledged to {few(writers)}"
+            yield f"version {version} was acknowledged to {abbreviate(writers)}"
 
 
-def _values(register: Cell) -> dict[int, str]:
+def _values_by_version(register: Register) -> dict[int, str]:
     """Return the value of each version that has a known writer."""
     return {register.initial[1]: register.initial[0]} | {version_of(write): write.value for write in register.acked}
 
 
-def _odd_values(register: Cell) -> Iterator[str]:
+def _find_value_conflicts(register: Register) -> Iterator[str]:
     """Describe operations that disagree on the value of a version, and reads of values that were never written."""
-    values = _values(register)
+    values = _values_by_version(register)
     for write in register.acked:
         before = values.get(version_of(write) - 1, write.expected)
         if before != write.expected:
@@ -137,16 +142,18 @@ def _odd_values(register: Cell) -> Iterator[str]:
         known = values.get(read.version, read_values.setdefault(read.version, read.value))
         if known != read.value:
             yield f"version {read.version} was read as {read.value} by {read.session}, but it is {known}"
-        elif read.version not in values and not _begun(register, read.value, read.ended_s):
-            yield f"{read.value} was read by {read.session} at {at(read.started_s)}, but nobody had written it"
+        elif read.version not in values and not _may_have_been_written(register, read.value, read.ended_s):
+            yield (
+                f"{read.value} was read by {read.session} at {format_time(read.started_s)}, but nobody had written it"
+            )
 
 
-def _begun(register: Cell, value: str, until_s: float) -> bool:
+def _may_have_been_written(register: Register, value: str, until_s: float) -> bool:
     """Return whether an indeterminate write of ``value`` had begun by ``until_s``."""
     return any(write.value == value and write.started_s <= until_s for write in register.doubtful)
 
 
-def _events(register: Cell) -> tuple[VersionEvent, ...]:
+def _version_events(register: Register) -> tuple[VersionEvent, ...]:
     write_events = [
         VersionEvent(write.started_s, write.ended_s, version_of(write), True, write.session)
         for write in register.acked
@@ -157,12 +164,12 @@ def _events(register: Cell) -> tuple[VersionEvent, ...]:
     return tuple(sorted((*write_events, *read_events), key=lambda event: event.started_s))
 
 
-def _late(register: Cell) -> Iterator[tuple[VersionEvent, str]]:
+def _find_stale_events(register: Register) -> Iterator[tuple[VersionEvent, str]]:
     """Yield, with a description, each event whose version was already outdated when the event began.
 
     A write must create a version newer than all known ones, and a read must not see an older one than the newest.
     """
-    events = _events(register)
+    events = _version_events(register)
     ended = sorted(events, key=lambda event: event.ended_s)
     newest, known, cursor = register.initial[1], "the initial one", 0
     for event in events:
@@ -174,15 +181,15 @@ def _late(register: Cell) -> Iterator[tuple[VersionEvent, str]]:
             yield event, f"{event.said} after {known}"
 
 
-def _odd_end(register: Cell) -> Iterator[str]:
+def _find_final_conflicts(register: Register) -> Iterator[str]:
     """Describe why the final state is neither the newest known version nor that of a later indeterminate write."""
     if register.gone:
         yield "it is gone in the end"
     if register.final is None:
         return
     value, version = register.final
-    values = _values(register)
-    newest = max((event.version for event in _events(register)), default=register.initial[1])
+    values = _values_by_version(register)
+    newest = max((event.version for event in _version_events(register)), default=register.initial[1])
     if version < newest:
         yield f"it ended with version {version}, but version {newest} was known"
     if values.get(version, value) != value:
@@ -204,7 +211,7 @@ RULES = (
     Rule(
         name="register writers",
         judges=lambda register: len(register.acked),
-        violations=_two_writers,
+        violations=_find_duplicate_versions,
         kept="Each of {total} acknowledged versions has one writer.",
         broken="{count} versions were acknowledged to two writers ({total} acknowledgements): an update is lost.",
         nothing="No write to a register was acknowledged.",
@@ -212,7 +219,7 @@ RULES = (
     Rule(
         name="register values",
         judges=lambda register: len(register.acked) + len(register.reads),
-        violations=_odd_values,
+        violations=_find_value_conflicts,
         kept="{total} acknowledgements and reads agree on the value of each version.",
         broken="{count} of {total} acknowledgements and reads contradict others about a value.",
         nothing="No register was written or read.",
@@ -220,7 +227,7 @@ RULES = (
     Rule(
         name="register order",
         judges=lambda register: len(register.acked),
-        violations=lambda register: (text for event, text in _late(register) if event.made),
+        violations=lambda register: (text for event, text in _find_stale_events(register) if event.made),
         kept="The versions of {total} acknowledged writes are in the order of time.",
         broken="{count} of {total} acknowledged writes made a version that was known to be passed.",
         nothing="No write to a register was acknowledged.",
@@ -228,7 +235,7 @@ RULES = (
     Rule(
         name="register stale",
         judges=lambda register: len(register.reads),
-        violations=lambda register: (text for event, text in _late(register) if not event.made),
+        violations=lambda register: (text for event, text in _find_stale_events(register) if not event.made),
         kept="Each of {total} reads saw the newest version known when it began, or a newer one.",
         broken="{count} of {total} reads saw an older version than was known when they began.",
         nothing="No register was read.",
@@ -236,7 +243,7 @@ RULES = (
     Rule(
         name="register final",
         judges=lambda register: register.gone + (register.final is not None),
-        violations=_odd_end,
+        violations=_find_final_conflicts,
         kept="{total} registers ended as their acknowledgements say.",
         broken="{count} contradictions between the end of {total} registers and their acknowledgements.",
         nothing="No register could be read in the end.",
@@ -244,13 +251,15 @@ RULES = (
 )
 
 
-def _linearizable(registers: Sequence[Cell], searched: int) -> CheckResult:
+def _check_linearizable(registers: Sequence[Register], searched: int) -> CheckResult:
     name, total = "register linearizable", sum(register.operations for register in registers)
     if not total:
-        return unknown(name, "No register was written or read.")
+        return unknown_result(name, "No register was written or read.")
     searchable = [register for register in registers if register.operations <= searched]
     results = {
-        register.key: explain(register.initial, register.acked + register.doubtful, register.reads, register.final)
+        register.key: find_linearization(
+            register.initial, register.acked + register.doubtful, register.reads, register.final
+        )
         for register in searchable
     }
     violations = [
@@ -265,8 +274,10 @@ def _linearizable(registers: Sequence[Cell], searched: int) -> CheckResult:
         if register.key not in results or results[register.key].explained is None
     ]
     if unchecked and not violations:
-        return unknown(name, f"Too large to search an order for: {few(unchecked)} (of {len(registers)} registers).")
-    return judged(
+        return unknown_result(
+            name, f"Too large to search an order for: {abbreviate(unchecked)} (of {len(registers)} registers)."
+        )
+    return make_result(
         name,
         violations,
         f"One order explains all {total} operations on each of {len(registers)} registers.",

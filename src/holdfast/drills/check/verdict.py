@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable
 
-from holdfast.drills.check.messages import few
+from holdfast.drills.check.messages import abbreviate
 from holdfast.drills.record import CheckResult, Verdict
 
 
-def overall(
+def overall_verdict(
     checks: Iterable[CheckResult],
     *,
     acknowledged: int,
@@ -25,7 +25,7 @@ def overall(
     results = tuple(checks)
     broken = tuple(check.rule for check in results if check.verdict is Verdict.BROKEN)
     if broken:
-        return Verdict.BROKEN, f"Violated: {few(broken)}."
+        return Verdict.BROKEN, f"Violated: {abbreviate(broken)}."
     gaps = (
         (not any(check.verdict is Verdict.KEPT for check in results), "no rule could be judged"),
         (not acknowledged, "no write was acknowledged"),
@@ -37,12 +37,14 @@ def overall(
     reasons = [reason for applies, reason in gaps if applies]
     if reasons:
         return Verdict.UNKNOWN, f"Too little was seen: {'; '.join(reasons)}."
-    return Verdict.KEPT, _kept(results, acknowledged, reads, attempted_during_fault)
+    return Verdict.KEPT, _describe_kept(results, acknowledged, reads, attempted_during_fault)
 
 
-def _kept(checks: tuple[CheckResult, ...], acknowledged: int, reads: int, attempted_during_fault: int) -> str:
+def _describe_kept(
+    checks: tuple[CheckResult, ...], acknowledged: int, reads: int, attempted_during_fault: int
+) -> str:
     unjudged = tuple(check.rule for check in checks if check.verdict is Verdict.UNKNOWN)
-    suffix = f" Not judged: {few(unjudged)}." if unjudged else ""
+    suffix = f" Not judged: {abbreviate(unjudged)}." if unjudged else ""
     return (
         f"{len(checks) - len(unjudged)} rules found no violation in {acknowledged} acknowledged writes and {reads} "
         f"reads; {attempted_during_fault} writes were tried during the fault.{suffix}"

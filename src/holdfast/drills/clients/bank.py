@@ -5,15 +5,15 @@ import time
 from functools import partial
 
 from holdfast.drills.check.values import BankHistory, BankRead
-from holdfast.drills.clients.base import Clock, LoadPace, UndoneError
+from holdfast.drills.clients.base import Clock, LoadPace, NotCommittedError
 from holdfast.drills.clients.sql import (
     FINAL_READ_TIMEOUT_S,
     READ_TIMEOUT_S,
     SqlConnector,
     SqlLoad,
-    at_leader,
+    classify_read_result,
     execute,
-    read_only,
+    run_on_leader,
 )
 from holdfast.drills.history import Kind
 from holdfast.model.sql import SqlDialect
@@ -22,7 +22,7 @@ from holdfast.wire.sql import SqlSession
 
 TRANSFER, READ = "transfer", "bank read"
 ACCOUNTS, DEPOSIT = 5, 100
-MOST = 5
+MAX_AMOUNT = 5
 TABLES = (
     "CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL CHECK (balance >= 0))",
     "INSERT INTO account VALUES (0, 100), (1, 100), (2, 100), (3, 100), (4, 100)",
@@ -34,21 +34,21 @@ COMMIT = "COMMIT"
 Balances = tuple[tuple[int, ...], str]
 
 
-async def _transfer(session: SqlSession, changes: tuple[tuple[int, int], ...], timeout_s: float) -> bool:
+async def _run_transfer(session: SqlSession, changes: tuple[tuple[int, int], ...], timeout_s: float) -> bool:
     try:
         await session.ask(BEGIN, timeout_s=timeout_s)
         for account, amount in changes:
             await session.ask(ADD, (amount, account), timeout_s=timeout_s)
     except (RefusedError, UnansweredError) as error:
         # No COMMIT was sent, so the transaction cannot take effect.
-        raise UndoneError(str(error)) from error
+        raise NotCommittedError(str(error)) from error
     answer = await execute(session, COMMIT, timeout_s=timeout_s)
     if answer.tag != "COMMIT":
-        raise UndoneError(f"the answer to COMMIT was {answer.tag}")
+        raise NotCommittedError(f"the answer to COMMIT was {answer.tag}")
     return True
 
 
-async def _balances(session: SqlSession, dialect: SqlDialect) -> Balances:
+async def _read_balances(session: SqlSession, dialect: SqlDialect) -> Balances:
     await session.ask(dialect.begin_read, timeout_s=READ_TIMEOUT_S)
     rows = (await session.ask(dialect.balances, timeout_s=READ_TIMEOUT_S)).rows
     await session.ask(COMMIT, timeout_s=READ_TIMEOUT_S)
@@ -66,7 +66,7 @@ class Bank(SqlLoad):
     ) -> None:
         super().__init__(connector, pace, run, clock)
         self._dice = random.Random(seed)  # noqa: S311  # Not a secret, and must be reproducible.
-        self._balances = partial(_balances, dialect=connector.dialect)
+        self._balances = partial(_read_balances, dialect=connector.dialect)
         self._reads: list[BankRead] = []
         self._transfers_ok = 0
         self._final: tuple[int, ...] = ()
@@ -85,9 +85,9 @@ class Bank(SqlLoad):
         if (slot := self.taken(number)) is None:
             return
         source, target = self._dice.sample(range(ACCOUNTS), 2)
-        changes = transfer(source, target, self._dice.randint(1, MOST))
+        changes = transfer_changes(source, target, self._dice.randint(1, MAX_AMOUNT))
         started_s = self._clock()
-        result = await self._pool.use(slot, partial(_transfer, changes=changes, timeout_s=self._pace.give_up_s))
+        result = await self._pool.use(slot, partial(_run_transfer, changes=changes, timeout_s=self._pace.give_up_s))
         self._transfers_ok += bool(result.value)
         self.ended(Kind.WRITE, TRANSFER, intended_s, started_s, result)
 
@@ -95,7 +95,7 @@ class Bank(SqlLoad):
         if (slot := self.taken(number)) is None:
             return
         session, started_s = slot.session, self._clock()
-        result = read_only(await self._pool.use(slot, self._balances))
+        result = classify_read_result(await self._pool.use(slot, self._balances))
         balances, address = result.value or ((), "")
         node = self._connector.endpoints.node(address)
         ended_s = self.ended(Kind.READ, READ, intended_s, started_s, result, host=node)
@@ -104,9 +104,9 @@ class Bank(SqlLoad):
 
     async def read_back(self) -> None:
         """Read all balances at the leader. Raises LoadError."""
-        self._final, _ = await at_leader(self._connector, self._balances, FINAL_READ_TIMEOUT_S)
+        self._final, _ = await run_on_leader(self._connector, self._balances, FINAL_READ_TIMEOUT_S)
 
 
-def transfer(source: int, target: int, amount: int) -> tuple[tuple[int, int], ...]:
+def transfer_changes(source: int, target: int, amount: int) -> tuple[tuple[int, int], ...]:
     """Return the (account, amount) changes of a transfer, sorted by account to prevent deadlocks."""
     return tuple(sorted(((source, -amount), (target, amount))))

@@ -14,9 +14,9 @@ from holdfast.drills.history import History, Outcome, Request
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
 
 Clock = Callable[[], float]
-Act = Callable[[int, float], Awaitable[None]]
+SendRequest = Callable[[int, float], Awaitable[None]]
 # Names everything that loads create in the cluster: the schema, the key prefix.
-MARK = "holdfast_drill"
+DRILL_NAMESPACE = "holdfast_drill"
 # How long requests may take to end after their connections were aborted; they need about one round trip.
 STOP_GRACE_S = 5.0
 
@@ -69,7 +69,7 @@ class LoadPace:
     grace_s: float = 10.0
 
 
-class Issuer:
+class RequestScheduler:
     """Starts requests at their scheduled times, without waiting for earlier ones."""
 
     def __init__(self, clock: Clock = time.monotonic) -> None:
@@ -78,12 +78,12 @@ class Issuer:
         self._running: set[asyncio.Future[None]] = set()
         self._broken: BaseException | None = None
 
-    def begin(self, per_s: float, send_request: Act, begun_s: float) -> None:
+    def begin(self, per_s: float, send_request: SendRequest, begun_s: float) -> None:
         """Issue requests from ``begun_s`` on; none at all when ``per_s`` is 0."""
         if per_s > 0:
             self._issuing.append(asyncio.create_task(self._issue(per_s, send_request, begun_s)))
 
-    async def _issue(self, per_s: float, send_request: Act, begun_s: float) -> None:
+    async def _issue(self, per_s: float, send_request: SendRequest, begun_s: float) -> None:
         for number in count():
             intended_s = begun_s + number / per_s
             await asyncio.sleep(max(0.0, intended_s - self._clock()))
@@ -102,7 +102,7 @@ class Issuer:
 
         Re-raises the first unexpected exception of a client.
         """
-        await _cancelled(self._issuing)
+        await _cancel_all(self._issuing)
         if self._running:
             await asyncio.wait(self._running, timeout=grace_s)
         if self._running:
@@ -114,10 +114,10 @@ class Issuer:
 
     async def close(self) -> None:
         """Cancel the schedule and all running requests."""
-        await _cancelled([*self._issuing, *self._running])
+        await _cancel_all([*self._issuing, *self._running])
 
 
-async def _cancelled(tasks: list[asyncio.Task[None]] | list[asyncio.Future[None]]) -> None:
+async def _cancel_all(tasks: list[asyncio.Task[None]] | list[asyncio.Future[None]]) -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
@@ -132,7 +132,7 @@ class Load:
     def __init__(self, pace: LoadPace, clock: Clock) -> None:
         self._pace = pace
         self._clock = clock
-        self._issuer = Issuer(clock)
+        self._issuer = RequestScheduler(clock)
         self._done: dict[str, list[Request]] = {}
         self.missing: dict[str, str] = {}
 
@@ -179,11 +179,11 @@ class Load:
         await self._issuer.close()
 
 
-class UndoneError(Exception):
+class NotCommittedError(Exception):
     """A transaction was given up before its COMMIT was sent: it certainly had no effect."""
 
 
-class DoubtError(Exception):
+class InDoubtError(Exception):
     """A statement was acknowledged with a warning, so its effect is uncertain."""
 
 
@@ -196,7 +196,7 @@ WITHOUT_EFFECT_IN_CACHE = frozenset({"READONLY", "NOREPLICAS", "MASTERDOWN", "LO
 
 def outcome_of(error: Exception) -> Outcome:
     """Classify a write that raised an error: FAIL if it certainly had no effect, else INDETERMINATE."""
-    if isinstance(error, NotSentError | UndoneError):
+    if isinstance(error, NotSentError | NotCommittedError):
         return Outcome.FAIL
     no_effect_states = WITHOUT_EFFECT | WITHOUT_EFFECT_IN_CACHE
     return (
@@ -204,4 +204,4 @@ def outcome_of(error: Exception) -> Outcome:
     )
 
 
-REQUEST_ERRORS = (NotSentError, RefusedError, UnansweredError, UndoneError, DoubtError)
+REQUEST_ERRORS = (NotSentError, RefusedError, UnansweredError, NotCommittedError, InDoubtError)

@@ -6,8 +6,8 @@ from functools import partial
 from typing import TypeVar
 
 from holdfast.drills.check.values import CacheHistory
-from holdfast.drills.clients.base import MARK, Clock, LoadError, LoadPace
-from holdfast.drills.clients.sessions import Connector, SessionLoad, from_any_host
+from holdfast.drills.clients.base import DRILL_NAMESPACE, Clock, LoadError, LoadPace
+from holdfast.drills.clients.sessions import Connector, SessionLoad, run_from_any_host
 from holdfast.drills.history import Kind
 from holdfast.wire.cache import CacheAddress, CacheSession, open_cache
 
@@ -28,17 +28,17 @@ class CacheConnector(Connector):
         return await open_cache(CacheAddress(local_port, self.endpoints.user, self.password, self.ca), self.timeout_s)
 
 
-async def _put(session: CacheSession, key: str, timeout_s: float) -> bool:
+async def _put_key(session: CacheSession, key: str, timeout_s: float) -> bool:
     await session.put(key, "1", EXPIRE_S, timeout_s=timeout_s)
     return True
 
 
-async def _keys(session: CacheSession, prefix: str) -> frozenset[str]:
+async def _read_keys(session: CacheSession, prefix: str) -> frozenset[str]:
     return await session.keys(prefix, timeout_s=READ_TIMEOUT_S)
 
 
-async def _remove(session: CacheSession, prefix: str) -> None:
-    await session.remove(await _keys(session, prefix), timeout_s=READ_TIMEOUT_S)
+async def _remove_keys(session: CacheSession, prefix: str) -> None:
+    await session.remove(await _read_keys(session, prefix), timeout_s=READ_TIMEOUT_S)
 
 
 class CacheLoad(SessionLoad[CacheSession]):
@@ -47,7 +47,7 @@ class CacheLoad(SessionLoad[CacheSession]):
     def __init__(self, connector: CacheConnector, pace: LoadPace, run: str, clock: Clock = time.monotonic) -> None:
         super().__init__(connector.endpoints.clients, connector.primary, pace.sessions_each, pace, clock)
         self._connector = connector
-        self._prefix = f"{MARK}:{run}:"
+        self._prefix = f"{DRILL_NAMESPACE}:{run}:"
         self._final: frozenset[str] | None = None
 
     @property
@@ -69,21 +69,21 @@ class CacheLoad(SessionLoad[CacheSession]):
         slot.asked += 1
         session, started_s = slot.session, self._clock()
         key = f"{self._prefix}{session}:{slot.asked}"
-        result = await self._pool.use(slot, partial(_put, key=key, timeout_s=self._pace.give_up_s))
+        result = await self._pool.use(slot, partial(_put_key, key=key, timeout_s=self._pace.give_up_s))
         self.ended(Kind.WRITE, WRITE, intended_s, started_s, result, key, session=session)
 
     async def read_back(self) -> None:
         """Read the surviving keys. If no host can, store the reason in ``missing``."""
         try:
-            self._final = await self._anywhere(partial(_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S)
+            self._final = await self._anywhere(partial(_read_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S)
         except LoadError as error:
             self.missing = {"cache": str(error)}
 
     async def clear(self) -> None:
         """Remove the keys of this and of earlier drills. Raises LoadError."""
-        await self._anywhere(partial(_remove, prefix=f"{MARK}:"), FINAL_READ_TIMEOUT_S)
+        await self._anywhere(partial(_remove_keys, prefix=f"{DRILL_NAMESPACE}:"), FINAL_READ_TIMEOUT_S)
 
     async def _anywhere(self, work: Callable[[CacheSession], Awaitable[T]], timeout_s: float) -> T:
-        return await from_any_host(
+        return await run_from_any_host(
             self._connector.endpoints.clients, self._connector.primary, work, timeout_s, "the cache"
         )

@@ -11,7 +11,7 @@ from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import Clock, Load, LoadError, LoadPace
 from holdfast.drills.clients.shop import Orders
 from holdfast.drills.history import Kind, Outcome, Request
-from holdfast.wire.http import Door
+from holdfast.wire.http import HttpRequester
 
 READ, STATIC, WRITE = "read page", "read static", "write order"
 # The source name for orders read back through the edge, whichever host answers.
@@ -21,7 +21,7 @@ PAGES, STATIC_PAGE = ("/api/products", "/"), "/static/shop.css"
 TIMEOUT_S = 5.0
 # Limits retries only; first tries keep their rate. Unlimited retries reached 70 to 200 requests per second during an
 # outage, and a small computer did not recover from that.
-REPEATS_AT_ONCE = 4
+MAX_CONCURRENT_RETRIES = 4
 
 
 class CustomerLoad(Load):
@@ -32,11 +32,13 @@ class CustomerLoad(Load):
     consistent snapshot.
     """
 
-    def __init__(self, door: Door, pace: LoadPace, run: str, clock: Clock = time.monotonic, page: str = "/") -> None:
+    def __init__(
+        self, door: HttpRequester, pace: LoadPace, run: str, clock: Clock = time.monotonic, page: str = "/"
+    ) -> None:
         super().__init__(pace, clock)
         self._door = door
         self._mark = f"{run}-"
-        self._repeats = asyncio.Semaphore(REPEATS_AT_ONCE)
+        self._repeats = asyncio.Semaphore(MAX_CONCURRENT_RETRIES)
         self._first = page
         self._pages: tuple[str, ...] = PAGES
         self._begin = 0
@@ -92,7 +94,7 @@ class CustomerLoad(Load):
     async def _audit(self, _number: int, _intended_s: float) -> None:
         started_s = self._clock()
         page, _ = await shop.orders_page(self._door, self._begin)
-        if page is not None and len(page) < shop.PAGE:
+        if page is not None and len(page) < shop.PAGE_SIZE:
             self._reads.append(SetRead(AUDITOR, PRIMARY, started_s, self._clock(), self._own(page)))
 
     def _own(self, orders: list[tuple[str, int]] | Orders) -> tuple[str, ...]:

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.design.design import Design
-from holdfast.drills.faults.targets import is_further
-from holdfast.model.component import Binding, bound
+from holdfast.drills.faults.targets import is_additional_layer
+from holdfast.model.component import Binding, bindings_of_kind
 from holdfast.model.domains import visited
 from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
@@ -21,7 +21,7 @@ from holdfast.wire.base import Wire, WireError
 from holdfast.wire.http import HttpDoor
 
 T = TypeVar("T", bound=Terms)
-FAREWELL_S = 2.0
+CLOSE_TIMEOUT_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +42,11 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
 
     With two sites, each application has the addresses of both, those of ``site`` first.
     """
-    terms_by_name = {binding.server.component: binding.offer.terms for binding in bound(design.bindings, HttpTerms)}
+    terms_by_name = {
+        binding.server.component: binding.offer.terms for binding in bindings_of_kind(design.bindings, HttpTerms)
+    }
     site_specs = sorted(design.spec.by_site, key=lambda site_spec: site_spec.hosts[0].site != site)
-    addresses = [address for site_spec in site_specs for address in _addresses(site_spec)]
+    addresses = [address for site_spec in site_specs for address in _entry_addresses(site_spec)]
     return tuple(
         Application(name, doors[0], terms.path or "/", doors[1:])
         for name, terms in sorted(terms_by_name.items())
@@ -53,7 +55,7 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
     )
 
 
-def _addresses(spec: Spec) -> tuple[str, ...]:
+def _entry_addresses(spec: Spec) -> tuple[str, ...]:
     """Return the floating address. Without one, a cluster with sites or WireGuard is visited at its edge hosts."""
     if spec.entry.vip:
         return (spec.entry.vip,)
@@ -100,15 +102,15 @@ class SqlEndpoints(Endpoints):
 
 def sql_endpoints(design: Design) -> SqlEndpoints | None:
     """Return the database's endpoints, or None if the design has no database or no route to it."""
-    servers = _servers(design, SqlTerms)
-    routes = _routes(design, LocalSqlTerms, servers)
+    servers = _server_bindings(design, SqlTerms)
+    routes = _router_bindings(design, LocalSqlTerms, servers)
     if not routes or not servers:
         return None
     route, terms = routes[0].offer, servers[0].offer.terms
     return SqlEndpoints(
         clients=tuple(binding.host.name for binding in routes),
         port=route.port,
-        servers=tuple(map(_server, servers)),
+        servers=tuple(map(_make_server, servers)),
         user=terms.account,
         secret=terms.secret(terms.account),
         replica_port=route.terms.replica_port,
@@ -119,38 +121,40 @@ def sql_endpoints(design: Design) -> SqlEndpoints | None:
 
 def cache_endpoints(design: Design) -> Endpoints | None:
     """Return the cache's endpoints, or None if the design has no cache or no route to it."""
-    servers = _servers(design, CacheTerms)
-    routes = _routes(design, LocalCacheTerms, servers)
+    servers = _server_bindings(design, CacheTerms)
+    routes = _router_bindings(design, LocalCacheTerms, servers)
     if not routes or not servers:
         return None
     terms = servers[0].offer.terms
     return Endpoints(
         clients=tuple(binding.host.name for binding in routes),
         port=routes[0].offer.port,
-        servers=tuple(map(_server, servers)),
+        servers=tuple(map(_make_server, servers)),
         user=terms.user,
         secret=terms.secret,
     )
 
 
-def _servers(design: Design, terms: type[T]) -> list[Binding[T]]:
+def _server_bindings(design: Design, terms: type[T]) -> list[Binding[T]]:
     """Return a binding to each server of the first layer that offers a kind."""
-    bindings = _each_once(bound(design.bindings, terms))
-    return [binding for binding in bindings if not is_further(design, binding.server.component)]
+    bindings = _unique_by_server(bindings_of_kind(design.bindings, terms))
+    return [binding for binding in bindings if not is_additional_layer(design, binding.server.component)]
 
 
-def _routes(design: Design, terms: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
+def _router_bindings(design: Design, terms: type[T], servers: Sequence[Binding[Terms]]) -> list[Binding[T]]:
     """Return a binding to each router that leads to these servers."""
     layers = ("", *(design.contexts[binding.server].layer.name for binding in servers[:1]))
-    return _each_once(binding for binding in bound(design.bindings, terms) if binding.offer.layer in layers)
+    return _unique_by_server(
+        binding for binding in bindings_of_kind(design.bindings, terms) if binding.offer.layer in layers
+    )
 
 
-def _each_once(bindings: Iterable[Binding[T]]) -> list[Binding[T]]:
+def _unique_by_server(bindings: Iterable[Binding[T]]) -> list[Binding[T]]:
     ordered = sorted(bindings, key=lambda binding: binding.server)
     return [next(group) for _, group in groupby(ordered, key=lambda binding: binding.server)]
 
 
-def _server(binding: Binding[Terms]) -> Server:
+def _make_server(binding: Binding[Terms]) -> Server:
     return Server(binding.server.name, binding.host.name, binding.host.address, binding.offer.port)
 
 
@@ -185,7 +189,7 @@ class Tunnels:
 
     async def _wire(self, host: str) -> Wire:
         opening = self._wires.get(host)
-        if opening is None or (opening.done() and not _good(opening)):
+        if opening is None or (opening.done() and not _is_connected(opening)):
             opening = self._wires[host] = asyncio.ensure_future(self._connect(host))
         # Several clients may be waiting: cancelling one must not cancel the connection for the others.
         return await asyncio.shield(opening)
@@ -193,9 +197,9 @@ class Tunnels:
     async def _forget(self, host: str, wire: Wire) -> None:
         opening = self._wires.get(host)
         # Another client may have replaced the connection already.
-        if opening and _good(opening) and opening.result() is wire:
+        if opening and _is_connected(opening) and opening.result() is wire:
             del self._wires[host]
-            await _closed(opening)
+            await _close_connection(opening)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -204,15 +208,15 @@ class Tunnels:
         for opening in wires:
             if not opening.done():
                 opening.cancel()
-        await asyncio.gather(*(_closed(opening) for opening in wires), return_exceptions=True)
+        await asyncio.gather(*(_close_connection(opening) for opening in wires), return_exceptions=True)
 
 
-def _good(opening: asyncio.Future[Wire]) -> bool:
+def _is_connected(opening: asyncio.Future[Wire]) -> bool:
     return opening.done() and not opening.cancelled() and not opening.exception()
 
 
-async def _closed(opening: asyncio.Future[Wire]) -> None:
-    if _good(opening):
+async def _close_connection(opening: asyncio.Future[Wire]) -> None:
+    if _is_connected(opening):
         with contextlib.suppress(TimeoutError, WireError):
             # The host may be dead, so do not wait long for a clean shutdown.
-            await asyncio.wait_for(opening.result().close(), FAREWELL_S)
+            await asyncio.wait_for(opening.result().close(), CLOSE_TIMEOUT_S)

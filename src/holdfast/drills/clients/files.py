@@ -3,9 +3,9 @@
 import asyncio
 
 from holdfast.drills.check.files import CHANGED, ORIGINAL, FileChange, FileHistory, Listing
-from holdfast.drills.clients.base import MARK, Clock, Load, LoadError, LoadPace
+from holdfast.drills.clients.base import DRILL_NAMESPACE, Clock, Load, LoadError, LoadPace
 from holdfast.drills.clients.endpoints import Tunnels
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import shell_argv
 from holdfast.wire.base import WireError
 
 # Each file is changed once, so the order in which late commands arrive does not matter.
@@ -26,7 +26,7 @@ class FileLoad(Load):
 
     def __init__(self, tunnels: Tunnels, mount: str, hosts: tuple[str, ...], pace: LoadPace, clock: Clock) -> None:
         super().__init__(pace, clock)
-        self._tunnels, self._folder, self._hosts = tunnels, f"{mount}/{MARK}", hosts
+        self._tunnels, self._folder, self._hosts = tunnels, f"{mount}/{DRILL_NAMESPACE}", hosts
         self._changes: list[FileChange] = []
         self._listings: list[Listing] = []
 
@@ -38,7 +38,7 @@ class FileLoad(Load):
     async def fill(self) -> None:
         """Create the files that will be shortened or deleted. Raises LoadError."""
         names = [name for name in map(_file_name, range(FILE_COUNT)) if not name.startswith("added")]
-        if await self._run(self._hosts[0], shell(_CREATE, self._folder, ORIGINAL, " ".join(names))) is None:
+        if await self._run(self._hosts[0], shell_argv(_CREATE, self._folder, ORIGINAL, " ".join(names))) is None:
             raise LoadError(f"cannot create files in {self._folder} on {self._hosts[0]}")
 
     async def start(self, begun_s: float) -> None:
@@ -64,7 +64,7 @@ class FileLoad(Load):
         path = f"{self._folder}/{name}"
         content = None if name.startswith("deleted") else CHANGED
         host = self._hosts[number // 3 % len(self._hosts)]
-        if await self._run(host, shell(_WRITE, path, content) if content else ("rm", path)) is not None:
+        if await self._run(host, shell_argv(_WRITE, path, content) if content else ("rm", path)) is not None:
             self._changes.append(FileChange(name, content, self._clock()))
 
     async def _list_in_turn(self, number: int, _intended_s: float) -> None:
@@ -72,7 +72,7 @@ class FileLoad(Load):
 
     async def _list(self, host: str) -> bool:
         started_s = self._clock()
-        stdout = await self._run(host, shell(_LIST, self._folder))
+        stdout = await self._run(host, shell_argv(_LIST, self._folder))
         if stdout is None:
             return False
         contents = dict(line.split(":", 1) for line in stdout.splitlines())

@@ -7,7 +7,14 @@ from typing import LiteralString
 from holdfast.drills.check.values import PRIMARY, REPLICA, LedgerHistory, SetRead
 from holdfast.drills.clients.base import Clock, LoadPace
 from holdfast.drills.clients.sessions import Result, SessionPool
-from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, execute, from_every_member, read_only
+from holdfast.drills.clients.sql import (
+    READ_TIMEOUT_S,
+    SqlConnector,
+    SqlLoad,
+    classify_read_result,
+    execute,
+    read_all_members,
+)
 from holdfast.drills.history import Kind
 from holdfast.wire.sql import SqlSession
 
@@ -18,12 +25,12 @@ READ_KEPT = "sql read in a kept session"
 TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
 
-async def _keys(session: SqlSession, statement: LiteralString) -> tuple[tuple[str, ...], str]:
+async def _read_keys(session: SqlSession, statement: LiteralString) -> tuple[tuple[str, ...], str]:
     text, address = (await session.ask(statement, timeout_s=READ_TIMEOUT_S)).rows[0]
     return tuple(text.split()), str(address)
 
 
-async def _insert(
+async def _insert_key(
     session: SqlSession, statement: LiteralString, key: tuple[str, str, int], timeout_s: float
 ) -> tuple[int | None, str]:
     timeline, address = (await execute(session, statement, *key, timeout_s=timeout_s)).rows[0]
@@ -41,7 +48,7 @@ class Ledger(SqlLoad):
         super().__init__(connector, pace, run, clock, pace.sessions_each)
         self._readers = self._made(connector.replica, 1, 2)
         self._keepers = self._made(connector.leader, 1, 1)
-        self._keys = partial(_keys, statement=connector.dialect.keys)
+        self._keys = partial(_read_keys, statement=connector.dialect.keys)
         self._reads: list[SetRead] = []
         self._final: dict[str, tuple[str, ...]] = {}
 
@@ -72,7 +79,7 @@ class Ledger(SqlLoad):
         slot.asked += 1
         session, sequence, started_s = slot.session, slot.asked, self._clock()
         insert = partial(
-            _insert,
+            _insert_key,
             statement=self._connector.dialect.insert,
             key=(self._run, session, sequence),
             timeout_s=self._pace.give_up_s,
@@ -89,7 +96,7 @@ class Ledger(SqlLoad):
         if (slot := self.taken(number, pool)) is None:
             return
         session, started_s = slot.session, self._clock()
-        result: Result[tuple[tuple[str, ...], str]] = read_only(await pool.use(slot, self._keys))
+        result: Result[tuple[tuple[str, ...], str]] = classify_read_result(await pool.use(slot, self._keys))
         keys, address = result.value or ((), "")
         node = self._connector.endpoints.node(address)
         ended_s = self.ended(Kind.READ, path, intended_s, started_s, result, host=node)
@@ -100,5 +107,5 @@ class Ledger(SqlLoad):
 
     async def read_back(self) -> None:
         """Read the whole set on every member directly, once it has replayed everything."""
-        answers, self.missing = await from_every_member(self._connector, self._keys)
+        answers, self.missing = await read_all_members(self._connector, self._keys)
         self._final = {member: keys for member, (keys, _) in answers.items()}

@@ -17,15 +17,15 @@ from holdfast.drills.clients.endpoints import Application, Tunnels, cache_endpoi
 from holdfast.drills.clients.files import FileLoad
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
-from holdfast.drills.clients.sql import SqlConnector, set_up, tear_down
+from holdfast.drills.clients.sql import SqlConnector, create_tables, drop_tables
 from holdfast.drills.faults.targets import offering
 from holdfast.drills.history import History, of_application
 from holdfast.drills.record import PathNumbers
 from holdfast.drills.statistics import path_numbers
-from holdfast.model.folders import mounted
+from holdfast.model.folders import mount_point
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.fleet import Connect
-from holdfast.wire.http import Doors
+from holdfast.wire.http import FailoverHttpClient
 
 
 class Loads:
@@ -70,7 +70,7 @@ class Loads:
         self._doors = [door for application in applications for door in (application.door, *application.others)]
         self.customers = {
             application.name if len(applications) > 1 else "": CustomerLoad(
-                Doors((application.door, *application.others)), pace, run, clock, application.page
+                FailoverHttpClient((application.door, *application.others)), pace, run, clock, application.page
             )
             for application in applications
         }
@@ -78,7 +78,7 @@ class Loads:
         self.registers = Registers(sql_connector, pace, run, clock) if sql_connector and not ledgers_only else None
         self.bank = Bank(sql_connector, pace, run, clock) if sql_connector and not ledgers_only else None
         self.cache = CacheLoad(cache_connector, pace, run, clock) if cache_connector else None
-        self.files = _file_load(design, self._tunnels, pace, clock) if changes_files else None
+        self.files = _make_file_load(design, self._tunnels, pace, clock) if changes_files else None
         self._to_sql = sql_connector
         self.begun_s = self.ended_s = 0.0
 
@@ -99,7 +99,7 @@ class Loads:
         Raises LoadError if the cluster is not ready for them.
         """
         if self._to_sql:
-            await set_up(self._to_sql, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
+            await create_tables(self._to_sql, (*ledger.TABLES, *register.TABLES, *bank.TABLES))
         if self.cache:
             await self.cache.clear()
         await asyncio.gather(*(load.fill() for load in self.all))
@@ -135,7 +135,7 @@ class Loads:
     async def clear(self) -> None:
         """Remove all data that the loads created in the cluster. Raises LoadError."""
         if self._to_sql:
-            await tear_down(self._to_sql)
+            await drop_tables(self._to_sql)
         if self.cache:
             await self.cache.clear()
         if self.files:
@@ -174,10 +174,10 @@ class Loads:
         )
 
 
-def _file_load(design: Design, tunnels: Tunnels, pace: LoadPace, clock: Clock) -> FileLoad | None:
+def _make_file_load(design: Design, tunnels: Tunnels, pace: LoadPace, clock: Clock) -> FileLoad | None:
     """Return a client of the design's first shared folder, or None if it has none."""
     members = offering(design, SharedFolderTerms.kind)
     if not members:
         return None
     hosts = tuple(member.host for member in members if member.component == members[0].component)
-    return FileLoad(tunnels, mounted(design.contexts[members[0]].layer.name), hosts, pace, clock)
+    return FileLoad(tunnels, mount_point(design.contexts[members[0]].layer.name), hosts, pace, clock)

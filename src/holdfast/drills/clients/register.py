@@ -12,9 +12,9 @@ from holdfast.drills.clients.sql import (
     READ_TIMEOUT_S,
     SqlConnector,
     SqlLoad,
-    at_leader,
+    classify_read_result,
     execute,
-    read_only,
+    run_on_leader,
 )
 from holdfast.drills.history import Kind, Outcome
 from holdfast.wire.sql import SqlSession
@@ -30,12 +30,12 @@ GET = "SELECT v, ver FROM register WHERE k = %s"
 ALL = "SELECT k, v, ver FROM register"
 
 
-async def _get(session: SqlSession, key: str) -> tuple[str, int]:
+async def _read_register(session: SqlSession, key: str) -> tuple[str, int]:
     value, version = (await session.ask(GET, (key,), timeout_s=READ_TIMEOUT_S)).rows[0]
     return str(value), int(version)
 
 
-async def _set(
+async def _compare_and_set(
     session: SqlSession, statement: LiteralString, key: str, value: str, expected: str, timeout_s: float
 ) -> int:
     """Compare and set. Return the new version (at least 1), or 0 if the register had another value."""
@@ -43,7 +43,7 @@ async def _set(
     return int(rows[0][0]) if rows else 0
 
 
-async def _all(session: SqlSession) -> dict[str, tuple[str, int]]:
+async def _read_all_registers(session: SqlSession) -> dict[str, tuple[str, int]]:
     rows = (await session.ask(ALL, timeout_s=READ_TIMEOUT_S)).rows
     return {str(key): (str(value), int(version)) for key, value, version in rows}
 
@@ -78,7 +78,7 @@ class Registers(SqlLoad):
 
     async def _read(self, slot: Slot[SqlSession], key: str, intended_s: float) -> str | None:
         session, started_s = slot.session, self._clock()
-        result = read_only(await self._pool.use(slot, partial(_get, key=key)))
+        result = classify_read_result(await self._pool.use(slot, partial(_read_register, key=key)))
         ended_s = self.ended(Kind.READ, READ, intended_s, started_s, result, key)
         if result.value is None:
             return None
@@ -91,8 +91,10 @@ class Registers(SqlLoad):
         session, started_s = slot.session, self._clock()
         value = f"{session}:{slot.asked}"
         statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.give_up_s
-        work = partial(_set, statement=statement, key=key, value=value, expected=expected, timeout_s=timeout_s)
-        result = settled(await self._pool.use(slot, work))
+        work = partial(
+            _compare_and_set, statement=statement, key=key, value=value, expected=expected, timeout_s=timeout_s
+        )
+        result = classify_cas_result(await self._pool.use(slot, work))
         ended_s = self.ended(Kind.WRITE, SET, started_s, started_s, result, key)
         self._writes.append(
             RegisterWrite(session, key, value, expected, result.value, started_s, ended_s, result.outcome)
@@ -100,10 +102,10 @@ class Registers(SqlLoad):
 
     async def read_back(self) -> None:
         """Read all registers at the leader. Raises LoadError."""
-        self._final = await at_leader(self._connector, _all, FINAL_READ_TIMEOUT_S)
+        self._final = await run_on_leader(self._connector, _read_all_registers, FINAL_READ_TIMEOUT_S)
 
 
-def settled(result: Result[int]) -> Result[int]:
+def classify_cas_result(result: Result[int]) -> Result[int]:
     """Return the result of a compare-and-set, as a failure if it did not find the expected value."""
     if result.outcome is Outcome.OK and not result.value:
         return Result(Outcome.FAIL, reason="another value was there")

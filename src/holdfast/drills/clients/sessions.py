@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Generic, Protocol, TypeVar
 
-from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, DoubtError, Load, LoadError, LoadPace, outcome_of
+from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, InDoubtError, Load, LoadError, LoadPace, outcome_of
 from holdfast.drills.clients.endpoints import Endpoints, Tunnels
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.wire.base import NotSentError, WireError
@@ -32,7 +32,7 @@ TURN_S = 1.0
 PAUSE_S = 0.5
 
 
-async def from_any_host(
+async def run_from_any_host(
     hosts: tuple[str, ...],
     opener: Callable[[str], Awaitable[L]],
     work: Callable[[L], Awaitable[T]],
@@ -171,7 +171,7 @@ class SessionPool(Generic[L]):
             result = Result(Outcome.OK, await work(connection))
         except REQUEST_ERRORS as error:
             result = Result(outcome_of(error), reason=str(error))
-            if not isinstance(error, DoubtError):
+            if not isinstance(error, InDoubtError):
                 await self._drop(slot)
         except asyncio.CancelledError:
             await self._drop(slot)

@@ -9,10 +9,10 @@ from holdfast.drills.clients.base import LoadError
 from holdfast.drills.history import Outcome
 from holdfast.model.probes import object_in
 from holdfast.wire.base import NotSentError, UnansweredError
-from holdfast.wire.http import Answer, Door
+from holdfast.wire.http import HttpRequester, HttpResponse
 
-ORDERS = "/api/orders"
-PAGE = 1000
+ORDERS_PATH = "/api/orders"
+PAGE_SIZE = 1000
 
 Orders = tuple[tuple[str, int], ...]
 
@@ -33,7 +33,7 @@ class Attempt:
         return self.outcome is Outcome.INDETERMINATE or not self.sent
 
 
-async def read(door: Door, path: str, timeout_s: float, *, known: bool = True) -> Attempt:
+async def read(door: HttpRequester, path: str, timeout_s: float, *, known: bool = True) -> Attempt:
     """Read a page. Pass ``known=False`` for an application other than the shop, whose content is unknown."""
     try:
         answer = await door.ask("GET", path, timeout_s=timeout_s)
@@ -42,7 +42,7 @@ async def read(door: Door, path: str, timeout_s: float, *, known: bool = True) -
         return Attempt(Outcome.FAIL, reason=str(error))
 
 
-async def visit(door: Door, path: str, timeout_s: float) -> Attempt:
+async def visit(door: HttpRequester, path: str, timeout_s: float) -> Attempt:
     """Read a page of any application. Only the page itself counts as success, not a redirect or an error."""
     try:
         return judge_page(path, await door.ask("GET", path, timeout_s=timeout_s))
@@ -50,18 +50,18 @@ async def visit(door: Door, path: str, timeout_s: float) -> Attempt:
         return Attempt(Outcome.FAIL, reason=str(error))
 
 
-async def order(door: Door, key: str, timeout_s: float, product: int = 1) -> Attempt:
+async def order(door: HttpRequester, key: str, timeout_s: float, product: int = 1) -> Attempt:
     """Order one unit of a product. ``key`` is the idempotency key: repeating it repeats the same order."""
     headers, data = {"Idempotency-Key": key}, {"items": [{"product_id": product, "quantity": 1}]}
     try:
-        return judge_order(await door.ask("POST", ORDERS, timeout_s=timeout_s, data=data, headers=headers))
+        return judge_order(await door.ask("POST", ORDERS_PATH, timeout_s=timeout_s, data=data, headers=headers))
     except NotSentError as error:
         return Attempt(Outcome.FAIL, reason=str(error), sent=False)
     except UnansweredError as error:
         return Attempt(Outcome.INDETERMINATE, reason=str(error))
 
 
-def judge_read(path: str, answer: Answer) -> Attempt:
+def judge_read(path: str, answer: HttpResponse) -> Attempt:
     """Classify the response to a read of the shop. Success requires content, not only status 200."""
     host = answer.headers.get("x-served-by", "")
     if answer.status != 200:
@@ -70,14 +70,14 @@ def judge_read(path: str, answer: Answer) -> Attempt:
     return Attempt(Outcome.OK if has_content else Outcome.FAIL, host, reason="" if has_content else "an empty answer")
 
 
-def judge_visit(answer: Answer) -> Attempt:
+def judge_visit(answer: HttpResponse) -> Attempt:
     """Classify an unknown application's response. Only 5xx is a failure; a login page or refusal is an answer."""
     served = answer.status < 500
     reason = "" if served else f"HTTP {answer.status}"
     return Attempt(Outcome.OK if served else Outcome.FAIL, answer.headers.get("x-served-by", ""), reason=reason)
 
 
-def judge_page(path: str, answer: Answer) -> Attempt:
+def judge_page(path: str, answer: HttpResponse) -> Attempt:
     """Classify a response as a success only if it is 2xx: errors and refusals are faster than any real page."""
     host = answer.headers.get("x-served-by", "")
     if 200 <= answer.status < 300:
@@ -87,7 +87,7 @@ def judge_page(path: str, answer: Answer) -> Attempt:
     return Attempt(Outcome.FAIL, host, reason=reason)
 
 
-def judge_order(answer: Answer) -> Attempt:
+def judge_order(answer: HttpResponse) -> Attempt:
     """Classify the response to an order. Only 4xx proves that nothing was ordered."""
     host = answer.headers.get("x-served-by", "")
     number = object_in(answer.body).get("id")
@@ -97,7 +97,7 @@ def judge_order(answer: Answer) -> Attempt:
     return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {answer.status}")
 
 
-async def all_orders(door: Door, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
+async def all_orders(door: HttpRequester, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
     """Return key and number of every order after number ``begin``, page by page. Raises LoadError.
 
     Call this only after all writers have stopped, because orders may commit out of numerical order.
@@ -119,10 +119,12 @@ async def all_orders(door: Door, timeout_s: float = 60.0, pause_s: float = 0.5, 
         orders += page
 
 
-async def orders_page(door: Door, after: int, limit: int = PAGE) -> tuple[list[tuple[str, int]] | None, str]:
+async def orders_page(
+    door: HttpRequester, after: int, limit: int = PAGE_SIZE
+) -> tuple[list[tuple[str, int]] | None, str]:
     """Return up to ``limit`` (key, number) pairs of orders after ``after``, and ""; or None and the reason."""
     try:
-        answer = await door.ask("GET", f"{ORDERS}?after={after}&limit={limit}", timeout_s=10.0)
+        answer = await door.ask("GET", f"{ORDERS_PATH}?after={after}&limit={limit}", timeout_s=10.0)
         orders = object_in(answer.body)["orders"]
         return [(str(entry["idempotency_key"]), int(entry["id"])) for entry in orders], ""
     except (NotSentError, UnansweredError) as error:

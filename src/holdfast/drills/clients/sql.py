@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, LiteralString, TypeVar
 
-from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, DoubtError, LoadError, LoadPace
+from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, InDoubtError, LoadError, LoadPace
 from holdfast.drills.clients.endpoints import Server, SqlEndpoints
-from holdfast.drills.clients.sessions import PAUSE_S, Connector, Result, SessionLoad, from_any_host
+from holdfast.drills.clients.sessions import PAUSE_S, Connector, Result, SessionLoad, run_from_any_host
 from holdfast.drills.history import Outcome
 from holdfast.model.sql import SqlDialect
 from holdfast.wire.base import WireError
@@ -60,21 +60,21 @@ class SqlConnector(Connector):
 
 
 async def execute(session: SqlSession, statement: LiteralString, *values: Any, timeout_s: float) -> Rows:
-    """Run a statement that writes. Raises `DoubtError` on a warning, and the errors of `SqlSession.ask`."""
+    """Run a statement that writes. Raises `InDoubtError` on a warning, and the errors of `SqlSession.ask`."""
     answer = await session.ask(statement, values, timeout_s=timeout_s)
     if answer.warnings:
-        raise DoubtError(answer.warnings[0])
+        raise InDoubtError(answer.warnings[0])
     return answer
 
 
-async def at_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaitable[T]], timeout_s: float) -> T:
+async def run_on_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaitable[T]], timeout_s: float) -> T:
     """Run ``work`` on the leader from any host, retrying for ``timeout_s``. Raises LoadError."""
-    return await from_any_host(
+    return await run_from_any_host(
         connector.endpoints.clients, connector.leader, work, timeout_s, "the database's leader"
     )
 
 
-async def set_up(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
+async def create_tables(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
     """Create the tables of the loads, after dropping those of an earlier drill. Raises LoadError."""
     dialect = connector.dialect
     script = (
@@ -82,12 +82,12 @@ async def set_up(connector: SqlConnector, statements: tuple[LiteralString, ...])
         *dialect.create,
         *(statement.replace("{row_key}", dialect.row_key) for statement in statements),
     )
-    await at_leader(connector, partial(_run_all, statements=script), SETUP_TIMEOUT_S)
+    await run_on_leader(connector, partial(_run_all, statements=script), SETUP_TIMEOUT_S)
 
 
-async def tear_down(connector: SqlConnector) -> None:
+async def drop_tables(connector: SqlConnector) -> None:
     """Drop the tables of the loads. Raises LoadError."""
-    await at_leader(connector, partial(_run_all, statements=connector.dialect.drop), SETUP_TIMEOUT_S)
+    await run_on_leader(connector, partial(_run_all, statements=connector.dialect.drop), SETUP_TIMEOUT_S)
 
 
 async def _run_all(session: SqlSession, statements: tuple[LiteralString, ...]) -> None:
@@ -95,11 +95,11 @@ async def _run_all(session: SqlSession, statements: tuple[LiteralString, ...]) -
         await execute(session, statement, timeout_s=READ_TIMEOUT_S)
 
 
-async def _position(session: SqlSession, statement: LiteralString) -> str:
+async def _read_position(session: SqlSession, statement: LiteralString) -> str:
     return str((await session.ask(statement, timeout_s=READ_TIMEOUT_S)).rows[0][0])
 
 
-async def from_every_member(
+async def read_all_members(
     connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], timeout_s: float = FINAL_READ_TIMEOUT_S
 ) -> tuple[dict[str, T], dict[str, str]]:
     """Read from every member directly, once it has replayed up to the leader's current position.
@@ -107,12 +107,14 @@ async def from_every_member(
     Returns the answers by member, and the reasons for the members that did not answer in time.
     """
     try:
-        position = await at_leader(connector, partial(_position, statement=connector.dialect.position), timeout_s)
+        position = await run_on_leader(
+            connector, partial(_read_position, statement=connector.dialect.position), timeout_s
+        )
     except LoadError as error:
         return {}, {server.member: str(error) for server in connector.endpoints.servers}
     servers = connector.endpoints.servers
     results = await asyncio.gather(
-        *(_from_member(connector, server, position, read, timeout_s) for server in servers)
+        *(_read_member(connector, server, position, read, timeout_s) for server in servers)
     )
     answers = {
         server.member: result.value
@@ -125,7 +127,7 @@ async def from_every_member(
     return answers, missing
 
 
-async def _from_member(
+async def _read_member(
     connector: SqlConnector,
     server: Server,
     position: str,
@@ -166,6 +168,6 @@ class SqlLoad(SessionLoad[SqlSession]):
         self._run = run
 
 
-def read_only(result: Result[T]) -> Result[T]:
+def classify_read_result(result: Result[T]) -> Result[T]:
     """Return the result of a read. An unanswered read counts as failed, since reads have no effect."""
     return result if result.outcome is Outcome.OK else Result(Outcome.FAIL, reason=result.reason)

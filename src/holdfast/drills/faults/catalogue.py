@@ -7,7 +7,7 @@ from dataclasses import replace
 from holdfast.design.design import Design
 from holdfast.drills.faults.generic import generic_faults, member_fault
 from holdfast.drills.faults.scenarios import SCENARIOS
-from holdfast.drills.faults.targets import is_further, meant_for, offering, possible
+from holdfast.drills.faults.targets import is_additional_layer, is_target_possible, offering, qualify_target
 from holdfast.drills.record import Unsupported
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Fault
@@ -24,7 +24,7 @@ _NO_CLOCK = "the machines share one clock, and a server's own cannot be turned b
 def faults_of(design: Design) -> tuple[Fault, ...]:
     """Return every fault of a design, sorted by name. Raises ValueError when two have the same name."""
     engine_faults = (
-        _called(fault, component.name, name, design)
+        _adapt_to_layer(fault, component.name, name, design)
         for name, component in design.components.items()
         for fault in component.drills.faults(tuple(design.contexts[member] for member in design.of(name)))
     )
@@ -35,14 +35,14 @@ def faults_of(design: Design) -> tuple[Fault, ...]:
     return faults
 
 
-def _called(fault: Fault, component: str, name: str, design: Design) -> Fault:
+def _adapt_to_layer(fault: Fault, component: str, name: str, design: Design) -> Fault:
     """Adapt an engine's own fault to its layer's name and members: ``news-memory`` for a layer called news."""
     return replace(
         fault,
         name=re.sub(f"^{component}-", f"{name}-", fault.name),
-        target=meant_for(fault.target, design, name),
+        target=qualify_target(fault.target, design, name),
         # Catalogue drills target only the default layer of a kind, since the clients use that layer.
-        codes=() if is_further(design, name) else fault.codes,
+        codes=() if is_additional_layer(design, name) else fault.codes,
     )
 
 
@@ -52,41 +52,41 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
     A drill whose faults need a layer that the design does not have is left out.
     """
     faults = {fault.name: fault for fault in faults_of(design)}
-    planned = tuple(scenario for plan in SCENARIOS if (scenario := _bound(plan, design, faults)))
+    planned = tuple(scenario for plan in SCENARIOS if (scenario := _bind_scenario(plan, design, faults)))
     covered = {code for plan in SCENARIOS for code in plan.codes}
     standalone = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered)
-    single = (_alone(fault) for fault in standalone if possible(fault.target, design))
+    single = (_single_fault_scenario(fault) for fault in standalone if is_target_possible(fault.target, design))
     return tuple(sorted((*planned, *single), key=lambda scenario: scenario.name))
 
 
-def _bound(plan: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
+def _bind_scenario(plan: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
     """Resolve a scenario's faults and targets for a design; return None if the design lacks something it needs."""
     if plan.both_sites and not design.spec.sites:
         return None
     bound = []
     for planned in plan.faults:
-        name = _named(planned.fault, design, faults)
-        if name not in faults or not possible(target := planned.target or faults[name].target, design):
+        name = _resolve_fault_name(planned.fault, design, faults)
+        if name not in faults or not is_target_possible(target := planned.target or faults[name].target, design):
             return None
         bound.append(PlannedFault(name, target, planned.at_s, planned.hold_s))
     needed = plan.faults or plan.both_sites or design.spec.hosts_of("database")
     return replace(plan, faults=tuple(bound)) if needed else None
 
 
-def _named(reference: str, design: Design, faults: Mapping[str, Fault]) -> str:
+def _resolve_fault_name(reference: str, design: Design, faults: Mapping[str, Fault]) -> str:
     """Resolve a reference to a fault: ``sql:kill`` (kind and action), ``#A1`` (code), or a plain name."""
     if reference.startswith("#"):
         return next((name for name, fault in faults.items() if reference[1:] in fault.codes), "")
     kind, colon, action = reference.partition(":")
     if not colon:
         return reference
-    component = _vip_keeper(design) if kind == "vip" else _engine(design, kind)
+    component = _vip_keeper(design) if kind == "vip" else _default_component(design, kind)
     return member_fault(design, component, action) if component else ""
 
 
-def _engine(design: Design, kind: str) -> str:
+def _default_component(design: Design, kind: str) -> str:
     components = (member.component for member in offering(design, kind))
-    return next((component for component in components if not is_further(design, component)), "")
+    return next((component for component in components if not is_additional_layer(design, component)), "")
 
 
 def _vip_keeper(design: Design) -> str:
@@ -97,18 +97,18 @@ def _vip_keeper(design: Design) -> str:
     return next((binding.client.component for binding in bindings), "")
 
 
-def _alone(fault: Fault) -> Scenario:
+def _single_fault_scenario(fault: Fault) -> Scenario:
     planned = PlannedFault(fault.name, fault.target)
-    title = fault.title.format(hosts=spoken(fault.target))
+    title = fault.title.format(hosts=describe_target(fault.target))
     return Scenario(fault.name, title, (planned,), fault.codes, fault.promise, fast=fault.fast)
 
 
-def spoken(target: str) -> str:
+def describe_target(target: str) -> str:
     """Format a target for use in a sentence."""
-    return " and ".join(map(_spoken, target.split("+")))
+    return " and ".join(map(_describe_single_target, target.split("+")))
 
 
-def _spoken(target: str) -> str:
+def _describe_single_target(target: str) -> str:
     component, _, role = target.rpartition(":")
     if role == "everyone":
         return "all hosts"

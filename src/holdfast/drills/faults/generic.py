@@ -6,13 +6,13 @@ from holdfast.components.injections import hang_unit, keep_down, kill_unit, on_e
 from holdfast.design.design import Design
 from holdfast.drills.faults.machines import machine_faults
 from holdfast.drills.faults.partitions import partial_faults
-from holdfast.drills.faults.targets import meant_for, offering
+from holdfast.drills.faults.targets import offering, qualify_target
 from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
 # The default target of a member's faults, by the kind that the member offers, or needs on its own host.
-_WORD_OF_KIND = {
+_TARGET_OF_KIND = {
     "sql": "leader",
     "dcs": "dcs_leader",
     "cache": "cache_primary",
@@ -33,19 +33,19 @@ def generic_faults(design: Design) -> tuple[Fault, ...]:
 
 def _member_faults(design: Design) -> Iterable[Fault]:
     for name in design.components:
-        units = _units(design, name)
+        units = _service_units(design, name)
         for unit, hosts in units.items():
-            prefix, target = _short(name, unit, units), _word(design, name)
+            prefix, target = _fault_prefix(name, unit, units), _default_target(design, name)
             yield from (_unit_fault(prefix, action, unit, hosts, target) for action in _ACTIONS)
 
 
 def member_fault(design: Design, component: str, action: str) -> str:
     """Return the name of the fault that does an action (``kill``, ``hang``, …) to the main unit of a component."""
-    main_unit = next(iter(units := _units(design, component)), "")
-    return f"{_short(component, main_unit, units)}-{action}"
+    main_unit = next(iter(units := _service_units(design, component)), "")
+    return f"{_fault_prefix(component, main_unit, units)}-{action}"
 
 
-def _units(design: Design, component: str) -> dict[str, frozenset[str]]:
+def _service_units(design: Design, component: str) -> dict[str, frozenset[str]]:
     """Return the units of a component that have processes, and the hosts of each."""
     hosts_by_unit: dict[str, frozenset[str]] = {}
     # Start with the member that has the most parts, so the main unit comes first; other members may only vote.
@@ -64,7 +64,7 @@ def _has_processes(design: Design, member: Member, unit: str) -> bool:
     )
 
 
-def _short(component: str, unit: str, units: Iterable[str]) -> str:
+def _fault_prefix(component: str, unit: str, units: Iterable[str]) -> str:
     stem = unit.removesuffix(".service")
     # Units that a second site or host adds must not change the names of existing faults.
     main_units = [name for name in units if not name.endswith(("-site.service", "-guard.service"))]
@@ -73,12 +73,12 @@ def _short(component: str, unit: str, units: Iterable[str]) -> str:
     return stem if stem.startswith(f"{component}-") else f"{component}-{stem}"
 
 
-def _word(design: Design, component: str) -> str:
+def _default_target(design: Design, component: str) -> str:
     kinds = [
-        kind for kind in _WORD_OF_KIND if any(member.component == component for member in offering(design, kind))
+        kind for kind in _TARGET_OF_KIND if any(member.component == component for member in offering(design, kind))
     ]
     if kinds:
-        return meant_for(_WORD_OF_KIND[kinds[0]], design, component)
+        return qualify_target(_TARGET_OF_KIND[kinds[0]], design, component)
     if design.components[component].system:
         return "other"
     local_bindings = [
@@ -86,7 +86,7 @@ def _word(design: Design, component: str) -> str:
         for binding in design.bindings
         if binding.client.component == component and binding.need.scope == "here"
     ]
-    return _WORD_OF_KIND.get(local_bindings[0].offer.kind, "app") if local_bindings else "app"
+    return _TARGET_OF_KIND.get(local_bindings[0].offer.kind, "app") if local_bindings else "app"
 
 
 # For each action on a unit: the injection, the fault's title, and its diagnosis.

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError
+from holdfast.runner.agent import HelperError
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
@@ -54,11 +54,11 @@ class Injector:
         if not injection.once:
             self._in_force[injection.place, id] = injection
         request = {"do": "inject", "id": id, "undo_after_s": undo_after_s, "switch": agent.source("switch")}
-        commands = {"inject": _plain(injection.inject), "heal": _plain(injection.heal)}
+        commands = {"inject": _as_lists(injection.inject), "heal": _as_lists(injection.heal)}
         try:
             answer = await self._ask(injection.place, request | commands)
-        except AskError as error:
-            raise InjectionError(f"{_named(injection.place)}: {id} could not be injected: {error}") from error
+        except HelperError as error:
+            raise InjectionError(f"{_format_place(injection.place)}: {id} could not be injected: {error}") from error
         except WireError as error:
             raise InjectionError(f"{id}: nobody knows whether it was injected: {error}") from error
         return float(answer["took_s"])
@@ -87,15 +87,15 @@ class Injector:
         """
         if injection.once:
             return False
-        request = {"do": "heal", "id": id, "heal": _plain(injection.heal)}
+        request = {"do": "heal", "id": id, "heal": _as_lists(injection.heal)}
         begun_s = self._clock()
         while True:
             try:
                 answer = await self._ask(injection.place, request)
                 break
-            except (WireError, AskError) as error:
+            except (WireError, HelperError) as error:
                 if (waited_s := self._clock() - begun_s) > self._timeout_s:
-                    message = f"{_named(injection.place)}: {id} not undone after {waited_s:.0f} s: {error}"
+                    message = f"{_format_place(injection.place)}: {id} not undone after {waited_s:.0f} s: {error}"
                     raise InjectionError(message) from error
             await asyncio.sleep(RETRY_S)
         self._in_force.pop((injection.place, id), None)
@@ -135,7 +135,7 @@ class Injector:
                 output = await wire.run(evidence.argv, timeout_s=evidence.timeout_s)
         except WireError:
             return ""
-        return _read(evidence, output)
+        return _parse_evidence(evidence, output)
 
     async def _ask(self, place: str, request: agent.Data) -> agent.Data:
         async with self._wire(place) as wire:
@@ -158,15 +158,15 @@ class Injector:
             raise
 
 
-def _plain(commands: tuple[tuple[str, ...], ...]) -> list[list[str]]:
+def _as_lists(commands: tuple[tuple[str, ...], ...]) -> list[list[str]]:
     return [list(argv) for argv in commands]
 
 
-def _named(place: str) -> str:
+def _format_place(place: str) -> str:
     return place or "this computer"
 
 
-def _read(evidence: Evidence, output: Output) -> str:
+def _parse_evidence(evidence: Evidence, output: Output) -> str:
     """Return the evidence in a command's output; "" if the command timed out or its output is unreadable."""
     try:
         return "" if output.timed_out else evidence.read(output)

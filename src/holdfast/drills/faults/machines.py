@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from holdfast.components.injections import drop_packets, packets_dropped, run_beside
+from holdfast.components.injections import drop_packets, packets_dropped, run_transient_unit
 from holdfast.host.disks import MIB, ROOM_MIB
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
-from holdfast.model.quoting import python, shell
+from holdfast.model.quoting import python_argv, shell_argv
 
 _SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
 _UNNOTICED = "clients notice nothing but slowness, and no role changes"
@@ -48,7 +48,7 @@ with open(sys.argv[1], "wb") as file:
             step //= 2
 """
 # Looking up a nonexistent name sends packets, whether or not an answer comes.
-_ASK_AND_LIST = """
+_LOOK_UP_AND_LIST_RULES = """
 timeout 2 getent ahostsv4 drill.holdfast.invalid > /dev/null
 nft --json list table inet "$1"
 """
@@ -56,7 +56,7 @@ nft --json list table inet "$1"
 
 def machine_faults() -> tuple[Fault, ...]:
     """Return the faults of every machine."""
-    faults = (*_powered(), *_cut_off(), *_bad_lines(), _nameless(), *_exhausted())
+    faults = (*_power_faults(), *_partition_faults(), *_degraded_network_faults(), _dns_fault(), *_resource_faults())
     return tuple(replace(fault, codes=_CODES.get(fault.name, ())) for fault in faults)
 
 
@@ -80,7 +80,7 @@ _CODES = {
 }
 
 
-def _underneath(
+def _hypervisor_fault(
     name: str,
     title: str,
     diagnosis: str,
@@ -97,9 +97,9 @@ def _underneath(
     return Fault(name, title, target, promise, diagnosis, injections, hold_s=hold_s, needs=(need,))
 
 
-def _powered() -> tuple[Fault, ...]:
+def _power_faults() -> tuple[Fault, ...]:
     return (
-        _underneath(
+        _hypervisor_fault(
             "machine-power-off",
             "cut the power of {hosts}",
             "{hosts} vanished without a word and came back later",
@@ -107,7 +107,7 @@ def _powered() -> tuple[Fault, ...]:
             lambda hypervisor, targets: (hypervisor.power_off(*targets.hosts),),
             hold_s=40.0,
         ),
-        _underneath(
+        _hypervisor_fault(
             "machine-snapshot",
             "cut the power of {hosts}, and take a snapshot of the disk",
             "{hosts} lost power for a moment",
@@ -115,7 +115,7 @@ def _powered() -> tuple[Fault, ...]:
             lambda hypervisor, targets: tuple(map(hypervisor.snapshot, targets.hosts)),
             hold_s=10.0,
         ),
-        _underneath(
+        _hypervisor_fault(
             "machine-revert",
             "revert {hosts} to the last snapshot",
             "{hosts} came back with an older disk",
@@ -123,7 +123,7 @@ def _powered() -> tuple[Fault, ...]:
             lambda hypervisor, targets: tuple(map(hypervisor.revert, targets.hosts)),
             hold_s=10.0,
         ),
-        _underneath(
+        _hypervisor_fault(
             "machine-freeze",
             "freeze {hosts} as a paused virtual machine, then let it go on",
             "{hosts} stood still and woke later, with an old idea of who leads",
@@ -134,46 +134,51 @@ def _powered() -> tuple[Fault, ...]:
     )
 
 
-def _cut_off() -> tuple[Fault, ...]:
+def _partition_faults() -> tuple[Fault, ...]:
     return (
-        _cut("machine-cut", "cut {hosts} off from everybody", "nobody reaches {hosts}, which goes on running", _both),
-        _cut(
+        _partition_fault(
+            "machine-cut",
+            "cut {hosts} off from everybody",
+            "nobody reaches {hosts}, which goes on running",
+            _isolate_hosts,
+        ),
+        _partition_fault(
             "machine-cut-in",
             "let {hosts} send and not receive",
             "nothing reaches {hosts}; what it sends arrives",
             lambda targets: tuple(("", host) for host in targets.hosts),
         ),
-        _cut(
+        _partition_fault(
             "machine-cut-out",
             "let {hosts} receive and not send",
             "nothing that {hosts} sends arrives; it hears everything",
             lambda targets: tuple((host, "") for host in targets.hosts),
         ),
-        _cut(
+        _partition_fault(
             "group-cut",
             "cut {hosts} off from the other hosts, but not from one another nor from clients",
             "{hosts} do not reach the other hosts; clients reach both sides",
-            _group,
+            _isolate_group,
             target="leader_side",
         ),
-        _cut(
+        _partition_fault(
             "pair-cut",
             "cut the way between {hosts}; everybody else reaches both",
             "only the way between {hosts} is broken: both are healthy",
-            _among,
+            _separate_hosts,
             target="leader+sync_standby",
         ),
     )
 
 
-def _cut(
+def _partition_fault(
     name: str,
     title: str,
     diagnosis: str,
     directions: Callable[[Targets], tuple[tuple[str, str], ...]],
     target: str = "leader",
 ) -> Fault:
-    return _underneath(
+    return _hypervisor_fault(
         name,
         title,
         diagnosis,
@@ -184,25 +189,28 @@ def _cut(
     )
 
 
-def _both(targets: Targets) -> tuple[tuple[str, str], ...]:
+def _isolate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
     return tuple(pair for host in targets.hosts for pair in ((host, ""), ("", host)))
 
 
-def _group(targets: Targets) -> tuple[tuple[str, str], ...]:
+def _isolate_group(targets: Targets) -> tuple[tuple[str, str], ...]:
     rest = tuple(host for host in targets.everyone if host not in targets.hosts)
     return tuple(pair for host in targets.hosts for other in rest for pair in ((host, other), (other, host)))
 
 
-def _among(targets: Targets) -> tuple[tuple[str, str], ...]:
+def _separate_hosts(targets: Targets) -> tuple[tuple[str, str], ...]:
     return tuple((source, other) for source in targets.hosts for other in targets.hosts if source != other)
 
 
-def _bad_lines() -> tuple[Fault, ...]:
-    return (*(_lossy(percent) for percent in (5, 30)), *(_late(delay_ms) for delay_ms in (50, 200)))
+def _degraded_network_faults() -> tuple[Fault, ...]:
+    return (
+        *(_packet_loss_fault(percent) for percent in (5, 30)),
+        *(_delay_fault(delay_ms) for delay_ms in (50, 200)),
+    )
 
 
-def _lossy(percent: int) -> Fault:
-    return _underneath(
+def _packet_loss_fault(percent: int) -> Fault:
+    return _hypervisor_fault(
         f"machine-loss-{percent}",
         f"lose {percent} % of all frames to and from {{hosts}}",
         f"{percent} % of the frames to and from {{hosts}} are lost",
@@ -212,8 +220,8 @@ def _lossy(percent: int) -> Fault:
     )
 
 
-def _late(delay_ms: int) -> Fault:
-    return _underneath(
+def _delay_fault(delay_ms: int) -> Fault:
+    return _hypervisor_fault(
         f"machine-delay-{delay_ms}",
         f"delay all frames to and from {{hosts}} by {delay_ms} ms",
         f"the way to {{hosts}} takes {delay_ms} ms more in each direction",
@@ -223,10 +231,10 @@ def _late(delay_ms: int) -> Fault:
     )
 
 
-def _nameless() -> Fault:
+def _dns_fault() -> Fault:
     rules = ("udp dport 53 counter drop", "tcp dport 53 counter drop")
     table = "holdfast_drill_inside_dns"
-    evidence = Evidence(shell(_ASK_AND_LIST, table), packets_dropped(table).read)
+    evidence = Evidence(shell_argv(_LOOK_UP_AND_LIST_RULES, table), packets_dropped(table).read)
 
     def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         injections = (drop_packets(host, "inside_dns", (), rules) for host in targets.hosts)
@@ -249,7 +257,7 @@ def _nameless() -> Fault:
 # Resource exhaustion
 
 
-def _exhausted() -> tuple[Fault, ...]:
+def _resource_faults() -> tuple[Fault, ...]:
     return (
         Fault(
             "machine-cpu",
@@ -257,7 +265,7 @@ def _exhausted() -> tuple[Fault, ...]:
             "leader",
             _UNNOTICED,
             "the processors of {hosts} are busy with something that is not ours",
-            _starve,
+            _starve_cpu,
         ),
         Fault(
             "machine-disk-full",
@@ -265,13 +273,13 @@ def _exhausted() -> tuple[Fault, ...]:
             "leader",
             _SERVES,
             "the disk of {hosts} is full",
-            _fill,
+            _fill_disk,
             hold_s=35.0,
             needs=("full_disk",),
         ),
-        _slow_disk("machine-slow-disk", ROTATING_WRITES_PER_S, _UNNOTICED),
-        _slow_disk("machine-failing-disk", FAILING_WRITES_PER_S, _SERVES),
-        _underneath(
+        _slow_disk_fault("machine-slow-disk", ROTATING_WRITES_PER_S, _UNNOTICED),
+        _slow_disk_fault("machine-failing-disk", FAILING_WRITES_PER_S, _SERVES),
+        _hypervisor_fault(
             "machine-disk-hang",
             "let every write to the disk of {hosts} hang",
             "the disk of {hosts} takes no write, and reports no error",
@@ -279,19 +287,21 @@ def _exhausted() -> tuple[Fault, ...]:
             lambda hypervisor, targets: tuple(hypervisor.hang_disk(host) for host in targets.hosts),
             hold_s=45.0,
         ),
-        _underneath(
+        _hypervisor_fault(
             "machine-no-memory",
             "leave {hosts} no memory to spare, and let something leak 128 MiB there",
             "{hosts} has run out of memory",
             "memory",
-            _leak,
+            _leak_memory,
         ),
     )
 
 
-def _leak(hypervisor: Hypervisor, targets: Targets) -> tuple[Injection, ...]:
+def _leak_memory(hypervisor: Hypervisor, targets: Targets) -> tuple[Injection, ...]:
     evidence = Evidence(("stat", "--format=%s", _LEAK_PATH), read_leak, timeout_s=15.0)
-    leaks = (run_beside(host, _LEAK_UNIT, (), python(_LEAK, _LEAK_PATH), evidence) for host in targets.hosts)
+    leaks = (
+        run_transient_unit(host, _LEAK_UNIT, (), python_argv(_LEAK, _LEAK_PATH), evidence) for host in targets.hosts
+    )
     return (
         *map(hypervisor.limit_memory, targets.hosts),
         *(replace(injection, heal=(*injection.heal, ("rm", "--force", _LEAK_PATH))) for injection in leaks),
@@ -303,8 +313,8 @@ def read_leak(output: Output) -> str:
     return "" if output.exit_code else f"a leak has taken {int(output.stdout) // 2**20} MiB"
 
 
-def _slow_disk(name: str, writes_per_s: int, promise: str) -> Fault:
-    return _underneath(
+def _slow_disk_fault(name: str, writes_per_s: int, promise: str) -> Fault:
+    return _hypervisor_fault(
         name,
         f"slow the disk of {{hosts}} down to {writes_per_s} writes a second",
         "writing to the disk of {hosts} takes far longer than usual",
@@ -314,11 +324,12 @@ def _slow_disk(name: str, writes_per_s: int, promise: str) -> Fault:
     )
 
 
-def _starve(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
+def _starve_cpu(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
     argv = ("systemctl", "show", "--property=CPUUsageNSec", "--value", _HOG_UNIT)
     options = ("--property=Nice=-10",)
     return tuple(
-        run_beside(host, _HOG_UNIT, options, python(_HOG), Evidence(argv, read_cpu_time)) for host in targets.hosts
+        run_transient_unit(host, _HOG_UNIT, options, python_argv(_HOG), Evidence(argv, read_cpu_time))
+        for host in targets.hosts
     )
 
 
@@ -330,8 +341,8 @@ def read_cpu_time(output: Output) -> str:
     return f"greedy processes took {took_s:.1f} s of the processors" if 0.1 < took_s < 1e9 else ""
 
 
-def _fill(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-    inject = python(_FILL, _FILL_PATH)
+def _fill_disk(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
+    inject = python_argv(_FILL, _FILL_PATH)
     evidence = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_space)
     return tuple(Injection(host, (inject,), (("rm", "--force", _FILL_PATH),), (evidence,)) for host in targets.hosts)
 

@@ -21,34 +21,34 @@ _Rules = Callable[[str, str], tuple[tuple[str, ...], tuple[str, ...]]]
 
 def partial_faults(design: Design) -> tuple[Fault, ...]:
     """Return the partial partitions that a design's layers allow."""
-    dcs, sql = ports_of(design, "dcs"), _served(design, "sql")
+    dcs, sql = ports_of(design, "dcs"), _client_ports(design, "sql")
     ssh = design.spec.ssh.port
     if not dcs or not sql:
         return ()
     return (
-        _fault(
+        _partial_fault(
             design,
             "inside-no-dcs",
             "cut {hosts} off from the other members of the dcs, and from nothing else",
             "{hosts} reaches everybody, but no other member of the dcs",
             "leader",
-            lambda others, _second: _only_without(others, dcs),
+            lambda others, _second: _drop_ports(others, dcs),
         ),
-        _fault(
+        _partial_fault(
             design,
             "inside-only-dcs",
             "cut {hosts} off from the other hosts, but for their members of the dcs",
             "{hosts} reaches the dcs and nothing else of the other hosts",
             "leader",
-            lambda others, _second: _all_but(ssh, others, *_either("", dcs)),
+            lambda others, _second: _drop_all_except(ssh, others, *_accept_ports("", dcs)),
         ),
-        _fault(
+        _partial_fault(
             design,
             "inside-only-sql",
             "cut the first of {hosts} off from the other hosts, but for its database's way to the second",
             "of {hosts} the first is cut off from everybody, the dcs included, but the second still streams from it",
             "leader+sync_standby",
-            lambda others, second: _all_but(ssh, others, *_either(second, sql)),
+            lambda others, second: _drop_all_except(ssh, others, *_accept_ports(second, sql)),
         ),
     )
 
@@ -56,22 +56,25 @@ def partial_faults(design: Design) -> tuple[Fault, ...]:
 def ports_of(design: Design, kind: str) -> tuple[int, ...]:
     """Return all TCP ports of the members that offer a kind: for their clients, and among themselves."""
     peers = {
-        peer.port for declaration in _declared(design, kind) for peer in declaration.peers if peer.protocol == "tcp"
+        peer.port
+        for declaration in _declarations(design, kind)
+        for peer in declaration.peers
+        if peer.protocol == "tcp"
     }
-    return tuple(sorted({*_served(design, kind), *peers}))
+    return tuple(sorted({*_client_ports(design, kind), *peers}))
 
 
-def _served(design: Design, kind: str) -> tuple[int, ...]:
-    offers = (offer for declaration in _declared(design, kind) for offer in declaration.offers)
+def _client_ports(design: Design, kind: str) -> tuple[int, ...]:
+    offers = (offer for declaration in _declarations(design, kind) for offer in declaration.offers)
     return tuple(sorted({offer.port for offer in offers if offer.kind == kind}))
 
 
-def _declared(design: Design, kind: str) -> tuple[Declaration, ...]:
+def _declarations(design: Design, kind: str) -> tuple[Declaration, ...]:
     """Return the declarations of the members that offer a kind."""
     return tuple(design.declarations[member] for member in offering(design, kind))
 
 
-def _fault(design: Design, name: str, title: str, diagnosis: str, target: str, rules: _Rules) -> Fault:
+def _partial_fault(design: Design, name: str, title: str, diagnosis: str, target: str, rules: _Rules) -> Fault:
     addresses = {host.name: host.address for host in design.spec.hosts}
     tag = name.replace("-", "_")
 
@@ -79,35 +82,35 @@ def _fault(design: Design, name: str, title: str, diagnosis: str, target: str, r
         first, *rest = targets.hosts
         if not rest and "+" in target:
             return ()
-        others = _set(address for host, address in addresses.items() if host != first)
+        others = _nft_set(address for host, address in addresses.items() if host != first)
         return (drop_packets(first, tag, *rules(others, addresses[rest[0]] if rest else "")),)
 
     return Fault(name, title, target, _SERVES, diagnosis, injections, hold_s=40.0)
 
 
-def _set(elements: Iterable[object]) -> str:
+def _nft_set(elements: Iterable[object]) -> str:
     return f"{{ {', '.join(map(str, elements))} }}"
 
 
-def _only_without(others: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    port_set = _set(ports)
+def _drop_ports(others: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    port_set = _nft_set(ports)
     return (
         tuple(f"ip saddr {others} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
         tuple(f"ip daddr {others} tcp {field} {port_set} {_DROP}" for field in ("dport", "sport")),
     )
 
 
-def _either(address: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _accept_ports(address: str, ports: tuple[int, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return rules that accept traffic with ``address`` ("" for any) on these ports, whichever side listens."""
     source, target = (f"ip {field} {address} " if address else "" for field in ("saddr", "daddr"))
-    port_set = _set(ports)
+    port_set = _nft_set(ports)
     return (
         tuple(f"{source}tcp {field} {port_set} accept" for field in ("dport", "sport")),
         tuple(f"{target}tcp {field} {port_set} accept" for field in ("dport", "sport")),
     )
 
 
-def _all_but(
+def _drop_all_except(
     ssh: int, others: str, incoming: tuple[str, ...], outgoing: tuple[str, ...]
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     return (

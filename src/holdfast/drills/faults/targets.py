@@ -40,11 +40,11 @@ def resolve(target: str, design: Design, status: Status, draw: Draw) -> tuple[st
     view = _View(design, status, draw)
     hosts: tuple[str, ...] = ()
     for part in target.split("+"):
-        hosts += _one_word(part.strip(), view, hosts)
+        hosts += _resolve_single(part.strip(), view, hosts)
     return hosts
 
 
-def every_host(target: str, design: Design, status: Status) -> tuple[str, ...]:
+def candidate_hosts(target: str, design: Design, status: Status) -> tuple[str, ...]:
     """Return all hosts that a target could match now, such as every replica for ``replica``. Raises TargetError."""
     drawn: list[str] = []
 
@@ -60,7 +60,7 @@ def words() -> dict[str, str]:
     return {
         **{target: f"The {description}" for target, (_, description) in _LEADING.items()},
         **{target: f"A {description}" for target, (_, description, _) in _FOLLOWING.items()},
-        **{target: (resolver.__doc__ or "").splitlines()[0].rstrip(".") for target, resolver in _WORDS.items()},
+        **{target: (resolver.__doc__ or "").splitlines()[0].rstrip(".") for target, resolver in _RESOLVERS.items()},
         "zone:NAME": "every host of a zone",
         "NAME, host:NAME": "that host",
         "LAYER:WORD": "the same of another layer, where a file has several of a kind: newsdb:leader",
@@ -68,12 +68,12 @@ def words() -> dict[str, str]:
     }
 
 
-def possible(target: str, design: Design) -> bool:
+def is_target_possible(target: str, design: Design) -> bool:
     """Return whether a design has the layers that a target refers to. It may still match no host at times."""
-    return all(_has(part.strip(), design) for part in target.split("+"))
+    return all(_has_layer_for(part.strip(), design) for part in target.split("+"))
 
 
-def _has(target: str, design: Design) -> bool:
+def _has_layer_for(target: str, design: Design) -> bool:
     if target.startswith("vip_"):
         return bool(design.spec.entry.vip)
     component, _, role = target.rpartition(":")
@@ -81,22 +81,26 @@ def _has(target: str, design: Design) -> bool:
     return not kind or bool(_members(design, kind, component))
 
 
-def meant_for(target: str, design: Design, component: str) -> str:
+def qualify_target(target: str, design: Design, component: str) -> str:
     """Prefix a target with a component's name where it would otherwise refer to the default layer of that kind."""
     return "+".join(
-        f"{component}:{part}" if is_further(design, component, _KINDS.get(part, "")) else part
+        f"{component}:{part}" if is_additional_layer(design, component, _KINDS.get(part, "")) else part
         for part in target.split("+")
     )
 
 
-def is_further(design: Design, component: str, *kinds: str) -> bool:
+def is_additional_layer(design: Design, component: str, *kinds: str) -> bool:
     """Return whether a component offers a kind with a leader, but is not the default that plain targets refer to."""
-    offered = [kind for kind in kinds or _LED if kind in _LED and _members(design, kind, component)]
+    offered = [
+        kind
+        for kind in kinds or _KINDS_WITH_LEADER
+        if kind in _KINDS_WITH_LEADER and _members(design, kind, component)
+    ]
     return any(component != _members(design, kind)[0].component for kind in offered)
 
 
 # Kinds whose members have roles.
-_LED = ("sql", "dcs", "cache")
+_KINDS_WITH_LEADER = ("sql", "dcs", "cache")
 # Targets that match a leader: the kind, and a description for messages.
 _LEADING = {
     "leader": ("sql", "leader of the database"),
@@ -120,26 +124,26 @@ _KINDS = {
 }
 
 
-def _one_word(target: str, view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_single(target: str, view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     names = {host.name for host in view.design.spec.hosts}
     if target in _LEADING:
-        return _leading(view, *_LEADING[target])
+        return _find_leader(view, *_LEADING[target])
     if target in _FOLLOWING:
-        return _following(view, *_FOLLOWING[target], taken)
-    if resolver := _WORDS.get(target):
+        return _pick_follower(view, *_FOLLOWING[target], taken)
+    if resolver := _RESOLVERS.get(target):
         return resolver(view, taken)
     kind, colon, name = target.partition(":")
     if kind in view.design.components and name in _KINDS:
-        return _one_word(name, view._replace(component=kind), taken)
+        return _resolve_single(name, view._replace(component=kind), taken)
     if kind == "zone" and colon:
-        return _zone(name, view)
+        return _zone_hosts(name, view)
     if (host_name := name if kind == "host" and colon else target) in names:
         return (host_name,)
-    known = ", ".join([*_LEADING, *_FOLLOWING, *_WORDS, "zone:NAME", *sorted(names)])
+    known = ", ".join([*_LEADING, *_FOLLOWING, *_RESOLVERS, "zone:NAME", *sorted(names)])
     raise UnknownTargetError(f"{target!r} is neither a host nor a word for one; known: {known}")
 
 
-def _zone(name: str, view: _View) -> tuple[str, ...]:
+def _zone_hosts(name: str, view: _View) -> tuple[str, ...]:
     hosts = tuple(host.name for host in view.design.spec.hosts if host.zone == name)
     if not hosts:
         zones = ", ".join(sorted({host.zone for host in view.design.spec.hosts}))
@@ -173,19 +177,19 @@ def _roles(view: _View, kind: str) -> dict[str, str]:
     }
 
 
-def _engine(view: _View, kind: str) -> Leading:
+def _role_names(view: _View, kind: str) -> Leading:
     """Return the role definitions of the engine that offers a kind."""
     members = _members(view.design, kind, view.component)
     return view.design.components[members[0].component].leading if members else Leading()
 
 
-def _leads_of(view: _View, kind: str) -> tuple[str, ...]:
-    leader_roles = _engine(view, kind).roles
+def _leader_hosts(view: _View, kind: str) -> tuple[str, ...]:
+    leader_roles = _role_names(view, kind).roles
     return tuple(host for host, role in _roles(view, kind).items() if role in leader_roles)
 
 
-def _leading(view: _View, kind: str, description: str) -> tuple[str, ...]:
-    leaders = _leads_of(view, kind)
+def _find_leader(view: _View, kind: str, description: str) -> tuple[str, ...]:
+    leaders = _leader_hosts(view, kind)
     if len(leaders) > 1:
         raise TargetError(f"{' and '.join(leaders)} both say they are the {description}: nothing to aim at")
     if not leaders:
@@ -193,18 +197,20 @@ def _leading(view: _View, kind: str, description: str) -> tuple[str, ...]:
     return leaders
 
 
-def _following(view: _View, kind: str, description: str, relied_on: bool, taken: tuple[str, ...]) -> tuple[str, ...]:
-    engine = _engine(view, kind)
+def _pick_follower(
+    view: _View, kind: str, description: str, relied_on: bool, taken: tuple[str, ...]
+) -> tuple[str, ...]:
+    engine = _role_names(view, kind)
     roles = {host: role for host, role in _roles(view, kind).items() if role not in engine.roles}
     followers = [host for host, role in roles.items() if not relied_on or role in engine.standby_roles]
-    return _drawn(view, followers, f"a {description}", taken)
+    return _pick_host(view, followers, f"a {description}", taken)
 
 
 def _leader(view: _View) -> tuple[str, ...]:
-    return _leading(view, *_LEADING["leader"])
+    return _find_leader(view, *_LEADING["leader"])
 
 
-def _drawn(view: _View, hosts: Iterable[str], description: str, taken: tuple[str, ...]) -> tuple[str, ...]:
+def _pick_host(view: _View, hosts: Iterable[str], description: str, taken: tuple[str, ...]) -> tuple[str, ...]:
     candidates = sorted(set(hosts) - set(taken))
     if not candidates:
         raise TargetError(f"no host is {description} now" + (f" besides {', '.join(taken)}" if taken else ""))
@@ -214,7 +220,7 @@ def _drawn(view: _View, hosts: Iterable[str], description: str, taken: tuple[str
 def _cache_shard(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     """A host that has a share of a cache without primary."""
     hosts = (member.host for member in offering(view.design, "cache-shard"))
-    return _drawn(view, hosts, "one with a share of a cache", taken)
+    return _pick_host(view, hosts, "one with a share of a cache", taken)
 
 
 def _vip_holder(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
@@ -241,12 +247,12 @@ def _vip_standby(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
         for member, reading in view.status.members
         if member.component in keepers and reading.role not in ("", "holder")
     ]
-    return _drawn(view, waiting, "a standby for the floating address", taken)
+    return _pick_host(view, waiting, "a standby for the floating address", taken)
 
 
 def _app(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     """A host that runs the application."""
-    return _drawn(view, view.design.spec.hosts_of("app"), "an application host", taken)
+    return _pick_host(view, view.design.spec.hosts_of("app"), "an application host", taken)
 
 
 def _minority(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
@@ -255,7 +261,7 @@ def _minority(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
     size = (len(voters) - 1) // 2
     if not size:
         raise TargetError(f"the dcs has {len(voters)} members: it can do without none")
-    chosen = [host for host in (*_leads_of(view, "sql"), *_leads_of(view, "dcs")) if host in voters][:1]
+    chosen = [host for host in (*_leader_hosts(view, "sql"), *_leader_hosts(view, "dcs")) if host in voters][:1]
     rest = [host for host in voters if host not in chosen]
     while len(chosen) < size:
         chosen.append(view.draw([host for host in rest if host not in chosen]))
@@ -281,20 +287,20 @@ def _leader_side(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
 
 def _leader_zone(view: _View, _taken: tuple[str, ...]) -> tuple[str, ...]:
     """Every host in the zone of the database's leader."""
-    return _zone(view.design.spec.host(_leader(view)[0]).zone, view)
+    return _zone_hosts(view.design.spec.host(_leader(view)[0]).zone, view)
 
 
 def _other(view: _View, taken: tuple[str, ...]) -> tuple[str, ...]:
     """The host with the fewest leading roles, never the database's leader."""
-    leading = [host for kind in ("sql", "dcs", "cache") for host in _leads_of(view, kind)] + [*_holders(view)]
-    candidates = [host for host in _everyone(view, ()) if host not in (*_leads_of(view, "sql"), *taken)]
+    leading = [host for kind in ("sql", "dcs", "cache") for host in _leader_hosts(view, kind)] + [*_holders(view)]
+    candidates = [host for host in _everyone(view, ()) if host not in (*_leader_hosts(view, "sql"), *taken)]
     fewest = min((leading.count(host) for host in candidates), default=0)
-    return _drawn(
+    return _pick_host(
         view, [host for host in candidates if leading.count(host) == fewest], "without a leading role", taken
     )
 
 
-_WORDS: dict[str, Callable[[_View, tuple[str, ...]], tuple[str, ...]]] = {
+_RESOLVERS: dict[str, Callable[[_View, tuple[str, ...]], tuple[str, ...]]] = {
     "cache_shard": _cache_shard,
     "vip_holder": _vip_holder,
     "vip_standby": _vip_standby,

@@ -34,15 +34,15 @@ class StatusSample:
     alarms: tuple[Alarm, ...]
 
 
-def sample_of(status: Status, at_s: float) -> StatusSample:
+def sample_status(status: Status, at_s: float) -> StatusSample:
     """Return the alarms of a status. An unreachable host yields one alarm, not one per member."""
     unhealthy = [(member, reading) for member, reading in status.members if reading.state is not State.OK]
     alarms = [Alarm(violation) for violation in status.violations]
-    alarms += [_alarm(member, reading) for member, reading in unhealthy]
+    alarms += [_member_alarm(member, reading) for member, reading in unhealthy]
     return StatusSample(at_s, tuple(dict.fromkeys(alarms)))
 
 
-def _alarm(member: Member, reading: Reading) -> Alarm:
+def _member_alarm(member: Member, reading: Reading) -> Alarm:
     if reading.facts == UNREACHABLE:
         return Alarm(f"{member.host} does not answer", member.host)
     return Alarm(f"{member.name}: {reading.reason or reading.state.value}", member.host)
@@ -55,13 +55,13 @@ def alarm_moments(history: Sequence[StatusSample]) -> tuple[Moment, ...]:
     for sample in history:
         current_alarms = {alarm.key: alarm for alarm in sample.alarms}
         moments += [
-            _moment(*open_alarms.pop(key), sample.at_s)
+            _alarm_moment(*open_alarms.pop(key), sample.at_s)
             for key in [key for key in open_alarms if key not in current_alarms]
         ]
         open_alarms = {key: (sample.at_s, alarm) for key, alarm in current_alarms.items()} | open_alarms
-    moments += [_moment(begun_s, alarm, None) for begun_s, alarm in open_alarms.values()]
+    moments += [_alarm_moment(begun_s, alarm, None) for begun_s, alarm in open_alarms.values()]
     return tuple(sorted(moments, key=lambda moment: (moment.at_s, moment.text)))
 
 
-def _moment(begun_s: float, alarm: Alarm, until_s: float | None) -> Moment:
+def _alarm_moment(begun_s: float, alarm: Alarm, until_s: float | None) -> Moment:
     return Moment(begun_s, "alarm", alarm.text, alarm.host, until_s)

@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 # Readings with a far longer round trip than the best one (a fault delays frames) are too imprecise to use.
-GOOD_FACTOR = 3.0
-GOOD_ERROR_S = 0.001
+MAX_ERROR_FACTOR = 3.0
+ERROR_MARGIN_S = 0.001
 
 
 @dataclass(frozen=True, slots=True)
-class Tick:
+class ClockReading:
     """One reading of a machine's clocks, taken at ``here_s`` on the drill's clock, give or take ``error_s``."""
 
     here_s: float
@@ -19,16 +19,16 @@ class Tick:
     error_s: float
 
 
-def tick(sent_s: float, received_s: float, mono_s: float, wall_s: float) -> Tick:
+def make_clock_reading(sent_s: float, received_s: float, mono_s: float, wall_s: float) -> ClockReading:
     """Return a reading dated to the middle of its round trip. The error is at most half of the round trip."""
-    return Tick((sent_s + received_s) / 2, mono_s, wall_s, (received_s - sent_s) / 2)
+    return ClockReading((sent_s + received_s) / 2, mono_s, wall_s, (received_s - sent_s) / 2)
 
 
 @dataclass(frozen=True, slots=True)
 class Clock:
     """The readings of a machine's clocks during a drill. Each conversion uses the nearest reading."""
 
-    ticks: tuple[Tick, ...]
+    ticks: tuple[ClockReading, ...]
 
     def at(self, mono_s: float) -> float:
         """Convert a time of the machine's CLOCK_MONOTONIC to the drill's clock."""
@@ -57,10 +57,10 @@ class Clock:
         return max((abs(after - before) for before, after in pairwise(offsets)), default=0.0)
 
 
-def clock_of(ticks: Iterable[Tick]) -> Clock | None:
+def build_clock(ticks: Iterable[ClockReading]) -> Clock | None:
     """Build a clock from the sufficiently precise readings. Returns None if there are no readings."""
     readings = sorted(ticks, key=lambda reading: reading.here_s)
     if not readings:
         return None
-    limit_s = GOOD_FACTOR * min(reading.error_s for reading in readings) + GOOD_ERROR_S
+    limit_s = MAX_ERROR_FACTOR * min(reading.error_s for reading in readings) + ERROR_MARGIN_S
     return Clock(tuple(reading for reading in readings if reading.error_s <= limit_s))

@@ -5,16 +5,16 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from holdfast.drills.monitoring.clocks import Clock, Tick, clock_of, tick
+from holdfast.drills.monitoring.clocks import Clock, ClockReading, build_clock, make_clock_reading
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError, Data
+from holdfast.runner.agent import Data, HelperError
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
 # The clocks are read in bursts at the start and end, and in between often enough to keep onhost.watch running.
-CLOCK_ASKS = 8
-CLOCK_EVERY_S = 5.0
-CLOCK_WAIT_S = 0.5
+CLOCK_BURST_REQUESTS = 8
+CLOCK_INTERVAL_S = 5.0
+CLOCK_TIMEOUT_S = 0.5
 # Events arrive several times a second, so a machine that is silent this long is down or frozen. The stream stays open
 # in case it is frozen, and a new connection is tried in case it was down.
 SILENT_S = 3.0
@@ -25,19 +25,19 @@ CLOSE_S = 2.0
 
 
 @dataclass(slots=True)
-class Log:
+class StreamLog:
     """The data of one stream: clock readings, and answers (``seen``) with the machine's timestamps."""
 
     place: str
     mac: str = ""
-    ticks: list[Tick] = field(default_factory=list)
+    ticks: list[ClockReading] = field(default_factory=list)
     seen: list[Data] = field(default_factory=list)
     last_s: float = 0.0
 
     @property
     def clock(self) -> Clock | None:
         """The machine's clocks, or None before the first reading."""
-        return clock_of(self.ticks)
+        return build_clock(self.ticks)
 
 
 class HostMonitor:
@@ -57,7 +57,7 @@ class HostMonitor:
     ) -> None:
         self.place = place
         self.wire: Wire | None = None
-        self.logs: list[Log] = []
+        self.logs: list[StreamLog] = []
         self.trouble = ""
         self.ready = asyncio.Event()
         self._connect = connect
@@ -105,7 +105,7 @@ class HostMonitor:
         """Stop monitoring and close the connection."""
         self._over.set()
         if self.wire is not None:
-            await _close(self.wire)
+            await _close_wire(self.wire)
 
     async def _open(self) -> Wire | None:
         try:
@@ -124,7 +124,7 @@ class HostMonitor:
                     return new_wire
             return None
         finally:
-            await _drop(wire, stream)
+            await _drop_stream(wire, stream)
 
     async def _another(self, stream: "asyncio.Task[None]") -> Wire | None:
         """Return a new connection if the machine accepts one while the old stream stays silent."""
@@ -139,27 +139,27 @@ class HostMonitor:
         with suppress(asyncio.CancelledError):
             new_wire = await connect_task
             if new_wire is not None and self.silent_s < SILENT_S:
-                await _close(new_wire)
+                await _close_wire(new_wire)
                 return None
             return new_wire
         return None
 
     async def _listen(self, wire: Wire) -> None:
-        log = Log(self.place)
+        log = StreamLog(self.place)
         self._sent, self._lines = {}, asyncio.Queue()
         self._greeted.clear()
         clock_task = asyncio.create_task(self._ask_clock())
         try:
-            async for event in agent.events(wire, "watch", self._request, _each(self._lines)):
+            async for event in agent.events(wire, "watch", self._request, _iter_lines(self._lines)):
                 self._take(log, event)
-        except (WireError, AskError) as error:
+        except (WireError, HelperError) as error:
             self.trouble = str(error)
         finally:
             clock_task.cancel()
             self._greeted.clear()
             log.last_s = log.last_s or self._clock()
 
-    def _take(self, log: Log, event: Data) -> None:
+    def _take(self, log: StreamLog, event: Data) -> None:
         now_s = self._heard_s = self._clock()
         kind = event["event"]
         if kind == "hello":
@@ -168,7 +168,7 @@ class HostMonitor:
             self.trouble = ""
             self._greeted.set()
         elif kind == "clock" and event["n"] in self._sent:
-            log.ticks.append(tick(self._sent.pop(event["n"]), now_s, event["mono_s"], event["wall_s"]))
+            log.ticks.append(make_clock_reading(self._sent.pop(event["n"]), now_s, event["mono_s"], event["wall_s"]))
             self._answered.set()
         elif kind == "seen":
             log.seen.append(event)
@@ -186,36 +186,36 @@ class HostMonitor:
         number = 0
         while True:
             stopping = self._over.is_set()
-            for _ in range(CLOCK_ASKS if stopping or not number else 1):
+            for _ in range(CLOCK_BURST_REQUESTS if stopping or not number else 1):
                 number += 1
                 self._answered.clear()
                 self._sent[str(number)] = self._clock()
                 self._lines.put_nowait(f"clock {number}\n".encode())
                 with suppress(TimeoutError):
-                    await asyncio.wait_for(self._answered.wait(), CLOCK_WAIT_S)
+                    await asyncio.wait_for(self._answered.wait(), CLOCK_TIMEOUT_S)
             if stopping:
                 self._lines.put_nowait(None)
                 return
-            await self._pause(CLOCK_EVERY_S)
+            await self._pause(CLOCK_INTERVAL_S)
 
     async def _pause(self, seconds: float) -> None:
         with suppress(TimeoutError):
             await asyncio.wait_for(self._over.wait(), seconds)
 
 
-async def _each(lines: "asyncio.Queue[bytes | None]") -> AsyncIterator[bytes]:
+async def _iter_lines(lines: "asyncio.Queue[bytes | None]") -> AsyncIterator[bytes]:
     while (line := await lines.get()) is not None:
         yield line
 
 
-async def _drop(wire: Wire, stream: "asyncio.Task[None]") -> None:
+async def _drop_stream(wire: Wire, stream: "asyncio.Task[None]") -> None:
     """Cancel a stream, closing its connection first: on a dead connection it would wait for the peer."""
     if not stream.done():
-        await _close(wire)
+        await _close_wire(wire)
         stream.cancel()
         await asyncio.wait({stream}, timeout=CLOSE_S)
 
 
-async def _close(wire: Wire) -> None:
+async def _close_wire(wire: Wire) -> None:
     with suppress(TimeoutError, WireError):
         await asyncio.wait_for(wire.close(), CLOSE_S)

@@ -11,9 +11,9 @@ from itertools import combinations, pairwise
 from holdfast.drills.record import Moment
 
 # Nothing is assumed about the time between two samples that are farther apart than this.
-BRIDGE_S = 1.0
+MAX_SAMPLE_GAP_S = 1.0
 # Shorter periods without a holder are only the gaps between two polls.
-NOBODY_S = 0.6
+MIN_VACANCY_S = 0.6
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,35 +73,39 @@ def role_periods(samples: Iterable[Sample]) -> tuple[RolePeriod, ...]:
     groups: dict[tuple[str, str], list[Sample]] = {}
     for sample in samples:
         # A slower answer cannot be dated precisely enough.
-        if sample.answered_s - sample.asked_s <= BRIDGE_S:
+        if sample.answered_s - sample.asked_s <= MAX_SAMPLE_GAP_S:
             groups.setdefault((sample.role, sample.by), []).append(sample)
-    periods = [period for group in groups.values() for period in _periods_of(group)]
+    periods = [period for group in groups.values() for period in _split_into_periods(group)]
     return tuple(sorted(periods, key=lambda period: (period.from_s, period.host, period.by)))
 
 
-def _periods_of(samples: list[Sample]) -> Iterable[RolePeriod]:
+def _split_into_periods(samples: list[Sample]) -> Iterable[RolePeriod]:
     open_periods: dict[tuple[str, str], tuple[Sample, Sample]] = {}
     for sample in sorted(samples, key=lambda entry: entry.asked_s):
         holder_keys = {(host, sample.mark) for host in sample.holders}
-        for key in [key for key, (_, last) in open_periods.items() if key not in holder_keys or _apart(last, sample)]:
-            yield _period(key, *open_periods.pop(key))
+        for key in [
+            key
+            for key, (_, last) in open_periods.items()
+            if key not in holder_keys or _are_too_far_apart(last, sample)
+        ]:
+            yield _make_period(key, *open_periods.pop(key))
         open_periods |= {
             key: (open_periods[key][0] if key in open_periods else sample, sample) for key in holder_keys
         }
     for key, (first, last) in open_periods.items():
-        yield _period(key, first, last)
+        yield _make_period(key, first, last)
 
 
-def _apart(before: Sample, after: Sample) -> bool:
+def _are_too_far_apart(before: Sample, after: Sample) -> bool:
     # Measure the widest possible span: either machine may have been frozen between request and answer.
-    return after.answered_s - before.asked_s > BRIDGE_S
+    return after.answered_s - before.asked_s > MAX_SAMPLE_GAP_S
 
 
-def _period(key: tuple[str, str], first: Sample, last: Sample) -> RolePeriod:
+def _make_period(key: tuple[str, str], first: Sample, last: Sample) -> RolePeriod:
     return RolePeriod(first.role, first.by, key[0], first.answered_s, max(last.asked_s, first.answered_s), key[1])
 
 
-def overlaps(
+def find_overlaps(
     roles: Sequence[Role], periods: Sequence[RolePeriod], errors_s: Mapping[str, float]
 ) -> tuple[Overlap, ...]:
     """Return the periods in which a role had two holders. ``errors_s``: the clock error of each observer."""
@@ -109,11 +113,11 @@ def overlaps(
     for role in roles:
         periods_in_role = [period for period in periods if period.role == role.name]
         collisions += [
-            _both(first, second)
+            _make_overlap(first, second)
             for first, second in combinations(periods_in_role, 2)
             if _collide(role, first, second, errors_s)
         ]
-    return _merged(collisions)
+    return _merge_overlaps(collisions)
 
 
 def _collide(role: Role, first: RolePeriod, second: RolePeriod, errors_s: Mapping[str, float]) -> bool:
@@ -124,7 +128,7 @@ def _collide(role: Role, first: RolePeriod, second: RolePeriod, errors_s: Mappin
     return min(first.to_s, second.to_s) - max(first.from_s, second.from_s) > slack_s
 
 
-def _both(first: RolePeriod, second: RolePeriod) -> Overlap:
+def _make_overlap(first: RolePeriod, second: RolePeriod) -> Overlap:
     return Overlap(
         first.role,
         frozenset({(first.host, first.mark), (second.host, second.mark)}),
@@ -134,7 +138,7 @@ def _both(first: RolePeriod, second: RolePeriod) -> Overlap:
     )
 
 
-def _merged(collisions: Iterable[Overlap]) -> tuple[Overlap, ...]:
+def _merge_overlaps(collisions: Iterable[Overlap]) -> tuple[Overlap, ...]:
     """Merge the overlaps of a role that touch or intersect, regardless of the observer."""
     merged: list[Overlap] = []
     for current in sorted(collisions, key=lambda overlap: (overlap.role, overlap.from_s)):
@@ -147,7 +151,7 @@ def _merged(collisions: Iterable[Overlap]) -> tuple[Overlap, ...]:
     return tuple(sorted(merged, key=lambda overlap: overlap.from_s))
 
 
-def violations(
+def find_violations(
     roles: Sequence[Role], samples: Iterable[Sample], errors_s: Mapping[str, float], period_s: float
 ) -> tuple[Moment, ...]:
     """Return a moment for each overlap, with its duration in the text. ``period_s`` is the polling interval.
@@ -155,20 +159,20 @@ def violations(
     An overlap within the role's grace period has the kind ``role``; a longer one is a ``violation``.
     """
     roles_by_name = {role.name: role for role in roles}
-    collisions = overlaps(roles, role_periods(samples), errors_s)
+    collisions = find_overlaps(roles, role_periods(samples), errors_s)
     return tuple(
         Moment(
             overlap.from_s,
             "violation" if overlap.to_s - overlap.from_s > roles_by_name[overlap.role].grace_s else "role",
-            _words(overlap, roles_by_name[overlap.role].joined, period_s),
+            _describe_overlap(overlap, roles_by_name[overlap.role].joined, period_s),
             until_s=overlap.to_s,
         )
         for overlap in collisions
     )
 
 
-def _words(overlap: Overlap, joined: bool, period_s: float) -> str:
-    holders = " and ".join(_marked(host, mark) for host, mark in sorted(overlap.holders))
+def _describe_overlap(overlap: Overlap, joined: bool, period_s: float) -> str:
+    holders = " and ".join(_with_mark(host, mark) for host, mark in sorted(overlap.holders))
     length_s = overlap.to_s - overlap.from_s
     observers = "" if joined else f", heard by {' and '.join(sorted(overlap.seen_by))}"
     return (
@@ -177,7 +181,7 @@ def _words(overlap: Overlap, joined: bool, period_s: float) -> str:
     )
 
 
-def _marked(host: str, mark: str) -> str:
+def _with_mark(host: str, mark: str) -> str:
     return f"{host} ({mark})" if mark else host
 
 
@@ -188,53 +192,57 @@ def role_moments(
     moments: list[Moment] = []
     for role in roles:
         role_samples = [sample for sample in samples if sample.role == role.name]
-        periods = _by_host(role_periods(role_samples))
-        moments += [_holding(role, period, end_s) for period in periods]
-        moments += [_nobody(role, role_samples, gap, end_s) for gap in _gaps(periods, begin_s, end_s)]
+        periods = _merge_by_host(role_periods(role_samples))
+        moments += [_holder_moment(role, period, end_s) for period in periods]
+        moments += [_vacancy_moment(role, role_samples, gap, end_s) for gap in _find_gaps(periods, begin_s, end_s)]
     return tuple(sorted(moments, key=lambda moment: (moment.at_s, moment.text)))
 
 
-def _by_host(periods: Iterable[RolePeriod]) -> list[RolePeriod]:
+def _merge_by_host(periods: Iterable[RolePeriod]) -> list[RolePeriod]:
     """Merge the periods that several observers saw for the same holder."""
     merged: list[RolePeriod] = []
     for current in sorted(periods, key=lambda period: (period.host, period.mark, period.from_s)):
         last = merged[-1] if merged else None
-        if last and (last.host, last.mark) == (current.host, current.mark) and current.from_s - last.to_s <= BRIDGE_S:
+        if (
+            last
+            and (last.host, last.mark) == (current.host, current.mark)
+            and current.from_s - last.to_s <= MAX_SAMPLE_GAP_S
+        ):
             merged[-1] = replace(last, to_s=max(last.to_s, current.to_s))
         else:
             merged.append(current)
     return merged
 
 
-def _holding(role: Role, period: RolePeriod, end_s: float) -> Moment:
-    until_s = None if period.to_s >= end_s - BRIDGE_S else period.to_s
+def _holder_moment(role: Role, period: RolePeriod, end_s: float) -> Moment:
+    until_s = None if period.to_s >= end_s - MAX_SAMPLE_GAP_S else period.to_s
     text = f"{period.host} {role.activity}"
-    return Moment(period.from_s, "role", _marked(text, period.mark), period.host, until_s)
+    return Moment(period.from_s, "role", _with_mark(text, period.mark), period.host, until_s)
 
 
-def _gaps(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:
+def _find_gaps(periods: Iterable[RolePeriod], begin_s: float, end_s: float) -> list[tuple[float, float]]:
     gaps, covered_until_s = [], begin_s
     for current in sorted(periods, key=lambda period: period.from_s):
-        if current.from_s - covered_until_s > NOBODY_S:
+        if current.from_s - covered_until_s > MIN_VACANCY_S:
             gaps.append((covered_until_s, current.from_s))
         covered_until_s = max(covered_until_s, current.to_s)
-    return [*gaps, (covered_until_s, end_s)] if end_s - covered_until_s > BRIDGE_S else gaps
+    return [*gaps, (covered_until_s, end_s)] if end_s - covered_until_s > MAX_SAMPLE_GAP_S else gaps
 
 
-def _silent(observer: str, samples: Iterable[Sample], gap: tuple[float, float]) -> bool:
+def _was_silent(observer: str, samples: Iterable[Sample], gap: tuple[float, float]) -> bool:
     begin_s, until_s = gap
     answer_times_s = sorted(
         sample.answered_s for sample in samples if sample.by == observer and begin_s < sample.answered_s < until_s
     )
-    return any(after - before > BRIDGE_S for before, after in pairwise([begin_s, *answer_times_s, until_s]))
+    return any(after - before > MAX_SAMPLE_GAP_S for before, after in pairwise([begin_s, *answer_times_s, until_s]))
 
 
-def _nobody(role: Role, samples: Sequence[Sample], gap: tuple[float, float], end_s: float) -> Moment:
+def _vacancy_moment(role: Role, samples: Sequence[Sample], gap: tuple[float, float], end_s: float) -> Moment:
     begin_s, until_s = gap
     silent_observers = [
         observer
         for observer in sorted(role.asked.union(sample.by for sample in samples))
-        if _silent(observer, samples, gap)
+        if _was_silent(observer, samples, gap)
     ]
     caveat = (
         f", as far as could be seen ({', '.join(silent_observers)} did not always answer)" if silent_observers else ""

@@ -21,7 +21,7 @@ TIMEOUT_S = 30.0
 # The phases of a failover, each with the phases that precede it.
 PHASES = {"detect": (), "elect": ("detect",), "promote": ("detect", "elect"), "route": ("detect",)}
 # Shorter lines of a secret (a key has many lines) are boilerplate of its format and are not masked.
-SECRET_LENGTH = 12
+MIN_SECRET_LINE_LENGTH = 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,15 +35,15 @@ class JournalEntry:
     text: str
 
 
-def units_of(design: Design, member: Member) -> tuple[str, ...]:
+def journal_units(design: Design, member: Member) -> tuple[str, ...]:
     """Return the units that make up a member's journal: its own, and those named by its probes and milestones."""
     declared_units = [part.name for part in design.parts[member] if isinstance(part, Unit)]
     probed_units = [unit for probe in probes_of(design, member) for unit in probe.units]
-    milestone_units = [milestone.unit for milestone in steps_of(design, member.component)]
+    milestone_units = [milestone.unit for milestone in component_milestones(design, member.component)]
     return tuple(dict.fromkeys([*declared_units, *probed_units, *milestone_units]))
 
 
-def steps_of(design: Design, component: str) -> tuple[Milestone, ...]:
+def component_milestones(design: Design, component: str) -> tuple[Milestone, ...]:
     """Return a component's milestones. Their unit defaults to the first running unit of its members."""
     parts = (part for member in design.of(component) for part in design.parts[member])
     main_unit = next((part.name for part in parts if isinstance(part, Unit) and part.running), "")
@@ -61,16 +61,16 @@ async def read_journal(
     since = f"--since=@{clock.wall_at(since_s):.3f}"
     argv = ["journalctl", "--no-pager", "--output=json", f"--output-fields={FIELDS}", since, *unit_options]
     result = await wire.run(argv, timeout_s=TIMEOUT_S)
-    return entries(result.stdout, host, clock)
+    return parse_entries(result.stdout, host, clock)
 
 
-def entries(text: str, host: str, clock: Clock) -> tuple[JournalEntry, ...]:
+def parse_entries(text: str, host: str, clock: Clock) -> tuple[JournalEntry, ...]:
     """Parse a journal in JSON lines format, skipping invalid lines."""
-    parsed = (_entry(line, host, clock) for line in text.splitlines())
+    parsed = (_parse_entry(line, host, clock) for line in text.splitlines())
     return tuple(entry for entry in parsed if entry is not None)
 
 
-def _entry(line: str, host: str, clock: Clock) -> JournalEntry | None:
+def _parse_entry(line: str, host: str, clock: Clock) -> JournalEntry | None:
     try:
         data: dict[str, Any] = json.loads(line)
         wall_s = int(data["__REALTIME_TIMESTAMP"]) / 1e6
@@ -78,17 +78,17 @@ def _entry(line: str, host: str, clock: Clock) -> JournalEntry | None:
         return None
     # systemd logs its messages about a unit as process 1, and names the unit in UNIT.
     unit = data.get("UNIT") or data.get("_SYSTEMD_UNIT") or ""
-    return JournalEntry(clock.at_wall(wall_s), wall_s, host, str(unit), _text(data.get("MESSAGE")))
+    return JournalEntry(clock.at_wall(wall_s), wall_s, host, str(unit), _decode_message(data.get("MESSAGE")))
 
 
-def _text(message: object) -> str:
+def _decode_message(message: object) -> str:
     # journalctl prints a binary message as a list of numbers, and an oversized one as null.
     if isinstance(message, list):
         return bytes(byte for byte in message if isinstance(byte, int)).decode(errors="replace")
     return message if isinstance(message, str) else ""
 
 
-def milestones(
+def find_milestones(
     journal: Iterable[JournalEntry], steps: Sequence[Milestone], window: tuple[float, float]
 ) -> tuple[tuple[Milestone, JournalEntry], ...]:
     """Return the entries within ``window`` that match a milestone, each with its milestone, in time order."""
@@ -111,7 +111,7 @@ def milestone_moments(matches: Iterable[tuple[Milestone, JournalEntry]]) -> tupl
     )
 
 
-def phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
+def measure_phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) -> dict[str, float]:
     """Return the seconds from the fault to each phase: its first milestone that follows the preceding phases.
 
     A router may find the new leader before it accepts writes, so ``route`` is never dated before ``promote``.
@@ -129,30 +129,33 @@ def phases(matches: Iterable[tuple[Milestone, JournalEntry]], fault_s: float) ->
     return {phase: at_s - fault_s for phase, at_s in phase_times_s.items()}
 
 
-def failover_steps(design: Design) -> tuple[Milestone, ...]:
+def failover_milestones(design: Design) -> tuple[Milestone, ...]:
     """Return the milestones of the first database, and of the components that route clients to it."""
     engine = design.serving("database")
-    steps = steps_of(design, engine) if engine else ()
+    steps = component_milestones(design, engine) if engine else ()
     helpers = [name for name, component in design.components.items() if not component.kind]
-    return (*steps, *(step for name in helpers for step in steps_of(design, name) if step.phase == "route"))
-
-
-def text_of(journal: Iterable[JournalEntry], units: Sequence[str]) -> str:
-    """Format the entries of ``units`` as lines of the machine's time (UTC), drill seconds, unit and message."""
-    unit_entries = sorted((entry for entry in journal if entry.unit in units), key=lambda entry: entry.at_s)
-    return "".join(
-        f"{_utc(entry.wall_s)}  {entry.at_s:10.3f}  {entry.unit}  {entry.text}\n" for entry in unit_entries
+    return (
+        *steps,
+        *(step for name in helpers for step in component_milestones(design, name) if step.phase == "route"),
     )
 
 
-def _utc(wall_s: float) -> str:
+def format_journal(journal: Iterable[JournalEntry], units: Sequence[str]) -> str:
+    """Format the entries of ``units`` as lines of the machine's time (UTC), drill seconds, unit and message."""
+    unit_entries = sorted((entry for entry in journal if entry.unit in units), key=lambda entry: entry.at_s)
+    return "".join(
+        f"{_format_utc(entry.wall_s)}  {entry.at_s:10.3f}  {entry.unit}  {entry.text}\n" for entry in unit_entries
+    )
+
+
+def _format_utc(wall_s: float) -> str:
     return datetime.fromtimestamp(wall_s, UTC).strftime("%H:%M:%S.%f")[:-3]
 
 
-def masked(text: str, hidden: Mapping[str, str]) -> str:
+def mask_secrets(text: str, hidden: Mapping[str, str]) -> str:
     """Replace each secret value in ``text`` with its placeholder. ``hidden`` maps values to names."""
     for secret, name in sorted(hidden.items(), key=lambda item: -len(item[0])):
         for line in secret.splitlines():
-            if len(line) >= SECRET_LENGTH:
+            if len(line) >= MIN_SECRET_LINE_LENGTH:
                 text = text.replace(line, value(name))
     return text

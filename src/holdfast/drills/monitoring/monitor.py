@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Self
 
-from holdfast.design.cluster_status import Status, judge, unreachable
+from holdfast.design.cluster_status import Status, judge, unreachable_readings
 from holdfast.design.design import Design
 from holdfast.drills.monitoring import journals
-from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of
-from holdfast.drills.monitoring.host_monitor import SILENT_S, HostMonitor, Log
-from holdfast.drills.monitoring.invariants import Role, Sample, role_moments, violations
+from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_status
+from holdfast.drills.monitoring.host_monitor import SILENT_S, HostMonitor, StreamLog
+from holdfast.drills.monitoring.invariants import Role, Sample, find_violations, role_moments
 from holdfast.drills.monitoring.journals import JournalEntry
-from holdfast.drills.monitoring.samples import Answers, error_of, samples_of
+from holdfast.drills.monitoring.samples import SampleContext, extract_samples, max_clock_error_s
 from holdfast.drills.record import Moment
 from holdfast.model.component import Context
 from holdfast.model.fault import HYPERVISOR, Milestone
@@ -36,9 +36,9 @@ ROUND_S = 8.0
 ADDRESS_ROLE = "floating address"
 # An edge host that is cut off from its peers, but not from customers, cannot detect immediately that another host
 # holds the address. With only two edge hosts, neither may ever detect it.
-CUT_OFF_S = 4.0
+ISOLATION_GRACE_S = 4.0
 # The name of the hypervisor in reports.
-HERE = "this computer"
+HYPERVISOR_LABEL = "this computer"
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +180,7 @@ class Monitor:
         for host in hosts:
             readings |= self._readings[host] if self._has_answered(host) else self._silence(host)
         self.status = judge(self._design, readings)
-        self._found.append(sample_of(self.status, self._clock()))
+        self._found.append(sample_status(self.status, self._clock()))
 
     def _has_answered(self, host: str) -> bool:
         return self._answered.get(host) == self._number
@@ -193,7 +193,7 @@ class Monitor:
             # The host still sends events, so it is not down.
             timed_out = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
             return dict.fromkeys(self._design.on(host), timed_out)
-        return unreachable(self._design.on(host), self._machines[host].trouble or "no answer")
+        return unreachable_readings(self._design.on(host), self._machines[host].trouble or "no answer")
 
     async def _journals(self) -> dict[str, tuple[JournalEntry, ...]]:
         """Return the journals of all hosts that answer."""
@@ -213,7 +213,7 @@ class Monitor:
         if machine.wire is None or clock is None or machine.silent_s > SILENT_S:
             raise WireError(f"{host} does not answer")
         units = dict.fromkeys(
-            unit for member in self._design.on(host) for unit in journals.units_of(self._design, member)
+            unit for member in self._design.on(host) for unit in journals.journal_units(self._design, member)
         )
         journal_read = journals.read_journal(machine.wire, host, units, clock, self._begun_s)
         return await asyncio.wait_for(journal_read, journals.TIMEOUT_S)
@@ -224,8 +224,8 @@ class Monitor:
         begun_s = self._begun_s
         roles, samples = self._roles(), self._samples()
         steps = self._steps(entries, (begun_s, end_s))
-        errors_s = {place: error_of(logs) for place, logs in self._logs().items()}
-        overlap_moments = violations(roles, samples, errors_s, self._period_s)
+        errors_s = {place: max_clock_error_s(logs) for place, logs in self._logs().items()}
+        overlap_moments = find_violations(roles, samples, errors_s, self._period_s)
         overlaps = tuple(moment for moment in overlap_moments if moment.kind == "role")
         moments = (
             *role_moments(roles, samples, begun_s, end_s),
@@ -233,17 +233,17 @@ class Monitor:
             *alarm_moments(self._found),
             *journals.milestone_moments(steps),
         )
-        failover = journals.failover_steps(self._design)
+        failover = journals.failover_milestones(self._design)
         return Observations(
             moments=tuple(sorted(moments, key=lambda moment: moment.at_s)),
             violations=tuple(moment for moment in overlap_moments if moment.kind != "role"),
             overlaps=overlaps,
-            phases_s=_phases(steps, failover, fault_window),
+            phases_s=_failover_phases(steps, failover, fault_window),
             journals=self._texts(entries),
         )
 
-    def _logs(self) -> dict[str, list[Log]]:
-        return {place or HERE: machine.logs for place, machine in self._machines.items()}
+    def _logs(self) -> dict[str, list[StreamLog]]:
+        return {place or HYPERVISOR_LABEL: machine.logs for place, machine in self._machines.items()}
 
     def _roles(self) -> tuple[Role, ...]:
         hosts_by_role: dict[tuple[str, str], set[str]] = {}
@@ -258,26 +258,29 @@ class Monitor:
     def _samples(self) -> tuple[Sample, ...]:
         logs = self._logs()
         macs = {log.mac: place for place, place_logs in logs.items() for log in place_logs if log.mac}
-        answers = {place: Answers(self._watches.get(place, {}), ADDRESS_ROLE, macs) for place in logs}
+        answers = {place: SampleContext(self._watches.get(place, {}), ADDRESS_ROLE, macs) for place in logs}
         return tuple(
             sample
             for place, place_logs in logs.items()
             for log in place_logs
-            for sample in samples_of(log, place, answers[place])
+            for sample in extract_samples(log, place, answers[place])
         )
 
     def _steps(
         self, entries: Mapping[str, tuple[JournalEntry, ...]], window: tuple[float, float]
     ) -> tuple[tuple[Milestone, JournalEntry], ...]:
-        all_milestones = [step for name in self._design.components for step in journals.steps_of(self._design, name)]
-        return journals.milestones(
+        all_milestones = [
+            step for name in self._design.components for step in journals.component_milestones(self._design, name)
+        ]
+        return journals.find_milestones(
             (entry for host_entries in entries.values() for entry in host_entries), all_milestones, window
         )
 
     def _texts(self, entries: Mapping[str, tuple[JournalEntry, ...]]) -> dict[str, str]:
         return {
-            member.name: journals.masked(
-                journals.text_of(entries[member.host], journals.units_of(self._design, member)), self._hidden
+            member.name: journals.mask_secrets(
+                journals.format_journal(entries[member.host], journals.journal_units(self._design, member)),
+                self._hidden,
             )
             for member in self._design.members
             if member.host in entries
@@ -293,32 +296,32 @@ def address_roles(spec: Spec) -> tuple[Role, ...]:
     if spec.entry.moved_by_provider:
         # Each host reports on itself, and each site has a holder. Two are allowed: the provider routes to only one.
         return (Role(ADDRESS_ROLE, activity, joined=not spec.sites, grace_s=inf),)
-    return (Role(ADDRESS_ROLE, activity, joined=False, grace_s=CUT_OFF_S if min(edge_counts) > 2 else inf),)
+    return (Role(ADDRESS_ROLE, activity, joined=False, grace_s=ISOLATION_GRACE_S if min(edge_counts) > 2 else inf),)
 
 
 def _watches_on(design: Design, host: str) -> dict[str, Watch]:
     """Return the watches of a host's members, by key."""
     return {
-        f"{member.name}/{watch.role}": _of_its_site(watch, design.contexts[member])
+        f"{member.name}/{watch.role}": _scope_to_site(watch, design.contexts[member])
         for member in design.on(host)
         for watch in design.components[member.component].drills.watches(design.contexts[member])
     }
 
 
-def _of_its_site(watch: Watch, context: Context) -> Watch:
+def _scope_to_site(watch: Watch, context: Context) -> Watch:
     """Add the site to a watch's role name, except for a database, which has one leader for both sites."""
     if not context.host.site or context.layer.kind == "database":
         return watch
     return replace(watch, role=f"{watch.role} at {context.host.site}")
 
 
-def _phases(
+def _failover_phases(
     steps: Iterable[tuple[Milestone, JournalEntry]],
     failover: Sequence[Milestone],
     fault_window: tuple[float, float] | None,
 ) -> dict[str, float]:
     if fault_window is None:
         return {}
-    return journals.phases(
+    return journals.measure_phases(
         [step for step in steps if step[0] in failover and step[1].at_s <= fault_window[1]], fault_window[0]
     )

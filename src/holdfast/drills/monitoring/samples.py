@@ -4,13 +4,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from holdfast.drills.monitoring.clocks import Clock
-from holdfast.drills.monitoring.host_monitor import Log
+from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import Sample
 from holdfast.model.probes import Watch
 
 
 @dataclass(frozen=True, slots=True)
-class Answers:
+class SampleContext:
     """The context for parsing answers: the watches by key, the floating address's role, and hosts by MAC address."""
 
     watches: Mapping[str, Watch]
@@ -18,14 +18,14 @@ class Answers:
     macs: Mapping[str, str]
 
 
-def samples_of(log: Log, place: str, answers: Answers) -> tuple[Sample, ...]:
+def extract_samples(log: StreamLog, place: str, answers: SampleContext) -> tuple[Sample, ...]:
     """Return a stream's answers as samples on the drill's clock, or no samples if its clocks were never read."""
     clock = log.clock
     if clock is None:
         return ()
     samples: list[Sample] = []
     for event in log.seen:
-        samples += (_of_watch(place, answers.watches[key], answer, clock) for key, *answer in event["answers"])
+        samples += (_watch_sample(place, answers.watches[key], answer, clock) for key, *answer in event["answers"])
         if event["arp"]:
             asked_s, answered_s, macs = event["arp"]
             holders = tuple(answers.macs.get(mac, mac) for mac in macs)
@@ -37,7 +37,7 @@ def samples_of(log: Log, place: str, answers: Answers) -> tuple[Sample, ...]:
     return tuple(sample for sample in samples if sample.role)
 
 
-def _of_watch(place: str, watch: Watch, answer: Sequence[float | str], clock: Clock) -> Sample:
+def _watch_sample(place: str, watch: Watch, answer: Sequence[float | str], clock: Clock) -> Sample:
     asked_s, answered_s, text = float(answer[0]), float(answer[1]), str(answer[2])
     held = watch.read(text)
     # An unreadable answer gets no role, so the caller discards it.
@@ -46,6 +46,6 @@ def _of_watch(place: str, watch: Watch, answer: Sequence[float | str], clock: Cl
     return Sample(role, place, holders, clock.at(asked_s), clock.at(answered_s), held.mark if held else "")
 
 
-def error_of(logs: Iterable[Log]) -> float:
+def max_clock_error_s(logs: Iterable[StreamLog]) -> float:
     """Return the largest clock error among a machine's streams, in seconds."""
     return max((log.clock.error_s for log in logs if log.clock), default=0.0)

@@ -15,7 +15,7 @@ LATENCY_S = 0.2
 MOVE_S = 3.0
 REFUSE_EVERY = 3
 # The part of the hourly quota that other programs have left. It refills by one request a second, as at Hetzner.
-ALLOWANCE = 60
+REQUEST_QUOTA = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """An HTTP response. A string body is sent as text, a dict as JSON."""
 
     status: int
@@ -80,7 +80,7 @@ class Cloud:
         self._moves: list[Move] = []
         self._pending: list[Move] = []
         self._orders = 0
-        self._allowance, self._counted_s = float(ALLOWANCE), clock()
+        self._allowance, self._counted_s = float(REQUEST_QUOTA), clock()
 
     @property
     def remaining(self) -> int:
@@ -92,7 +92,7 @@ class Cloud:
         if not request.token:
             return Refusal.UNAUTHORIZED
         now_s = self.clock()
-        self._allowance, self._counted_s = min(ALLOWANCE, self._allowance + now_s - self._counted_s), now_s
+        self._allowance, self._counted_s = min(REQUEST_QUOTA, self._allowance + now_s - self._counted_s), now_s
         if self._allowance < 1:
             return Refusal.LIMITED
         self._allowance -= 1
@@ -136,7 +136,7 @@ class Cloud:
 
     def machine(self, number: object) -> MachinePlan | None:
         """Return the machine with this ID, if any."""
-        return next((machine for machine in self.plan.machines if id_of(machine.name) == number), None)
+        return next((machine for machine in self.plan.machines if resource_id(machine.name) == number), None)
 
     def sender(self, request: Request) -> MachinePlan | None:
         """Return the machine that sent a request, if any."""
@@ -145,11 +145,11 @@ class Cloud:
         )
 
 
-def id_of(name: str) -> int:
+def resource_id(name: str) -> int:
     """Return the numeric ID of a machine or an address."""
     return int(short_hash(name), 16) % 10**8
 
 
-def timestamp(moment_s: float) -> str:
+def format_timestamp(moment_s: float) -> str:
     """Format a Unix timestamp as both providers' APIs do."""
     return f"{datetime.fromtimestamp(moment_s, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -1,6 +1,6 @@
 """The API of a fictional provider: ``GET /addresses/ADDRESS`` returns the holder, ``PUT …/HOST`` orders a move."""
 
-from holdfast.lab.api.cloud import Answer, Cloud, Refusal, Request
+from holdfast.lab.api.cloud import Cloud, Refusal, Request, Response
 
 STATUS = {
     Refusal.UNAUTHORIZED: 401,
@@ -12,22 +12,22 @@ STATUS = {
 }
 
 
-def answer(cloud: Cloud, request: Request) -> Answer:
+def handle_request(cloud: Cloud, request: Request) -> Response:
     """Answer a request to the API."""
-    response = cloud.admit(request) or _api(cloud, request)
-    return Answer(STATUS[response], response.name.lower()) if isinstance(response, Refusal) else response
+    response = cloud.admit(request) or _handle_api(cloud, request)
+    return Response(STATUS[response], response.name.lower()) if isinstance(response, Refusal) else response
 
 
-def _api(cloud: Cloud, request: Request) -> Answer | Refusal:
+def _handle_api(cloud: Cloud, request: Request) -> Response | Refusal:
     match request.route:
         case ("GET", "addresses", address) if address in cloud.plan.reserved:
             holder = cloud.holder(address)
-            return Answer(200, holder.name if holder else "")
+            return Response(200, holder.name if holder else "")
         case ("PUT", "addresses", address, host) if address in cloud.plan.reserved:
             machine = next((candidate for candidate in cloud.plan.machines if candidate.name == host), None)
             if machine and cloud.holder(address) == machine and not cloud.is_locked(address):
-                return Answer(200, "there")
+                return Response(200, "there")
             result = cloud.order(address, machine)
-            return result if isinstance(result, Refusal) else Answer(202, "accepted")
+            return result if isinstance(result, Refusal) else Response(202, "accepted")
         case _:
             return Refusal.NOT_FOUND

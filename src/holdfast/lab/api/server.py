@@ -17,20 +17,20 @@ from urllib.parse import parse_qs, urlsplit
 
 from holdfast.lab import provider_rules
 from holdfast.lab.api import digitalocean, generic, hetzner
-from holdfast.lab.api.cloud import LATENCY_S, Answer, Cloud, Move, Request
+from holdfast.lab.api.cloud import LATENCY_S, Cloud, Move, Request, Response
 from holdfast.lab.computer import LABS, run
 from holdfast.lab.plan import LabPlan, Topology, plan_of
-from holdfast.lab.topology import METADATA
+from holdfast.lab.topology import METADATA_ADDRESS
 
 PLAN, LOG = "plan.json", "api.log"
 MOVED = "moved"
 JSON = "application/json"
 POLL_S = 0.05
-DIALECTS: dict[Topology, Callable[[Cloud, Request], Answer]] = {
-    Topology.ROUTED: hetzner.answer,
-    Topology.ANCHOR: digitalocean.answer,
-    Topology.NAT: generic.answer,
-    Topology.PUBLIC: generic.answer,
+DIALECTS: dict[Topology, Callable[[Cloud, Request], Response]] = {
+    Topology.ROUTED: hetzner.handle_request,
+    Topology.ANCHOR: digitalocean.handle_request,
+    Topology.NAT: generic.handle_request,
+    Topology.PUBLIC: generic.handle_request,
 }
 
 
@@ -44,16 +44,16 @@ class Event:
     outcome: str
 
 
-def events(lab: str) -> list[Event]:
+def read_events(lab: str) -> list[Event]:
     """Return the requests and moves in a lab's API log."""
     log = LABS / lab / LOG
     return [Event(**json.loads(line)) for line in log.read_text().splitlines()] if log.exists() else []
 
 
-def listens() -> bool:
+def is_listening() -> bool:
     """Return whether the API in the current network namespace accepts connections."""
     with socket.socket() as probe:
-        return probe.connect_ex((METADATA, 80)) == 0
+        return probe.connect_ex((METADATA_ADDRESS, 80)) == 0
 
 
 class Server(ThreadingMixIn, TCPServer):
@@ -62,11 +62,11 @@ class Server(ThreadingMixIn, TCPServer):
     allow_reuse_address = daemon_threads = True
 
     def __init__(self, lab: str) -> None:
-        super().__init__((METADATA, 80), Handler)
+        super().__init__((METADATA_ADDRESS, 80), Handler)
         self._place, self._lock = LABS / lab, threading.Lock()
         self._cloud = Cloud(self._plan(), self._lead)
 
-    def answer(self, request: Request) -> Answer:
+    def answer(self, request: Request) -> Response:
         """Answer a request after the simulated latency."""
         received_s = time.monotonic()
         # Requests without a token go to the metadata service, which is local and fast.
@@ -75,7 +75,7 @@ class Server(ThreadingMixIn, TCPServer):
             # Machines may have been added.
             plan = self._cloud.plan = self._plan()
             dialect, sender = DIALECTS.get(plan.topology), self._cloud.sender(request)
-            answer = dialect(self._cloud, request) if dialect else Answer(404, "this network has no API")
+            answer = dialect(self._cloud, request) if dialect else Response(404, "this network has no API")
             sender_name = sender.name if sender else request.sender
             self._note(Event(received_s, sender_name, f"{request.method} {request.path}", str(answer.status)))
         return answer
@@ -89,7 +89,7 @@ class Server(ThreadingMixIn, TCPServer):
         return plan_of((self._place / PLAN).read_text())
 
     def _lead(self, move: Move) -> None:
-        run(*provider_rules.move(self._cloud.plan, move.address, move.machine))
+        run(*provider_rules.floating_move_command(self._cloud.plan, move.address, move.machine))
         self._note(Event(time.monotonic(), move.machine.name, move.address, MOVED))
 
     def _note(self, event: Event) -> None:
@@ -105,7 +105,7 @@ class Handler(BaseHTTPRequestHandler):
     def respond(self) -> None:
         """Read the request, and send its answer."""
         url, (scheme, _, token) = urlsplit(self.path), self.headers.get("Authorization", "").partition(" ")
-        body = _object(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+        body = _parse_json_object(self.rfile.read(int(self.headers.get("Content-Length", 0))))
         token = token if scheme == "Bearer" else ""
         request = Request(self.command, url.path, self.client_address[0], token, parse_qs(url.query), body)
         answer = self.server.answer(request)
@@ -123,7 +123,7 @@ class Handler(BaseHTTPRequestHandler):
     do_GET = do_POST = do_PUT = respond
 
 
-def _object(body: bytes) -> dict[str, Any]:
+def _parse_json_object(body: bytes) -> dict[str, Any]:
     try:
         parsed = json.loads(body)
     except ValueError:

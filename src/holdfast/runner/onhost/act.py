@@ -11,68 +11,68 @@ from holdfast.host.activity import Stall
 from holdfast.host.commands import Limit
 from holdfast.host.errors import Failed
 from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
-from holdfast.runner.onhost.certificates import filled, has_certificate, put_certificate
+from holdfast.runner.onhost.certificates import fill_server_values, has_certificate, install_certificate
 from holdfast.runner.onhost.look import look_unit, look_user
 from holdfast.runner.onhost.packages import install
-from holdfast.runner.onhost.processes import TIMED_OUT, ask, must, run
-from holdfast.runner.onhost.protocol import Data, say
-from holdfast.runner.onhost.reserve import make_room
+from holdfast.runner.onhost.processes import TIMED_OUT, ask, run, run_checked
+from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.reserve import release_reserve_if_full
 from holdfast.runner.onhost.systemd import unit_states
-from holdfast.runner.onhost.turn import in_turn
-from holdfast.runner.onhost.users import gid, is_free, lacks_group, uid
+from holdfast.runner.onhost.turn import exclusive_change
+from holdfast.runner.onhost.users import gid, is_uid_free, lacks_group, uid
 
 # An engine may start a temporary server to check its files.
 VERIFY_TIMEOUT_S = 120
 # Backups of the files that Holdfast replaced, each under its original path.
 FORMER = Path("/var/lib/holdfast/former")
-EFFECTS = {"none": 0, "reload": 1, "restart": 2}
+EFFECT_RANKS = {"none": 0, "reload": 1, "restart": 2}
 UNIT_FILES = "/etc/systemd/system/"
 KINDS = ("file", "package", "user", "directory", "certificate", "once", "link", "unit", "step")
 
 
-@in_turn()
+@exclusive_change()
 def answer(request: Data) -> Data:
     """Apply parts member by member, reporting each as an event. Raises Failed at the first part that fails.
 
     The packages of all members are installed together, after the early files.
     """
-    make_room()
+    release_reserve_if_full()
     ledger = read_ledger()
     for name in ("vault", "design", "version"):
         ledger[name] = request.get(name, ledger[name])
     write_ledger(ledger)
     remove(ledger, request["remove"], request["stop"])
     ledger["owed"] |= {unit: "restart" for entry in request["members"] for unit in entry.get("restart", ())}
-    members = [(entry["name"], by_kind(entry["parts"])) for entry in request["members"]]
+    members = [(entry["name"], group_by_kind(entry["parts"])) for entry in request["members"]]
     for member, parts_by_kind in members:
         write_files(ledger, member, [part for part in parts_by_kind["file"] if part["early"]])
     if packages := [part for _, parts_by_kind in members for part in parts_by_kind["package"]]:
         install(ledger, packages)
     for member, parts_by_kind in members:
-        act_member(ledger, member, parts_by_kind)
+        apply_member(ledger, member, parts_by_kind)
     # systemctl and useradd do not flush their links and renames to disk.
     files.flush(*files.SYSTEM)
     return {}
 
 
-def by_kind(parts: list[Data]) -> dict[str, list[Data]]:
+def group_by_kind(parts: list[Data]) -> dict[str, list[Data]]:
     """Return parts grouped by kind, in their order."""
     return {kind: [part for part in parts if part["kind"] == kind] for kind in KINDS}
 
 
-def act_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
+def apply_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]) -> None:
     """Apply the parts of one member in the fixed order of kinds. Raises Failed."""
     before = copy.deepcopy(ledger)
-    owe_for(ledger, parts_by_kind["file"] + parts_by_kind["link"])
+    record_owed_restarts(ledger, parts_by_kind["file"] + parts_by_kind["link"])
     for part in parts_by_kind["user"]:
         add_user(part)
     for part in parts_by_kind["directory"]:
         make_directory(part)
     for part in parts_by_kind["certificate"]:
-        put_certificate(ledger, member, part)
-        say(event="done", key=part["key"])
+        install_certificate(ledger, member, part)
+        emit_event(event="done", key=part["key"])
     for part in [part for part in parts_by_kind["step"] if part["ahead"]]:
-        do_step(part)
+        run_step(part)
     regular_files = [part for part in parts_by_kind["file"] if not part["early"]]
     saved = {part["path"]: snapshot(Path(part["path"])) for part in regular_files}
     write_files(ledger, member, regular_files)
@@ -83,33 +83,33 @@ def act_member(ledger: Ledger, member: str, parts_by_kind: dict[str, list[Data]]
             mark_once(part)
     except Failed:
         for path, previous in saved.items():
-            put_back(Path(path), previous)
+            restore_snapshot(Path(path), previous)
         write_ledger(before)
         raise
     for part in parts_by_kind["link"]:
         make_link(ledger, member, part)
-    settle_units(ledger, member, parts_by_kind["unit"], [part["path"] for part in regular_files])
+    apply_units(ledger, member, parts_by_kind["unit"], [part["path"] for part in regular_files])
     write_ledger(ledger)
     for part in [part for part in parts_by_kind["step"] if not part["ahead"]]:
-        if not do_step(part):
+        if not run_step(part):
             # Later steps depend on the deferred one.
             return
 
 
-def owe_for(ledger: Ledger, parts: list[Data]) -> None:
+def record_owed_restarts(ledger: Ledger, parts: list[Data]) -> None:
     """Record the reloads and restarts that parts need before changing anything, in case apply is interrupted."""
     for part in parts:
-        if part["unit"] and EFFECTS[part["effect"]] > EFFECTS[ledger["owed"].get(part["unit"], "none")]:
+        if part["unit"] and EFFECT_RANKS[part["effect"]] > EFFECT_RANKS[ledger["owed"].get(part["unit"], "none")]:
             ledger["owed"][part["unit"]] = part["effect"]
     write_ledger(ledger)
 
 
 def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
     """Write files, recording them in the ledger first, in case apply is interrupted in between."""
-    contents = {part["path"]: filled(part) for part in parts}
+    contents = {part["path"]: fill_server_values(part) for part in parts}
     for part in parts:
         if part["path"] not in ledger["files"]:
-            keep_former(Path(part["path"]))
+            back_up_former_file(Path(part["path"]))
         ledger["files"][part["path"]] = {"sha256": text_digest(contents[part["path"]]), "member": member}
         if has_certificate(part):
             # The server rewrites it at each renewal.
@@ -118,10 +118,10 @@ def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
     for part in parts:
         data, owner, group = contents[part["path"]].encode(), uid(part["owner"]), gid(part["group"])
         files.replace(Path(part["path"]), data, part["mode"], owner, group)
-        say(event="done", key=part["key"])
+        emit_event(event="done", key=part["key"])
 
 
-def keep_former(path: Path) -> None:
+def back_up_former_file(path: Path) -> None:
     """Back up a foreign file, with its owner and mode, before Holdfast replaces it."""
     if files.is_file(path):
         files.make_folder(FORMER, 0o700, os.geteuid(), os.getegid())
@@ -133,20 +133,20 @@ def add_user(part: Data) -> None:
     name = part["name"]
     if look_user(part, {}).get("state") == "absent":
         options = ["--system", "--user-group", "--home-dir", part["home"], "--shell", "/usr/sbin/nologin"]
-        if part["number"] and is_free(part["number"]):
+        if part["number"] and is_uid_free(part["number"]):
             options += ["--uid", str(part["number"])]
-        must(["useradd", *options, name])
+        run_checked(["useradd", *options, name])
     elif lacks_group(user := pwd.getpwnam(name)):
-        must(["groupadd", "--system", "--gid", str(user.pw_gid), name])
+        run_checked(["groupadd", "--system", "--gid", str(user.pw_gid), name])
     for group in part["groups"]:
-        must(["usermod", "--append", "--groups", group, name])
-    say(event="done", key=part["key"])
+        run_checked(["usermod", "--append", "--groups", group, name])
+    emit_event(event="done", key=part["key"])
 
 
 def make_directory(part: Data) -> None:
     """Create a directory with its owner and mode."""
     files.make_folder(Path(part["path"]), part["mode"], uid(part["owner"]), gid(part["group"]))
-    say(event="done", key=part["key"])
+    emit_event(event="done", key=part["key"])
 
 
 def make_link(ledger: Ledger, member: str, part: Data) -> None:
@@ -154,7 +154,7 @@ def make_link(ledger: Ledger, member: str, part: Data) -> None:
     ledger["files"][part["path"]] = {"sha256": files.link_mark(part["target"]), "member": member}
     write_ledger(ledger)
     files.link(Path(part["path"]), part["target"])
-    say(event="done", key=part["key"])
+    emit_event(event="done", key=part["key"])
 
 
 def verify(units: list[Data]) -> None:
@@ -174,7 +174,7 @@ def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
         return file.read(), os.fstat(file.fileno())
 
 
-def put_back(path: Path, before: tuple[bytes, os.stat_result] | None) -> None:
+def restore_snapshot(path: Path, before: tuple[bytes, os.stat_result] | None) -> None:
     """Restore a file from its `snapshot`, or remove it if it did not exist."""
     if before is None:
         files.remove(path)
@@ -183,14 +183,14 @@ def put_back(path: Path, before: tuple[bytes, os.stat_result] | None) -> None:
         files.replace(path, data, stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid)
 
 
-def settle_units(ledger: Ledger, member: str, units: list[Data], changed: list[str]) -> None:
+def apply_units(ledger: Ledger, member: str, units: list[Data], changed: list[str]) -> None:
     """Start, reload, restart or stop units as the design and the ledger demand; ``changed``: files just written."""
     names = [part["name"] for part in units]
-    read_units_anew(names, changed)
+    reload_systemd_if_needed(names, changed)
     # System units that belong to no member. The units of other members wait for their own new files.
     for name in [name for name in ledger["owed"] if name not in names and name not in ledger["units"]]:
         if unit_states([name])[name].get("ActiveState") == "active":
-            settle(ledger, name, ledger["owed"][name])
+            ensure_running(ledger, name, ledger["owed"][name])
         ledger["owed"].pop(name, None)
     for part in units:
         if part["running"]:
@@ -198,13 +198,13 @@ def settle_units(ledger: Ledger, member: str, units: list[Data], changed: list[s
             ledger["units"][part["name"]] = {"member": member}
             write_ledger(ledger)
             limit = Stall(part["timeout_s"], part["name"]) if part["loads_data"] else part["timeout_s"]
-            settle(ledger, part["name"], ledger["owed"].get(part["name"], "none"), limit)
+            ensure_running(ledger, part["name"], ledger["owed"].get(part["name"], "none"), limit)
         elif look_unit(part, {"units": unit_states([part["name"]])}):
-            must(["systemctl", "mask", "--now", "--quiet", "--", part["name"]], 90)
-        say(event="done", key=part["key"])
+            run_checked(["systemctl", "mask", "--now", "--quiet", "--", part["name"]], 90)
+        emit_event(event="done", key=part["key"])
 
 
-def read_units_anew(names: list[str], changed: list[str]) -> None:
+def reload_systemd_if_needed(names: list[str], changed: list[str]) -> None:
     """Run ``systemctl daemon-reload`` only if needed, including when an interrupted apply left it undone.
 
     A reload takes a third of a second, or more on a busy server. So does disabling a unit with an old init script
@@ -212,24 +212,24 @@ def read_units_anew(names: list[str], changed: list[str]) -> None:
     """
     stale = any(state.get("NeedDaemonReload") == "yes" for state in unit_states(names).values())
     if stale or any(path.startswith(UNIT_FILES) for path in changed):
-        must(["systemctl", "daemon-reload"])
+        run_checked(["systemctl", "daemon-reload"])
 
 
-def settle(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 120.0) -> None:
+def ensure_running(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 120.0) -> None:
     """Enable a unit and make sure that it runs with its current files."""
     state = unit_states([name])[name]
     if state.get("UnitFileState") in ("masked", "masked-runtime"):
-        must(["systemctl", "unmask", "--quiet", "--", name])
+        run_checked(["systemctl", "unmask", "--quiet", "--", name])
         state = unit_states([name])[name]
     if state.get("UnitFileState") == "disabled":
-        must(["systemctl", "enable", "--quiet", "--", name])
+        run_checked(["systemctl", "enable", "--quiet", "--", name])
     if state.get("ActiveState") not in ("active", "reloading"):
-        must(["systemctl", "reset-failed", "--", name])
+        run_checked(["systemctl", "reset-failed", "--", name])
         action = "restart" if effect != "none" else "start"
     else:
         action = {"none": "", "reload": "reload-or-restart", "restart": "restart"}[effect]
     if action:
-        say(event="unit", unit=name, action=action)
+        emit_event(event="unit", unit=name, action=action)
         start_or_explain(action, name, timeout_s)
     ledger["owed"].pop(name, None)
     write_ledger(ledger)
@@ -243,33 +243,33 @@ def start_or_explain(action: str, name: str, timeout_s: Limit) -> None:
         raise Failed(f"systemctl {action} {name}: {result.stderr.strip()}\n{lines.rstrip()}")
 
 
-def do_step(part: Data) -> bool:
+def run_step(part: Data) -> bool:
     """Run a step unless its check passes; afterwards the check must pass. Raises Failed.
 
     Returns False if the step is deferred until the member has a full copy of its data.
     """
     if not ask(part["unless"]).ok:
-        say(event="step", name=part["name"])
+        emit_event(event="step", name=part["name"])
         result = run(part["argv"], part["timeout_s"])
         # The step's check may test only a file name, and a name reaches the disk before the data does.
         files.flush(*files.SYSTEM)
         if result.exit_code not in (0, os.EX_TEMPFAIL):
             raise Failed(result.failure)
         if output := result.stdout.strip():
-            say(event="note", text=output)
+            emit_event(event="note", text=output)
         if result.exit_code:
             return False
         after = ask(part["unless"])
         if not after.ok:
             raise Failed(f"step {part['name']} ran, but its state is not there: {after.stdout or after.stderr}")
-    say(event="done", key=part["key"])
+    emit_event(event="done", key=part["key"])
     return True
 
 
 def mark_once(part: Data) -> None:
     """Record on this host that another host has run a Once part. Raises Failed."""
-    must(part["mark"])
-    say(event="done", key=part["key"])
+    run_checked(part["mark"])
+    emit_event(event="done", key=part["key"])
 
 
 def remove(ledger: Ledger, paths: list[str], units: list[str]) -> None:
@@ -279,13 +279,13 @@ def remove(ledger: Ledger, paths: list[str], units: list[str]) -> None:
         # A unit that exited with an error would count as failed until the next boot.
         run(["systemctl", "reset-failed", "--", name])
         ledger["units"].pop(name, None)
-        say(event="done", key=f"unit:{name}")
+        emit_event(event="done", key=f"unit:{name}")
     for path in paths:
         entry = ledger["files"].get(path)
         if files.digest_of(Path(path)) in ("", entry and entry["sha256"]):
             files.remove(Path(path))
             ledger["files"].pop(path, None)
-            say(event="done", key=f"file:{path}")
+            emit_event(event="done", key=f"file:{path}")
     if paths or units:
         files.flush(*files.SYSTEM)
         write_ledger(ledger)

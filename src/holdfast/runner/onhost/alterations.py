@@ -6,61 +6,61 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from holdfast.model.preflight import Alterations, Inspection
-from holdfast.runner.onhost.identity import text_of
+from holdfast.runner.onhost.identity import read_text_or_empty
 from holdfast.runner.onhost.processes import ask
 
 # Debian's defaults are many times higher.
-LEAST_LIMITS = {"DefaultLimitNOFILE": 65536, "DefaultLimitNPROC": 1024, "DefaultTasksMax": 512}
+MIN_LIMITS = {"DefaultLimitNOFILE": 65536, "DefaultLimitNPROC": 1024, "DefaultTasksMax": 512}
 # Small images leave out manuals and translations on purpose.
 _OPTIONAL = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
 
 
-def find(inspection: Inspection, installed: set[str]) -> Alterations:
+def find_alterations(inspection: Inspection, installed: set[str]) -> Alterations:
     """Return the alterations that concern the units, packages and data of a cluster. Raises Unanswered."""
     # Debian keeps an engine's folders and settings in a separate package.
     common = {f"{name.partition('-')[0]}-common" for name in inspection.packages}
     packages = sorted({*inspection.packages, *common} & installed)
-    assignments = ask(["systemctl", "show-environment"]).stdout + text_of("/etc/environment")
+    assignments = ask(["systemctl", "show-environment"]).stdout + read_text_or_empty("/etc/environment")
     return Alterations(
-        overrides=tuple(overrides(inspection.units, Path("/etc/systemd"))),
-        environment=environment(assignments),
-        limits=tuple(limits(ask(["systemctl", "show"]).stdout)),
-        damaged=damaged(ask(["dpkg", "--verify", *packages]).stdout) if packages else (),
-        shadowing=tuple(shadowing(Path("/usr"))),
-        preloaded=tuple(re.findall(r"^/\S+", text_of("/etc/ld.so.preload"), re.MULTILINE)),
-        disowned=tuple(filter(disowned, inspection.data)),
+        overrides=tuple(find_overrides(inspection.units, Path("/etc/systemd"))),
+        environment=find_redirecting_variables(assignments),
+        limits=tuple(find_low_limits(ask(["systemctl", "show"]).stdout)),
+        damaged=find_damaged_files(ask(["dpkg", "--verify", *packages]).stdout) if packages else (),
+        shadowing=tuple(find_shadowing_files(Path("/usr"))),
+        preloaded=tuple(re.findall(r"^/\S+", read_text_or_empty("/etc/ld.so.preload"), re.MULTILINE)),
+        disowned=tuple(filter(has_wrong_owner, inspection.data)),
         pinned=tuple(re.findall(r"^\S+", ask(["ip", "-4", "neighbour", "show", "nud", "permanent"]).stdout, re.M)),
     )
 
 
-def overrides(units: Collection[str], systemd: Path) -> Iterator[str]:
+def find_overrides(units: Collection[str], systemd: Path) -> Iterator[str]:
     """Yield the administrator's unit files and drop-ins for the given units. Links only enable or mask: skip them."""
     for unit in (*units, "service", "system.slice"):
         paths = (*systemd.glob(f"system*/{unit}"), *systemd.glob(f"system*/{unit}.d/*.conf"))
         yield from sorted(str(path) for path in paths if not path.is_symlink())
 
 
-def environment(assignments: str) -> tuple[str, ...]:
+def find_redirecting_variables(assignments: str) -> tuple[str, ...]:
     """Return the names of the variables that redirect a program's connections or libraries. Values may be secret."""
     names = re.findall(r"^(?:export )?((?i:https?|all)_(?i:proxy)|(?:LD_|PYTHON)\w+)=", assignments, re.M)
     return tuple(sorted(set(names)))
 
 
-def limits(properties: str) -> Iterator[str]:
+def find_low_limits(properties: str) -> Iterator[str]:
     """Yield the default limits in the output of ``systemctl show`` that are too low for a database."""
     for name, value in re.findall(r"^(\w+)=(\d+)$", properties, re.MULTILINE):
-        if int(value) < LEAST_LIMITS.get(name, 0):
+        if int(value) < MIN_LIMITS.get(name, 0):
             yield f"{name}={value}"
 
 
-def damaged(dpkg_output: str) -> tuple[str, ...]:
+def find_damaged_files(dpkg_output: str) -> tuple[str, ...]:
     """Return the paths that ``dpkg --verify`` finds missing or changed, except edited configuration files."""
     entries = re.findall(r"^(\S+) +(c )?(/\S+)", dpkg_output, re.MULTILINE)
     faulty = (path for state, conffile, path in entries if state == "missing" or not conffile)
     return tuple(path for path in faulty if not _OPTIONAL.match(path))
 
 
-def shadowing(usr: Path) -> Iterator[str]:
+def find_shadowing_files(usr: Path) -> Iterator[str]:
     """Yield the programs and Python modules under ``usr``/local that shadow Debian's of the same name."""
     for path in sorted(usr.glob("local/*bin/*")):
         debian_paths = (usr / folder / path.name for folder in ("bin", "sbin"))
@@ -71,7 +71,7 @@ def shadowing(usr: Path) -> Iterator[str]:
             yield str(path)
 
 
-def disowned(folder: str) -> bool:
+def has_wrong_owner(folder: str) -> bool:
     """Return whether a folder is a user's home directory but is owned by another user."""
     home = Path(folder)
     users = (user for user in pwd.getpwall() if Path(user.pw_dir) == home and home.is_dir())

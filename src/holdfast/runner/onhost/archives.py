@@ -19,7 +19,7 @@ from holdfast.host.files import opened
 NOBODY = 65534
 # Maps archives to directories where they are already unpacked, so that their files can be hard-linked.
 Unpacked = Mapping[tarfile.TarFile, Path]
-NOWHERE: Unpacked = MappingProxyType({})
+NONE_UNPACKED: Unpacked = MappingProxyType({})
 
 
 @contextmanager
@@ -33,14 +33,16 @@ def received(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
         yield file
 
 
-def extract(archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NOWHERE) -> None:
+def extract(
+    archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
+) -> None:
     """Unpack archives into an empty directory as `extract_here` does. Raises Failed."""
     with opened(folder) as folder_fd:
         extract_here(archive, Path(f"/proc/self/fd/{folder_fd}"), *more, unpacked=unpacked)
 
 
 def extract_here(
-    archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NOWHERE
+    archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NONE_UNPACKED
 ) -> None:
     """Unpack files, directories and links into a new or empty directory that no other user can change. Portable.
 
@@ -55,7 +57,7 @@ def extract_here(
     sources = [(source, member) for source in (archive, *more) for member in source.getmembers()]
     members = [member for _, member in sources]
     for member in members:
-        if reason := _complaint(member):
+        if reason := _rejection_reason(member):
             raise Failed(f"{member.name!r} does not belong into an archive of ours: {reason}")
     size_bytes, free_bytes = sum(member.size for member in members if member.isfile()), shutil.disk_usage(folder).free
     if size_bytes > free_bytes:
@@ -64,7 +66,7 @@ def extract_here(
         path = folder / member.name
         (path if member.isdir() else path.parent).mkdir(parents=True, exist_ok=True)
         if member.isfile():
-            _put_file(source, member, path, unpacked.get(source))
+            _extract_file(source, member, path, unpacked.get(source))
     # Create links last, when all directories exist, so that nothing is ever written through a link.
     links = [folder / member.name for member in members if member.issym()]
     for path, target in zip(links, (member.linkname for member in members if member.issym()), strict=True):
@@ -78,7 +80,7 @@ def extract_here(
             raise Failed(f"{path.relative_to(folder)} does not belong into an archive of ours: it leads outside")
 
 
-def _put_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, unpacked: Path | None) -> None:
+def _extract_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, unpacked: Path | None) -> None:
     # An archive may contain a name twice: never write into a file that is hard-linked to another release.
     path.unlink(missing_ok=True)
     # The unpacked copy is untrusted, too: the file or one of its parents may be a link.
@@ -90,19 +92,19 @@ def _put_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, unp
         path.chmod(0o755 if member.mode & 0o100 else 0o644)
 
 
-def _complaint(member: tarfile.TarInfo) -> str:
+def _rejection_reason(member: tarfile.TarInfo) -> str:
     """Return the reason for rejecting an archive entry; "" if it is acceptable."""
     if not (member.isfile() or member.isdir() or member.issym()):
         return "it is neither a file nor a directory nor a link"
-    if _leaves(member.name):
+    if _escapes_folder(member.name):
         return "it lies outside"
-    if member.issym() and _leaves(str(Path(member.name).parent / member.linkname)):
+    if member.issym() and _escapes_folder(str(Path(member.name).parent / member.linkname)):
         # A Python environment has links into /usr.
         return "" if os.path.normpath(member.linkname).startswith("/usr/") else f"it leads to {member.linkname}"
     return ""
 
 
-def _leaves(path: str) -> bool:
+def _escapes_folder(path: str) -> bool:
     return os.path.normpath(path).startswith(("..", "/"))
 
 

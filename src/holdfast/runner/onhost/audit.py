@@ -22,17 +22,17 @@ from holdfast.runner.onhost.users import user_name
 # Where people keep keys. Services' folders are private, and application sources contain keys for their tests.
 KEY_FOLDERS = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups", "/var/lib/holdfast")
 KEY_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
-PRIVATE = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
-KEY_MAX_BYTES, SEARCH_S = 100_000, 5.0
+PRIVATE_KEY_HEADER = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
+KEY_MAX_BYTES, SEARCH_TIMEOUT_S = 100_000, 5.0
 SHADOW, LISTS = Path("/etc/shadow"), Path("/var/lib/apt/lists")
 NO_SHELLS = ("nologin", "false", "sync")
 KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
 # The commands to run. sshd reports its settings for one connection (here root's), as `Match` blocks can vary them.
-FORM = "${db:Status-Abbrev}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
-QUESTIONS = {
+DPKG_FORMAT = "${db:Status-Abbrev}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
+COMMANDS = {
     "ssh": ("/usr/sbin/sshd", "-T", "-C", "user=root,host=visitor.invalid,addr=192.0.2.1"),
     "sockets": ("ss", "-Hltunp"),
-    "packages": ("dpkg-query", "-W", "-f", FORM),
+    "packages": ("dpkg-query", "-W", "-f", DPKG_FORMAT),
     "updates": ("apt-get", "-s", "dist-upgrade"),
     "debians": ("apt", "list", "?narrow(?installed,?origin(^Debian$))"),
 }
@@ -46,28 +46,30 @@ def answer(request: Data) -> Data:
     ``secrets`` in the request: paths of files with secrets. ``failed`` in the answer: the error of each command.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
-        futures = {name: pool.submit(run, argv, TIMEOUT_S) for name, argv in QUESTIONS.items()}
-        keys, is_complete = open_keys()
+        futures = {name: pool.submit(run, argv, TIMEOUT_S) for name, argv in COMMANDS.items()}
+        keys, is_complete = find_readable_keys()
         results = {name: future.result() for name, future in futures.items()}
     lines = {name: result.stdout.splitlines() for name, result in results.items()}
     ssh = dict(line.split(" ", 1) for line in lines["ssh"] if " " in line)
     return {
         "failed": {name: result.failure for name, result in results.items() if result.exit_code},
-        "listening": listening(lines["sockets"]),
+        "listening": parse_listeners(lines["sockets"]),
         "ssh": ssh,
-        "secrets": {path: permissions for path in request["secrets"] if (permissions := owned(Path(path)))},
+        "secrets": {
+            path: permissions for path in request["secrets"] if (permissions := read_permissions(Path(path)))
+        },
         "open_keys": keys,
         "searched": is_complete,
-        "accounts": accounts(ssh.get("authorizedkeysfile", ".ssh/authorized_keys").split()),
-        "packages": packages(lines["packages"]),
+        "accounts": list_login_accounts(ssh.get("authorizedkeysfile", ".ssh/authorized_keys").split()),
+        "packages": parse_packages(lines["packages"]),
         "kernel": os.uname().release,
-        "lists_s": lists_s(),
+        "lists_s": apt_lists_time_s(),
         "updates": [line for line in lines["updates"] if line.startswith("Inst ")],
         "debians": [line.partition("/")[0] for line in lines["debians"] if "/" in line],
     }
 
 
-def listening(sockets: list[str]) -> list[Data]:
+def parse_listeners(sockets: list[str]) -> list[Data]:
     """Return the protocol, port and program of each socket in the output of `ss` that is not on loopback."""
     listeners = []
     for line in sockets:
@@ -81,7 +83,7 @@ def listening(sockets: list[str]) -> list[Data]:
     return listeners
 
 
-def owned(path: Path) -> Data:
+def read_permissions(path: Path) -> Data:
     """Return a file's owner and mode, and whether it is world-readable; {} if it does not exist."""
     try:
         status = path.stat()
@@ -92,10 +94,10 @@ def owned(path: Path) -> Data:
     return {"owner": user_name(status.st_uid), "mode": mode, "open": bool(mode & stat.S_IROTH) and passable}
 
 
-def open_keys() -> tuple[list[str], bool]:
+def find_readable_keys() -> tuple[list[str], bool]:
     """Return the world-readable private keys, and whether the search finished in time."""
-    deadline_s, keys = time.monotonic() + SEARCH_S, []
-    for path in open_files():
+    deadline_s, keys = time.monotonic() + SEARCH_TIMEOUT_S, []
+    for path in find_readable_files():
         if KEY_NAME.search(path.name) and is_private_key(path):
             keys.append(str(path))
         if time.monotonic() > deadline_s:
@@ -103,7 +105,7 @@ def open_keys() -> tuple[list[str], bool]:
     return keys, True
 
 
-def open_files() -> Iterator[Path]:
+def find_readable_files() -> Iterator[Path]:
     """Yield small world-readable files in folders that any user can enter."""
     for top in KEY_FOLDERS:
         for folder, subfolders, names in os.walk(top):
@@ -125,11 +127,11 @@ def open_files() -> Iterator[Path]:
 def is_private_key(path: Path) -> bool:
     """Return whether a file holds a private key; its content is never reported."""
     with suppress(OSError, Failed), reading(path) as file:
-        return PRIVATE.search(file.read(KEY_MAX_BYTES)) is not None
+        return PRIVATE_KEY_HEADER.search(file.read(KEY_MAX_BYTES)) is not None
     return False
 
 
-def accounts(key_files: list[str]) -> list[Data]:
+def list_login_accounts(key_files: list[str]) -> list[Data]:
     """Return the login accounts: each user with a shell and a password or keys, and each user with UID 0."""
     passwords = dict(line.split(":")[:2] for line in SHADOW.read_text().splitlines() if ":" in line)
     logins = []
@@ -138,28 +140,28 @@ def accounts(key_files: list[str]) -> list[Data]:
             continue
         # Report only whether there is a password, and whether it is empty.
         field = passwords.get(user.pw_name, "*")
-        keys = [key for name in key_files for key in authorized(path_of(name, user))]
+        keys = [key for name in key_files for key in read_authorized_keys(authorized_keys_path(name, user))]
         credentials = {"password": not field.startswith(("!", "*")), "no_password": not field, "keys": keys}
         if any(credentials.values()) or not user.pw_uid:
             logins.append({"user": user.pw_name, "uid": user.pw_uid} | credentials)
     return logins
 
 
-def path_of(name: str, user: pwd.struct_passwd) -> Path:
+def authorized_keys_path(name: str, user: pwd.struct_passwd) -> Path:
     """Return the file that sshd reads for a user (AuthorizedKeysFile in sshd_config(5))."""
     tokens = {"%%": "%", "%h": user.pw_dir, "%u": user.pw_name, "%U": str(user.pw_uid)}
     return Path(user.pw_dir, re.sub("%.", lambda match: tokens.get(match.group(), match.group()), name))
 
 
-def authorized(path: Path) -> list[Data]:
+def read_authorized_keys(path: Path) -> list[Data]:
     """Return the keys of a file: kind, length, fingerprint and comment."""
     with suppress(OSError, Failed), reading(path) as file:
         lines = file.read(2**20).decode(errors="replace").splitlines()
-        return [key for line in lines if (key := key_of(line))]
+        return [key for line in lines if (key := parse_authorized_key(line))]
     return []
 
 
-def key_of(line: str) -> Data:
+def parse_authorized_key(line: str) -> Data:
     """Return the key in one line of authorized_keys; {} for a comment or an invalid line."""
     fields = line.split()
     kind_index = next((index for index, field in enumerate(fields[:-1]) if field.startswith(KEY_KINDS)), -1)
@@ -189,14 +191,14 @@ def rsa_bits(blob: bytes) -> int:
     return int.from_bytes(fields[2]).bit_length() if len(fields) == 3 and fields[0] == b"ssh-rsa" else 0
 
 
-def packages(lines: list[str]) -> list[Data]:
+def parse_packages(lines: list[str]) -> list[Data]:
     """Return the installed packages, each with its source package."""
     names = ("source", "source_version", "name", "version")
     rows = (line.split("\t") for line in lines)
     return [dict(zip(names, row[1:], strict=True)) for row in rows if row[0][1:2] == "i"]
 
 
-def lists_s() -> float:
+def apt_lists_time_s() -> float:
     """Return the Unix time of apt's newest list, or 0 without any. List files carry their mirror's time."""
     with suppress(OSError):
         return max((path.stat().st_mtime for path in LISTS.glob("*Release")), default=0.0)

@@ -38,32 +38,38 @@ from holdfast.host.ledger import LEDGER, read_ledger
 from holdfast.host.locks import Busy, locked
 from holdfast.runner.onhost import packages as apt
 from holdfast.runner.onhost.archives import NOBODY, give, received
-from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, bundles, piece_name
-from holdfast.runner.onhost.processes import must, run
-from holdfast.runner.onhost.protocol import Data, say
+from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, group_into_bundles, piece_name
+from holdfast.runner.onhost.processes import run, run_checked
+from holdfast.runner.onhost.protocol import Data, emit_event
 from holdfast.runner.onhost.unpack import extract_with_bundles
 
 FOLDER = LEDGER.with_name("build")
 UNIT = "holdfast-build"
 HOME = "/var/cache/holdfast"
 # An older build root lacks too many updates.
-FRESH_S = 14 * 86400.0
+MAX_ROOT_AGE_S = 14 * 86400.0
 # How many sets of installed dependencies are kept for later builds.
 DEPENDENCIES_KEPT = 3
 # Per command. The duration depends on the application, and the operator can cancel earlier.
 TIMEOUT_S = 86400.0
 # Secret variables, which must not show in the process list. Only systemd reads the file, for the build commands.
-GIVEN = Path("/run/holdfast-build/given.env")
+SECRETS_FILE = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
 # The shortest and longest pause between progress events. Sending them also detects a disconnected operator.
-SAID_S, SILENT_S = 0.5, 5.0
+MIN_REPORT_INTERVAL_S, MAX_REPORT_INTERVAL_S = 0.5, 5.0
 LAST_LINES = 15
-SAFE = (
+SANDBOX_PROPERTIES = (
     *("MountAPIVFS=yes", "PrivateTmp=yes", "PrivateDevices=yes", "NoNewPrivileges=yes", "CapabilityBoundingSet="),
     *("ProtectProc=invisible", "ProtectControlGroups=yes", "ProtectKernelTunables=yes", "RestrictSUIDSGID=yes"),
 )
 # The services that customers use take priority over a build.
-ASIDE = ("Nice=19", "CPUWeight=idle", "IOSchedulingClass=idle", "OOMScoreAdjust=900", "MemoryMax=70%")
+LOW_PRIORITY_PROPERTIES = (
+    "Nice=19",
+    "CPUWeight=idle",
+    "IOSchedulingClass=idle",
+    "OOMScoreAdjust=900",
+    "MemoryMax=70%",
+)
 TAR = ("tar", "--create", "--hard-dereference", "--owner=0", "--group=0", "--numeric-owner")
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -79,40 +85,40 @@ def answer(request: Data) -> Data:
     with received(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
         try:
             # A build whose operator has disconnected ends within seconds.
-            stack.enter_context(locked(FOLDER / "lock", 2 * SILENT_S))
+            stack.enter_context(locked(FOLDER / "lock", 2 * MAX_REPORT_INTERVAL_S))
         except Busy:
             raise Failed("another release is built here just now") from None
         # Stop a build that a disconnected operator left running.
         run(["systemctl", "stop", f"{UNIT}.service"])
-        make_folder(GIVEN.parent, 0o700, 0, 0)
-        replace(GIVEN, request["given"].encode(), 0o600)
+        make_folder(SECRETS_FILE.parent, 0o700, 0, 0)
+        replace(SECRETS_FILE, request["given"].encode(), 0o600)
         try:
             make(request, source)
         finally:
-            remove(GIVEN.parent)
+            remove(SECRETS_FILE.parent)
     return {}
 
 
 def make(request: Data, source: IO[bytes]) -> None:
     """Run the commands of a recipe that the wanted outputs need, and send the results. Raises Failed."""
     if request["on_server"]:
-        have(request["packages"])
-    root = FOLDER / "server" if request["on_server"] else debian(request["packages"], request["home"])
-    dependencies_dir = inside(root, request["needed"]) if request["install"] else None
-    if dependencies_dir and (unfinished(dependencies_dir).exists() or not dependencies_dir.exists()):
-        install(root, dependencies_dir, request)
+        ensure_packages(request["packages"])
+    root = FOLDER / "server" if request["on_server"] else ensure_build_root(request["packages"], request["home"])
+    dependencies_dir = path_in_root(root, request["needed"]) if request["install"] else None
+    if dependencies_dir and (unfinished_marker(dependencies_dir).exists() or not dependencies_dir.exists()):
+        install_dependencies(root, dependencies_dir, request)
     if dependencies_dir and "dependencies" in request["wanted"]:
-        send("dependencies", dependencies_dir, ())
+        send_directory("dependencies", dependencies_dir, ())
     if "release" in request["wanted"]:
         finish(root, dependencies_dir, request, source)
 
 
-def have(packages: list[str]) -> None:
+def ensure_packages(packages: list[str]) -> None:
     """Install packages on this server, with their services masked. Raises Failed."""
     apt.install(read_ledger(), [{"key": f"package:{name}", "name": name, "masked": True} for name in packages])
 
 
-def debian(packages: list[str], home: str) -> Path:
+def ensure_build_root(packages: list[str], home: str) -> Path:
     """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises Failed.
 
     Each application has its own root, so that files left by its packages cannot get into another one's release.
@@ -122,79 +128,81 @@ def debian(packages: list[str], home: str) -> Path:
         # If creating it was interrupted, the kernel's file systems are still mounted there.
         mounts = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
         for mount_point in reversed([mount for mount in mounts if mount.startswith(f"{old}/")]):
-            must(["umount", "--lazy", mount_point])
+            run_checked(["umount", "--lazy", mount_point])
         remove(old)
-    if root.exists() and time.time() - root.stat().st_mtime > FRESH_S:
+    if root.exists() and time.time() - root.stat().st_mtime > MAX_ROOT_AGE_S:
         # Rename it first: a partly removed root must not pass for a fresh one.
         move(root, root.with_suffix(".new"))
         remove(root.with_suffix(".new"))
     if not root.exists():
-        say(event="note", text=f"making a clean Debian with {', '.join(packages) or 'nothing else'} (once)")
-        have(["mmdebstrap"])
+        emit_event(event="note", text=f"making a clean Debian with {', '.join(packages) or 'nothing else'} (once)")
+        ensure_packages(["mmdebstrap"])
         fresh = root.with_suffix(".new")
         release = platform.freedesktop_os_release()["VERSION_CODENAME"]
         folder = Path("/etc/apt")
         sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
-        proxies = [line for line in must(["apt-config", "dump"]).splitlines() if "::Proxy" in line]
+        proxies = [line for line in run_checked(["apt-config", "dump"]).splitlines() if "::Proxy" in line]
         options = [
             f"--include={','.join(['ca-certificates', *packages])}",
             *(f"--aptopt={proxy}" for proxy in proxies),
         ]
         mirrors = [str(path) for path in sources if path.is_file() and path.read_text().strip()]
-        follow(["mmdebstrap", "--variant=minbase", *options, release, str(fresh), *mirrors], "a clean Debian")
-        make_folder(inside(fresh, HOME), 0o755, NOBODY, NOBODY)
+        run_with_progress(
+            ["mmdebstrap", "--variant=minbase", *options, release, str(fresh), *mirrors], "a clean Debian"
+        )
+        make_folder(path_in_root(fresh, HOME), 0o755, NOBODY, NOBODY)
         move(fresh, root)
     # Use the server's settings for name resolution, trusted CAs and package sources.
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
         if is_file(Path(path)):
             with reading(Path(path)) as file:
-                replace(inside(root, path), file.read(), 0o644)
+                replace(path_in_root(root, path), file.read(), 0o644)
     return root
 
 
-def inside(root: Path, path: str) -> Path:
+def path_in_root(root: Path, path: str) -> Path:
     """Return the location on this server of a path inside the build root."""
     return root / path.lstrip("/")
 
 
-def install(root: Path, dependencies_dir: Path, request: Data) -> None:
+def install_dependencies(root: Path, dependencies_dir: Path, request: Data) -> None:
     """Install the application's dependencies, completely or not at all. Raises Failed."""
     remove(dependencies_dir)
     for old in sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)[
         : -DEPENDENCIES_KEPT + 1
     ]:
-        replace(unfinished(old), "")
+        replace(unfinished_marker(old), "")
         remove(old)
-        remove(unfinished(old))
+        remove(unfinished_marker(old))
     # Install in place instead of moving afterwards: installed programs contain their own path.
-    replace(unfinished(dependencies_dir), "")
+    replace(unfinished_marker(dependencies_dir), "")
     try:
         make_folder(dependencies_dir, 0o755, 0, 0)
         for name, text in request["inputs"].items():
             replace(dependencies_dir / name, text.encode(), 0o644)
         give(dependencies_dir, NOBODY)
-        shell(root, request["needed"], request["install"], {}, SYSTEM_PATH)
-        examined(dependencies_dir)
+        run_build_commands(root, request["needed"], request["install"], {}, SYSTEM_PATH)
+        check_build_output(dependencies_dir)
     except BaseException:
         remove(dependencies_dir)
-        remove(unfinished(dependencies_dir))
+        remove(unfinished_marker(dependencies_dir))
         raise
     flush(dependencies_dir)
-    remove(unfinished(dependencies_dir))
+    remove(unfinished_marker(dependencies_dir))
 
 
-def unfinished(folder: Path) -> Path:
+def unfinished_marker(folder: Path) -> Path:
     """Return the path of the marker file that exists while a directory is incomplete."""
     return folder.with_name(f"{folder.name}.unfinished")
 
 
 def finish(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
     """Run the release's build commands in its directory, and send the result. Raises Failed."""
-    release_dir = inside(root, request["own"])
+    release_dir = path_in_root(root, request["own"])
     remove(release_dir)
     make_folder(release_dir, 0o755, 0, 0)
     try:
-        lay_out(source, request["pieces"], Path(request["source"]).with_name(PIECES), release_dir)
+        unpack_source(source, request["pieces"], Path(request["source"]).with_name(PIECES), release_dir)
         links = [entry.name for entry in dependencies_dir.iterdir() if entry.is_dir()] if dependencies_dir else []
         for name in links:
             link(release_dir / name, f"{request['needed']}/{name}")
@@ -202,13 +210,15 @@ def finish(root: Path, dependencies_dir: Path | None, request: Data, source: IO[
             give(release_dir, NOBODY)
         programs = [f"{request['own']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
         search_path = ":".join((*programs, SYSTEM_PATH))
-        shell(root, request["own"], request["finish"], request["environment"], search_path, request["on_server"])
+        run_build_commands(
+            root, request["own"], request["finish"], request["environment"], search_path, request["on_server"]
+        )
         send_release(release_dir, links, request["there"])
     finally:
         remove(release_dir)
 
 
-def lay_out(source: IO[bytes], names: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
+def unpack_source(source: IO[bytes], names: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
     """Unpack a source with copies of its pieces, which stay in ``pieces_dir`` for the next build. Raises Failed."""
     with tarfile.open(fileobj=source) as tar:
         extract_with_bundles(tar, release_dir, names, pieces_dir)
@@ -223,25 +233,25 @@ def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Itera
     """Send the built release, and then its pieces except for ``known_pieces``. Raises Failed."""
     # Use a separate folder: never write where the untrusted commands have run.
     with scratch(FOLDER) as work_dir:
-        piece_paths = take_pieces(release_dir, work_dir)
+        piece_paths = split_into_pieces(release_dir, work_dir)
         names = {name: piece_name(digest_of(path), path.lstat().st_mode) for name, path in piece_paths.items()}
         replace(work_dir / PIECES, json.dumps(names).encode(), 0o644)
-        send("release", release_dir, (*excluded, *piece_paths), work_dir / PIECES)
+        send_directory("release", release_dir, (*excluded, *piece_paths), work_dir / PIECES)
         paths = {piece: piece_paths[name] for name, piece in names.items()}
         for piece in sorted(paths.keys() - set(known_pieces)):
             with scratch(FOLDER) as piece_dir:
                 hard_link(piece_dir / piece, paths[piece])
-                send(piece, piece_dir, ())
+                send_directory(piece, piece_dir, ())
 
 
-def take_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
+def split_into_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
     """Bundle a release's small files into ``folder``; return the paths of the bundles and large files, by name.
 
     Raises Failed.
     """
-    sizes = {str(path.relative_to(release_dir)): status.st_size for path, status in examined(release_dir)}
+    sizes = {str(path.relative_to(release_dir)): status.st_size for path, status in check_build_output(release_dir)}
     piece_paths = {name: release_dir / name for name, size in sizes.items() if size >= LARGE_BYTES}
-    for name, members in bundles(sizes).items():
+    for name, members in group_into_bundles(sizes).items():
         piece_paths[name] = folder / Path(name).name
         argv = [
             *TAR,
@@ -258,7 +268,7 @@ def take_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
     return piece_paths
 
 
-def examined(folder: Path) -> list[tuple[Path, os.stat_result]]:
+def check_build_output(folder: Path) -> list[tuple[Path, os.stat_result]]:
     """Return the files that untrusted commands left in a directory. Raises Failed if they cannot form a release."""
     if os.path.lexists(folder / PIECES):
         raise Failed(
@@ -282,29 +292,38 @@ def examined(folder: Path) -> list[tuple[Path, os.stat_result]]:
     return entries
 
 
-def shell(
+def run_build_commands(
     root: Path, folder: str, lines: list[str], environment: Data, search_path: str, on_server: bool = False
 ) -> None:
     """Run shell commands in sequence in a directory of the build root. Raises Failed at the first that fails."""
-    sandbox = (f"RootDirectory={root}", f"WorkingDirectory={folder}", f"User={NOBODY}", f"Group={NOBODY}", *SAFE)
-    properties = (f"WorkingDirectory={inside(root, folder)}",) if on_server else sandbox
+    sandbox = (
+        f"RootDirectory={root}",
+        f"WorkingDirectory={folder}",
+        f"User={NOBODY}",
+        f"Group={NOBODY}",
+        *SANDBOX_PROPERTIES,
+    )
+    properties = (f"WorkingDirectory={path_in_root(root, folder)}",) if on_server else sandbox
     variables = {"LANG": "C.UTF-8", **environment, "HOME": HOME, "PATH": search_path}
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
-    argv += [f"--property={setting}" for setting in (*properties, *ASIDE, f"EnvironmentFile={GIVEN}")]
+    argv += [
+        f"--property={setting}"
+        for setting in (*properties, *LOW_PRIORITY_PROPERTIES, f"EnvironmentFile={SECRETS_FILE}")
+    ]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
     for command in lines:
-        say(event="note", text=command)
-        follow([*argv, "--", "/bin/sh", "-ec", command], command)
+        emit_event(event="note", text=command)
+        run_with_progress([*argv, "--", "/bin/sh", "-ec", command], command)
 
 
-def follow(argv: list[str], label: str) -> None:
+def run_with_progress(argv: list[str], label: str) -> None:
     """Run a command, reporting its latest output as progress. Raises Failed with its last lines.
 
     If the operator disconnects, the command is stopped, and the next build starts over.
     """
     try:
         with commands.started(argv, TIMEOUT_S, stderr=commands.STDOUT) as process:
-            last_lines = tell_last_lines(process)
+            last_lines = report_progress(process)
             process.wait()
     except BaseException:
         run(["systemctl", "stop", f"{UNIT}.service"])
@@ -314,7 +333,7 @@ def follow(argv: list[str], label: str) -> None:
         raise Failed(f"{label} failed (exit code {process.returncode}):\n{output}")
 
 
-def tell_last_lines(process: "subprocess.Popen[bytes]") -> deque[str]:
+def report_progress(process: "subprocess.Popen[bytes]") -> deque[str]:
     """Report a command's latest line periodically until its output ends, and return the last lines."""
     assert process.stdout
     last_lines: deque[str] = deque(maxlen=LAST_LINES)
@@ -322,23 +341,23 @@ def tell_last_lines(process: "subprocess.Popen[bytes]") -> deque[str]:
     with selectors.DefaultSelector() as selector:
         selector.register(process.stdout, selectors.EVENT_READ)
         while True:
-            if selector.select(SILENT_S):
+            if selector.select(MAX_REPORT_INTERVAL_S):
                 if not (data := os.read(process.stdout.fileno(), 65536)):
                     if partial_line.strip():
                         last_lines.append(partial_line.decode(errors="replace").rstrip())
                     return last_lines
                 *lines, partial_line = (partial_line + data).replace(b"\r", b"\n").split(b"\n")
                 last_lines.extend(text for line in lines if (text := line.decode(errors="replace").rstrip()))
-            if time.monotonic() - reported_s > SAID_S:
+            if time.monotonic() - reported_s > MIN_REPORT_INTERVAL_S:
                 reported_s = time.monotonic()
                 # Send the whole line: a truncated secret would escape redaction.
-                say(
+                emit_event(
                     event="progress",
                     text=f"{reported_s - started_s:.0f} s  {last_lines[-1] if last_lines else ''}".rstrip(),
                 )
 
 
-def send(name: str, folder: Path, excluded: Iterable[str], first: Path | None = None) -> None:
+def send_directory(name: str, folder: Path, excluded: Iterable[str], first: Path | None = None) -> None:
     """Send a directory as a compressed tar, one chunk per event; ``first``: an extra file to put at its start.
 
     Raises Failed.
@@ -349,7 +368,7 @@ def send(name: str, folder: Path, excluded: Iterable[str], first: Path | None = 
     with commands.started(argv, TIMEOUT_S, stderr=None) as process:
         assert process.stdout
         while data := process.stdout.read(CHUNK_BYTES):
-            say(event="data", part=name, data=base64.b64encode(data).decode())
+            emit_event(event="data", part=name, data=base64.b64encode(data).decode())
         process.wait()
     if process.returncode:
         raise Failed(f"what was built could not be packed (exit code {process.returncode})")

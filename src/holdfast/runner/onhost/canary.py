@@ -39,9 +39,9 @@ def answer(request: Data) -> Data:
     name = f"{request['folder']}/canary-{secrets.token_hex(8)}"
     try:
         verdict, reason = (
-            in_bucket(S3Object(storage, key_prefix, name))
+            try_destroy_in_bucket(S3Object(storage, key_prefix, name))
             if "bucket" in storage
-            else by_sftp(storage, key_prefix, name)
+            else try_destroy_by_sftp(storage, key_prefix, name)
         )
     except FileNotFoundError as error:
         raise Failed(f"{error.filename or 'a key'} is missing: run holdfast apply") from None
@@ -110,7 +110,7 @@ class S3Object:
         return headers | {"authorization": f"AWS4-HMAC-SHA256 {authorization}"}
 
 
-def in_bucket(canary: S3Object) -> Outcome:
+def try_destroy_in_bucket(canary: S3Object) -> Outcome:
     """Try each way to destroy an object. Raises as `S3Object.ask`."""
     written, version = canary.ask("PUT", body=CONTENT)
     if not written:
@@ -133,7 +133,7 @@ def in_bucket(canary: S3Object) -> Outcome:
     return Verdict.LOCKED, "Object Lock holds, but the key may delete versions, and backups outlive their lock"
 
 
-def by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
+def try_destroy_by_sftp(storage: Data, key_prefix: str, name: str) -> Outcome:
     """Try to delete a file, and to overwrite it. Raises Failed."""
     server, _, port = storage["server"].partition(":")
     trust = ("IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no")

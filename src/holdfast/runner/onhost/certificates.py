@@ -17,11 +17,11 @@ OWN_NAMES = "host/names"
 
 def look_certificates(parts: list[Data]) -> dict[str, Data]:
     """Return each certificate's state by key: it must exist, have the right issuer, and stay valid long enough."""
-    valid_names = lasting_ones([part for part in parts if paths_of(part["name"])[0].is_file()])
-    return {part["key"]: _looked(part, valid_names) for part in parts}
+    valid_names = find_valid_certificates([part for part in parts if paths_of(part["name"])[0].is_file()])
+    return {part["key"]: _certificate_state(part, valid_names) for part in parts}
 
 
-def lasting_ones(parts: list[Data]) -> set[str]:
+def find_valid_certificates(parts: list[Data]) -> set[str]:
     """Return the names of the certificates that stay valid long enough, checking all with one openssl call.
 
     If any certificate is unreadable, the result is empty.
@@ -37,7 +37,7 @@ def lasting_ones(parts: list[Data]) -> set[str]:
     return {part["name"] for part, path in zip(parts, paths, strict=True) if f"{path}: OK" in output_lines}
 
 
-def _looked(part: Data, valid_names: set[str]) -> Data:
+def _certificate_state(part: Data, valid_names: set[str]) -> Data:
     certificate, issuer = paths_of(part["name"])
     if not (certificate.is_file() and issuer.is_file()):
         return {"state": "absent"}
@@ -54,7 +54,7 @@ def _looked(part: Data, valid_names: set[str]) -> Data:
     return {"state": "differs", "why": f"ends {end.group(1)}" if end else "cannot be read"}
 
 
-def put_certificate(ledger: Ledger, member: str, part: Data) -> None:
+def install_certificate(ledger: Ledger, member: str, part: Data) -> None:
     """Install a new certificate and its issuer. The issuer goes last, because `look_certificates` relies on it."""
     certificate, issuer = paths_of(part["name"])
     make_folder(certificates.FOLDER, 0o700, 0, 0)
@@ -64,7 +64,7 @@ def put_certificate(ledger: Ledger, member: str, part: Data) -> None:
         replace(path, text.encode(), 0o600, 0, 0)
 
 
-def filled(part: Data) -> str:
+def fill_server_values(part: Data) -> str:
     """Return a file's content with the server's own values filled in. Raises Failed if a value is missing."""
     text: str = part["content"]
     for name in part.get("certificates", []):

@@ -14,7 +14,7 @@ OPEN, REFUSED, SILENT = "open", "refused", "silent"
 # A lost packet is sent again after a second.
 CONNECT_TIMEOUT_S = 2.5
 # Each socket is an open file, and the default limit for a process is 1024.
-AT_ONCE = 500
+BATCH_SIZE = 500
 Target = tuple[str, int]
 
 
@@ -27,12 +27,12 @@ def answer(request: Data) -> Data:
 def tried(targets: Sequence[Target], wait_s: float = CONNECT_TIMEOUT_S) -> dict[Target, str]:
     """Try to connect to each target; return its outcome: open, refused, silent, or the text of another error."""
     outcomes: dict[Target, str] = {}
-    for first in range(0, len(targets), AT_ONCE):
-        outcomes |= _tried_at_once(targets[first : first + AT_ONCE], wait_s)
+    for first in range(0, len(targets), BATCH_SIZE):
+        outcomes |= _try_batch(targets[first : first + BATCH_SIZE], wait_s)
     return outcomes
 
 
-def _tried_at_once(targets: Sequence[Target], wait_s: float) -> dict[Target, str]:
+def _try_batch(targets: Sequence[Target], wait_s: float) -> dict[Target, str]:
     outcomes: dict[Target, str] = {}
     with selectors.DefaultSelector() as selector, ExitStack() as stack:
         for target in targets:
@@ -41,19 +41,19 @@ def _tried_at_once(targets: Sequence[Target], wait_s: float) -> dict[Target, str
             if (code := sock.connect_ex(target)) == errno.EINPROGRESS:
                 selector.register(sock, selectors.EVENT_WRITE, (sock, target))
             else:
-                outcomes[target] = _in_words(code)
+                outcomes[target] = _describe_errno(code)
         deadline_s = time.monotonic() + wait_s
         # Poll once more after the deadline before calling a target silent: a busy host may have delayed this process.
         while selector.get_map() and (ready := selector.select(max(deadline_s - time.monotonic(), 0))):
             for key, _ in ready:
                 sock, target = key.data
                 selector.unregister(sock)
-                outcomes[target] = _in_words(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+                outcomes[target] = _describe_errno(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
         outcomes |= {key.data[1]: SILENT for key in selector.get_map().values()}
     return outcomes
 
 
-def _in_words(code: int) -> str:
+def _describe_errno(code: int) -> str:
     if code == 0:
         return OPEN
     return REFUSED if code == errno.ECONNREFUSED else os.strerror(code).lower()

@@ -10,14 +10,14 @@ import sys
 import time
 from contextlib import ExitStack, suppress
 
-from holdfast.runner.onhost.protocol import Data, say
+from holdfast.runner.onhost.protocol import Data, emit_event
 
 # The operator's side stops the listener much earlier, unless its connection is lost.
 LIFETIME_S = 900.0
 VRRP = 112
 # An advertisement of version 3 for router 0: firewalls treat it as VRRP, but no router has that ID.
 VRRP_HEADER = b"\x31\x00"
-LARGEST_BYTES = 65536
+MAX_MESSAGE_BYTES = 65536
 # As in RFC 5082: preflight packets start with a TTL that no engine uses, so the kernel can drop all others.
 _TTL, _MIN_TTL = 255, 129
 # From linux/in.h.
@@ -41,7 +41,7 @@ def answer(request: Data) -> Data:
                 selector.register(sock, selectors.EVENT_READ)
                 ready.append((protocol, port))
         selector.register(sys.stdin, selectors.EVENT_READ)
-        say(event="ready", ports=ready)
+        emit_event(event="ready", ports=ready)
         return {"heard": sorted(_serve(selector, request["token"].encode(), request["host"]))}
 
 
@@ -84,8 +84,8 @@ def _serve(selector: selectors.BaseSelector, token: bytes, host: str) -> set[str
 
 
 def _answer_datagram(sock: socket.socket, token: bytes, host: str) -> set[str]:
-    data, sender = sock.recvfrom(LARGEST_BYTES)
-    if not data.endswith(question(token)):
+    data, sender = sock.recvfrom(MAX_MESSAGE_BYTES)
+    if not data.endswith(query_suffix(token)):
         return set()
     with suppress(OSError):
         sock.sendto(_reply(token, host, sender[0]), sender)
@@ -97,15 +97,15 @@ def _answer_stream(selector: selectors.BaseSelector, sock: socket.socket, token:
     source, data = selector.get_key(sock).data
     chunk = b""
     with suppress(OSError):
-        data += (chunk := sock.recv(LARGEST_BYTES))
-    if chunk and data.endswith(question(token)):
+        data += (chunk := sock.recv(MAX_MESSAGE_BYTES))
+    if chunk and data.endswith(query_suffix(token)):
         sock.send(_reply(token, host, source))
-    elif not chunk or len(data) > LARGEST_BYTES or not data.startswith(VRRP_HEADER[: len(data)]):
+    elif not chunk or len(data) > MAX_MESSAGE_BYTES or not data.startswith(VRRP_HEADER[: len(data)]):
         selector.unregister(sock)
         sock.close()
 
 
-def question(token: bytes) -> bytes:
+def query_suffix(token: bytes) -> bytes:
     """Return the bytes with which a query ends."""
     return b"?" + token + b"\n"
 

@@ -9,10 +9,12 @@ from importlib import import_module
 
 from holdfast.host.errors import Failed
 from holdfast.runner.onhost.processes import Unanswered, lower_own_priority
-from holdfast.runner.onhost.protocol import Data, say
+from holdfast.runner.onhost.protocol import Data, emit_event
 
-NO_ROOM = "the disk is full and its reserve used up: remove something (du -xm / | sort -n | tail shows what is large)"
-LOOKING = ("look", "observe", "survey", "evidence", "audit")
+DISK_FULL = (
+    "the disk is full and its reserve used up: remove something (du -xm / | sort -n | tail shows what is large)"
+)
+LOW_PRIORITY_REQUESTS = ("look", "observe", "survey", "evidence", "audit")
 
 
 def main(request: Data, stay: bool) -> None:
@@ -33,14 +35,14 @@ def main(request: Data, stay: bool) -> None:
 def _answer(request: Data) -> None:
     """Call the module that the request names, and report any exception as a ``failed`` event."""
     started_s = time.monotonic()
-    if request["ask"] in LOOKING:
+    if request["ask"] in LOW_PRIORITY_REQUESTS:
         lower_own_priority()
     with contextlib.suppress(BrokenPipeError):
         try:
             answer = import_module(f"holdfast.runner.onhost.{request['ask']}").answer(request)
-            say(event="answer", answer=answer, seconds=round(time.monotonic() - started_s, 3))
+            emit_event(event="answer", answer=answer, seconds=round(time.monotonic() - started_s, 3))
         except (Failed, Unanswered) as failure:
-            say(event="failed", why=str(failure))
+            emit_event(event="failed", why=str(failure))
         except Exception as error:
             is_disk_full = isinstance(error, OSError) and error.errno == errno.ENOSPC
-            say(event="failed", why=NO_ROOM if is_disk_full else f"{type(error).__name__}: {error}")
+            emit_event(event="failed", why=DISK_FULL if is_disk_full else f"{type(error).__name__}: {error}")

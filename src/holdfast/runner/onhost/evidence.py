@@ -10,16 +10,16 @@ from pathlib import Path
 from holdfast.runner.onhost.connect import OPEN, tried
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
-from holdfast.runner.onhost.systemd import unit_facts
+from holdfast.runner.onhost.systemd import read_unit_properties
 from holdfast.runner.onhost.users import user_name
 
-FACTS = (
+UNIT_PROPERTIES = (
     "Id,Type,LoadState,ActiveState,SubState,UnitFileState,Result,ExecMainStatus,NRestarts,MainPID,InactiveEnterTimestamp,"
     "User,StateDirectory,ReadWritePaths"
 )
-SEARCH_S = 1.0
-LINES = 120
-ROOM_BYTES, ROOM_FILES = 64 * 2**20, 100
+SEARCH_TIMEOUT_S = 1.0
+JOURNAL_LINES = 120
+MIN_FREE_BYTES, MIN_FREE_INODES = 64 * 2**20, 100
 
 
 def answer(request: Data) -> Data:
@@ -28,25 +28,26 @@ def answer(request: Data) -> Data:
     ``folders``: paths with their owners, besides the units' data folders. ``ports``: (address, port) of services.
     """
     units: dict[str, Data] = {
-        name: facts | halted(facts) for name, facts in unit_facts(request["units"], FACTS).items()
+        name: facts | read_halted_state(facts)
+        for name, facts in read_unit_properties(request["units"], UNIT_PROPERTIES).items()
     }
-    homes = {name: data_of(facts) for name, facts in units.items()}
+    homes = {name: data_folders_of(facts) for name, facts in units.items()}
     folders = {path: units[name].get("User") or "root" for name, paths in homes.items() for path in paths}
     return {
         "now_s": time.time(),
         "units": units,
         "homes": homes,
-        "words": {name: words_of(name) for name in request["units"]},
+        "words": {name: read_unit_journal(name) for name in request["units"]},
         "folders": {
             path: problems
             for path, owner in (folders | request["folders"]).items()
-            if (problems := ailing(Path(path), owner))
+            if (problems := find_folder_problems(Path(path), owner))
         },
-        "closed": closed([(address, port) for address, port in request["ports"]]),
+        "closed": find_closed_ports([(address, port) for address, port in request["ports"]]),
     }
 
 
-def halted(facts: Data) -> Data:
+def read_halted_state(facts: Data) -> Data:
     """Return ``halted``: whether the main process of a unit is suspended by a signal."""
     with suppress(OSError):
         state = Path(f"/proc/{facts.get('MainPID') or 0}/stat").read_text().rpartition(")")[2].split()[0]
@@ -54,16 +55,16 @@ def halted(facts: Data) -> Data:
     return {"halted": False}
 
 
-def data_of(facts: Data) -> list[str]:
+def data_folders_of(facts: Data) -> list[str]:
     """Return the folders in which a unit keeps its data, according to its systemd properties."""
     paths = [f"/var/lib/{name}" for name in facts.get("StateDirectory", "").split()]
     paths += [path.lstrip("-+") for path in facts.get("ReadWritePaths", "").split()]
     return [path for path in dict.fromkeys(paths) if path.startswith("/var/lib/")]
 
 
-def words_of(unit: str) -> list[Data]:
+def read_unit_journal(unit: str) -> list[Data]:
     """Return the last journal lines from a unit, and from systemd about it, oldest first."""
-    argv = ["journalctl", "-q", "-u", unit, "-n", str(LINES), "-o", "json"]
+    argv = ["journalctl", "-q", "-u", unit, "-n", str(JOURNAL_LINES), "-o", "json"]
     fields = "--output-fields=MESSAGE,SYSLOG_IDENTIFIER,PRIORITY"
     lines = run([*argv, fields], 5.0).stdout.splitlines()
     return [
@@ -77,7 +78,7 @@ def words_of(unit: str) -> list[Data]:
     ]
 
 
-def ailing(path: Path, owner: str) -> Data:
+def find_folder_problems(path: Path, owner: str) -> Data:
     """Return the problems of a folder: it is missing, full or read-only, or has an entry with the wrong owner."""
     try:
         disk = os.statvfs(path)
@@ -85,18 +86,18 @@ def ailing(path: Path, owner: str) -> Data:
         return {"missing": error.strerror}
     problems: Data = {}
     # Some file systems report no inode counts.
-    if disk.f_bavail * disk.f_frsize < ROOM_BYTES or (disk.f_files and disk.f_favail < ROOM_FILES):
+    if disk.f_bavail * disk.f_frsize < MIN_FREE_BYTES or (disk.f_files and disk.f_favail < MIN_FREE_INODES):
         problems["full"] = disk.f_bavail * disk.f_frsize
     if disk.f_flag & os.ST_RDONLY:
         problems["read_only"] = True
-    if owner != "root" and (mismatch := wrong_owner(path, owner)):
+    if owner != "root" and (mismatch := find_wrong_owner(path, owner)):
         problems["wrong_owner"] = mismatch
     return problems
 
 
-def wrong_owner(folder: Path, owner: str) -> list[str]:
+def find_wrong_owner(folder: Path, owner: str) -> list[str]:
     """Return [path, actual owner, expected owner] for the first entry with the wrong owner; [] if none is found."""
-    deadline_s = time.monotonic() + SEARCH_S
+    deadline_s = time.monotonic() + SEARCH_TIMEOUT_S
     try:
         expected_uid = pwd.getpwnam(owner).pw_uid
     except KeyError:
@@ -111,6 +112,6 @@ def wrong_owner(folder: Path, owner: str) -> list[str]:
     return []
 
 
-def closed(targets: list[tuple[str, int]]) -> list[list[object]]:
+def find_closed_ports(targets: list[tuple[str, int]]) -> list[list[object]]:
     """Return [address, port, outcome] for each target that accepts no connection."""
     return [[*target, outcome] for target, outcome in tried(targets).items() if outcome != OPEN]

@@ -20,17 +20,17 @@ from holdfast.host.ledger import read_ledger
 from holdfast.host.mounts import DISKS, mount_points
 from holdfast.model.preflight import TEMPORARY, Facts, Inspection, Listener, Place
 from holdfast.runner.onhost import alterations, sources
-from holdfast.runner.onhost.identity import text_of
+from holdfast.runner.onhost.identity import read_text_or_empty
 from holdfast.runner.onhost.look import installed_packages
 from holdfast.runner.onhost.neighbours import Neighbours
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
-from holdfast.runner.onhost.units import foreign, unit_of
+from holdfast.runner.onhost.units import find_foreign_services, unit_of
 
 # By their bits in capabilities(7): for the firewall, for VRRP, and for the sandboxes of units.
 CAPABILITIES = {12: "CAP_NET_ADMIN", 13: "CAP_NET_RAW", 21: "CAP_SYS_ADMIN"}
 UNITS = "/etc/systemd/system"
-FLUSHES, FLUSHING_S = 15, 1.0
+MAX_FLUSHES, FLUSH_BUDGET_S = 15, 1.0
 ARP_PROBES, ARP_TIMEOUT_S = 3, 0.1
 NTP_TRIES, NTP_TIMEOUT_S = 3, 1.0
 # An NTP version 4 client request (RFC 5905).
@@ -50,21 +50,23 @@ def answer(request: Data) -> Data:
     sshd = ask(["sshd", "-T"]).stdout
     known_places = places((*inspection.paths, *inspection.data))
     # Measure first, before apt and the other checks load the disk and the memory.
-    flush_s, (memory_bytes, available_bytes) = flush_time_s("/var/lib"), memory()
+    flush_s, (memory_bytes, available_bytes) = measure_flush_s("/var/lib"), read_memory()
     installed = installed_packages()
     with ThreadPoolExecutor(max_workers=16) as pool:
         packages = pool.submit(
-            sources.examine, tuple(sorted(set(inspection.packages) - installed)), scratch(known_places)
+            sources.examine_packages,
+            tuple(sorted(set(inspection.packages) - installed)),
+            find_scratch_folder(known_places),
         )
-        altered = pool.submit(alterations.find, inspection, installed)
+        altered = pool.submit(alterations.find_alterations, inspection, installed)
         resolved = pool.submit(resolve, inspection.names)
-        time_servers = pool.submit(time_sources, inspection.time_servers, container)
-        claimed = pool.map(claimants, inspection.addresses)
-        services = foreign(inspection.units, inspection.ports, read_ledger())
+        time_servers = pool.submit(check_time_servers, inspection.time_servers, container)
+        claimed = pool.map(find_arp_claimants, inspection.addresses)
+        services = find_foreign_services(inspection.units, inspection.ports, read_ledger())
         facts = Facts(
             container=container,
-            lacking=lacking(text_of("/proc/self/status")),
-            mapped=text_of("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
+            lacking=lacking(read_text_or_empty("/proc/self/status")),
+            mapped=read_text_or_empty("/proc/self/uid_map").split()[:2] not in ([], ["0", "0"]),
             memory_bytes=memory_bytes,
             available_bytes=available_bytes,
             places=known_places,
@@ -74,7 +76,7 @@ def answer(request: Data) -> Data:
             listeners=tuple(listeners(ask(["ss", "-Hlntup"]).stdout)),
             in_the_way={service["unit"]: tuple(service["ports"]) for service in services},
             running=running(),
-            failed=units("--failed"),
+            failed=list_units("--failed"),
             filters=filters(ask(["nft", "--json", "list", "ruleset"]).stdout),
             needs_reboot=needs_reboot(container),
             forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", sshd),
@@ -99,23 +101,23 @@ def lacking(status: str) -> tuple[str, ...]:
     return tuple(name for bit, name in CAPABILITIES.items() if not effective >> bit & 1)
 
 
-def memory() -> tuple[int, int]:
+def read_memory() -> tuple[int, int]:
     """Return the total and the available memory in bytes. A container may see more than its cgroup allows."""
-    kilobytes = dict(re.findall(r"(\w+):\s+(\d+)", text_of("/proc/meminfo")))
+    kilobytes = dict(re.findall(r"(\w+):\s+(\d+)", read_text_or_empty("/proc/meminfo")))
     total, available = (int(kilobytes[name]) * 1024 for name in ("MemTotal", "MemAvailable"))
-    limit = text_of("/sys/fs/cgroup/memory.max")
+    limit = read_text_or_empty("/sys/fs/cgroup/memory.max")
     total = min(total, int(limit)) if limit.isdigit() else total
     return total, min(total, available)
 
 
 def places(paths: Iterable[str]) -> tuple[Place, ...]:
     """Return file system facts for the given paths, and for the disks that are mounted directly in /var/lib."""
-    kinds = {Path(mount): kind for mount, kind in mount_points(text_of("/proc/self/mounts")).items()}
+    kinds = {Path(mount): kind for mount, kind in mount_points(read_text_or_empty("/proc/self/mounts")).items()}
     data = (str(mount) for mount in kinds if mount.parent == Path("/var/lib") and kinds[mount] in DISKS)
-    return tuple(_place(path, kinds) for path in dict.fromkeys((*paths, *data)))
+    return tuple(_inspect_place(path, kinds) for path in dict.fromkeys((*paths, *data)))
 
 
-def _place(path: str, kinds: dict[Path, str]) -> Place:
+def _inspect_place(path: str, kinds: dict[Path, str]) -> Place:
     real = Path(path).resolve()
     existing = next(candidate for candidate in (real, *real.parents) if candidate.exists())
     mount = next((candidate for candidate in (existing, *existing.parents) if candidate in kinds), Path("/"))
@@ -141,7 +143,7 @@ def has_data(folder: str) -> bool:
     return bool(sample) and not ask(["dpkg-query", "--search", *sample]).ok
 
 
-def scratch(candidates: Iterable[Place]) -> str:
+def find_scratch_folder(candidates: Iterable[Place]) -> str:
     """Return a folder for temporary files with enough free space for apt's lists; "" if there is none."""
     writable = (place for place in candidates if not place.read_only and not place.immutable)
     with_inodes = (place for place in writable if place.free_inodes is None or place.free_inodes > LISTS_INODES)
@@ -149,11 +151,11 @@ def scratch(candidates: Iterable[Place]) -> str:
     return next((path for path in TEMPORARY if path in usable), "")
 
 
-def flush_time_s(folder: str) -> float | None:
+def measure_flush_s(folder: str) -> float | None:
     """Return the median time that a small write takes to reach the disk; None if nothing can be written."""
     times: list[float] = []
     with suppress(OSError), tempfile.TemporaryFile(dir=folder, buffering=0) as file:
-        while len(times) < FLUSHES and sum(times) < FLUSHING_S:
+        while len(times) < MAX_FLUSHES and sum(times) < FLUSH_BUDGET_S:
             started_s = time.monotonic()
             file.write(bytes(4096))
             os.fdatasync(file.fileno())
@@ -161,23 +163,25 @@ def flush_time_s(folder: str) -> float | None:
     return statistics.median(times) if times else None
 
 
-def time_sources(configured: tuple[str, ...], container: bool) -> dict[str, bool]:
+def check_time_servers(configured: tuple[str, ...], container: bool) -> dict[str, bool]:
     """Return which time servers answer. If no configured one does, also try the host's own, except in a container."""
     with ThreadPoolExecutor(max_workers=8) as pool:
-        answers = dict(zip(configured, pool.map(tells_time, configured), strict=True))
-        fallback = () if container or any(answers.values()) else own_time_servers()
-        return answers | dict(zip(fallback, pool.map(tells_time, fallback), strict=True))
+        answers = dict(zip(configured, pool.map(serves_time, configured), strict=True))
+        fallback = () if container or any(answers.values()) else read_chrony_servers()
+        return answers | dict(zip(fallback, pool.map(serves_time, fallback), strict=True))
 
 
-def own_time_servers() -> tuple[str, ...]:
+def read_chrony_servers() -> tuple[str, ...]:
     """Return the time servers that chrony is configured to use, or will use once it is installed."""
     paths = (*Path("/etc/chrony").rglob("*"), *Path("/run/chrony-dhcp").glob("*"))
-    names_by_file = (re.findall(r"^(?:server|pool)\s+(\S+)", text_of(path), re.MULTILINE) for path in paths)
+    names_by_file = (
+        re.findall(r"^(?:server|pool)\s+(\S+)", read_text_or_empty(path), re.MULTILINE) for path in paths
+    )
     servers = tuple(dict.fromkeys(name for names in names_by_file for name in names))
     return servers if Path("/etc/chrony/chrony.conf").exists() else (*servers, DEFAULT_TIME_SERVER)
 
 
-def tells_time(server: str) -> bool:
+def serves_time(server: str) -> bool:
     """Return whether a time server answers and is synchronised. All addresses of a pool are queried."""
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         addresses = socket.gethostbyname_ex(server)[2]
@@ -205,7 +209,7 @@ def resolve(names: Iterable[str]) -> dict[str, tuple[str, ...]] | None:
     return addresses
 
 
-def claimants(address: str) -> tuple[str, ...]:
+def find_arp_claimants(address: str) -> tuple[str, ...]:
     """Return the hardware addresses of other machines that answer ARP for an address."""
     prober, macs = Neighbours(address), set()
     for _ in range(ARP_PROBES):
@@ -218,7 +222,7 @@ def claimants(address: str) -> tuple[str, ...]:
         ):
             prober.hear(0.0)
         macs |= set(report[2] if (report := prober.tell(0.0)) else ())
-    return tuple(sorted(macs - {prober.mac, *map(text_of, Path("/sys/class/net").glob("*/address"))}))
+    return tuple(sorted(macs - {prober.mac, *map(read_text_or_empty, Path("/sys/class/net").glob("*/address"))}))
 
 
 def listeners(sockets: str) -> Iterator[Listener]:
@@ -230,7 +234,7 @@ def listeners(sockets: str) -> Iterator[Listener]:
             yield Listener(protocol, int(port), program, unit_of(pid) or f"process {pid}")
 
 
-def units(*options: str) -> tuple[str, ...]:
+def list_units(*options: str) -> tuple[str, ...]:
     """Return the names of the units that ``systemctl list-units`` selects with the given options."""
     lines = ask(["systemctl", "list-units", "--plain", "--no-legend", *options]).stdout.splitlines()
     return tuple(line.split()[0] for line in lines if line.strip())
@@ -238,8 +242,8 @@ def units(*options: str) -> tuple[str, ...]:
 
 def running() -> tuple[str, ...]:
     """Return the running services. ufw is judged by its configuration, as its unit is active even when it is off."""
-    services = {*units("--type=service", "--state=running,activating")} - {"ufw.service"}
-    ufw = re.search(r"^ENABLED=yes", text_of("/etc/ufw/ufw.conf"), re.MULTILINE)
+    services = {*list_units("--type=service", "--state=running,activating")} - {"ufw.service"}
+    ufw = re.search(r"^ENABLED=yes", read_text_or_empty("/etc/ufw/ufw.conf"), re.MULTILINE)
     return tuple(sorted(services | {"ufw.service"} if ufw else services))
 
 

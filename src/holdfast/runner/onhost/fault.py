@@ -22,14 +22,22 @@ from holdfast.host.files import is_folder, make_folder, remove, remove_empty, re
 from holdfast.host.waiting import holds_within
 from holdfast.runner.onhost.processes import run
 from holdfast.runner.onhost.protocol import Data
-from holdfast.runner.onhost.switch import ARMED, FIRED, READY, complaint, held, read, undo
+from holdfast.runner.onhost.switch import (
+    ARMED,
+    FIRED,
+    READY,
+    lock_fault,
+    read_optional_json,
+    run_undo_commands,
+    try_command,
+)
 
 STATE = Path("/run/holdfast-drill")
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 START_TIMEOUT_S = READY_TIMEOUT_S = 10.0
 POLL_S = 0.005
 # Only the drill that armed a switch needs the record that it fired, and not for longer than this.
-FORGOTTEN_AFTER_S = 3600.0
+FIRED_RETENTION_S = 3600.0
 SYSTEMD = Path("/run/systemd/system")
 
 
@@ -41,13 +49,13 @@ def answer(request: Data) -> Data:
 def inject(request: Data) -> Data:
     """Arm the switch, then inject the fault. If either fails, undo the fault and raise Failed."""
     folder = folder_of(request["id"])
-    forget_old()
+    remove_old_faults()
     if request["heal"]:
         arm(folder, request)
     started_s = time.monotonic()
     for argv in request["inject"]:
-        if error := complaint(argv):
-            raise Failed("; ".join([error, *give_up(folder, request["heal"])]))
+        if error := try_command(argv):
+            raise Failed("; ".join([error, *roll_back_injection(folder, request["heal"])]))
     return {"took_s": round(time.monotonic() - started_s, 3)}
 
 
@@ -60,7 +68,7 @@ def folder_of(fault: str) -> Path:
 
 def arm(folder: Path, request: Data) -> None:
     """Start the switch and wait until it is ready. Raises Failed on a timeout, or if the fault is already armed."""
-    if is_left(folder):
+    if is_abandoned(folder):
         heal({"id": folder.name, "heal": []})
     if is_folder(folder):
         raise Failed(f"fault {folder.name} is armed already: heal it first")
@@ -86,10 +94,10 @@ def start_switch(folder: Path) -> None:
     output(["setsid", "--fork", *command], START_TIMEOUT_S, stdout=DEVNULL, stderr=DEVNULL, cwd="/")
 
 
-def give_up(folder: Path, commands: list[list[str]]) -> list[str]:
+def roll_back_injection(folder: Path, commands: list[list[str]]) -> list[str]:
     """Undo a partly injected fault, and return the errors. If there are any, the switch stays armed."""
-    with held(folder):
-        if errors := undo(commands):
+    with lock_fault(folder):
+        if errors := run_undo_commands(commands):
             return [f"undoing it failed too: {error}" for error in errors]
         disarm(folder)
     return []
@@ -99,9 +107,9 @@ def heal(request: Data) -> Data:
     """Undo a fault and disarm its switch. Raises Failed when it cannot be undone; the switch stays armed then."""
     folder = folder_of(request["id"])
     started_s = time.monotonic()
-    with held(folder):
+    with lock_fault(folder):
         fired = (folder / FIRED).exists()
-        if errors := undo(request["heal"] or (read(folder / ARMED) or {}).get("heal", [])):
+        if errors := run_undo_commands(request["heal"] or (read_optional_json(folder / ARMED) or {}).get("heal", [])):
             raise Failed("; ".join(errors))
         disarm(folder)
     return {"by_switch": fired, "took_s": round(time.monotonic() - started_s, 3)}
@@ -110,7 +118,7 @@ def heal(request: Data) -> Data:
 def disarm(folder: Path) -> None:
     """Stop a switch and remove its fault's folder, and `STATE` too if that is then empty."""
     if is_alive(folder):
-        os.kill(read(folder / READY), signal.SIGTERM)
+        os.kill(read_optional_json(folder / READY), signal.SIGTERM)
     remove(folder)
     remove_empty(STATE)
 
@@ -118,13 +126,13 @@ def disarm(folder: Path) -> None:
 def is_alive(folder: Path) -> bool:
     """Return whether the switch of a fault is still running."""
     try:
-        arguments = Path(f"/proc/{read(folder / READY)}/cmdline").read_bytes().split(b"\0")
+        arguments = Path(f"/proc/{read_optional_json(folder / READY)}/cmdline").read_bytes().split(b"\0")
     except (FileNotFoundError, ProcessLookupError):
         return False
     return str(folder).encode() in arguments
 
 
-def is_left(folder: Path) -> bool:
+def is_abandoned(folder: Path) -> bool:
     """Return whether a fault is left over from an earlier drill: its switch was ready once, but has exited.
 
     The switch has fired or was killed, so nothing will undo the fault any more.
@@ -132,9 +140,9 @@ def is_left(folder: Path) -> bool:
     return (folder / READY).exists() and not is_alive(folder)
 
 
-def forget_old() -> None:
+def remove_old_faults() -> None:
     """Remove the folders of faults that their switches undid long ago."""
     for folder in STATE.glob("*"):
-        fired = read(folder / FIRED)
-        if fired and not fired["complaints"] and time.time() - fired["at"] > FORGOTTEN_AFTER_S:
+        fired = read_optional_json(folder / FIRED)
+        if fired and not fired["complaints"] and time.time() - fired["at"] > FIRED_RETENTION_S:
             remove(folder)

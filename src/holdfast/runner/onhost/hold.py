@@ -10,16 +10,16 @@ from typing import TextIO
 
 from holdfast.host.ledger import APPLY_LOCK, read_ledger
 from holdfast.host.locks import Busy, locked
-from holdfast.runner.onhost.protocol import Data, say
-from holdfast.runner.onhost.task import at_work
+from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.task import current_task
 
-SILENCE_S = 30.0
+HEARTBEAT_TIMEOUT_S = 30.0
 # Exists while this host is being patched, which continues without an operator.
 PATCHING = Path("/run/holdfast-patch/turn")
 
 
 def answer(request: Data) -> Data:
-    """Hold the lock until standard input ends or is silent for `SILENCE_S`; if it is taken, return its holder.
+    """Hold the lock until stdin ends or is silent for `HEARTBEAT_TIMEOUT_S`; if it is taken, return its holder.
 
     The running task of an interrupted operation reserves the lock for the same command; ``left`` describes the task.
     """
@@ -34,20 +34,22 @@ def _hold(file: TextIO, owner: Data) -> str:
     """Hold the lock for an owner and then return "", or at once return the conflicting activity as JSON."""
     if PATCHING.exists() and not owner["command"].startswith("patch"):
         return json.dumps({"patching": True})
-    running_task = at_work()
+    running_task = current_task()
     if running_task and running_task["command"] != owner["command"]:
         return json.dumps(running_task)
     file.truncate(0)
     file.write(json.dumps(owner))
     file.flush()
-    _note(owner)
-    say(event="answer", answer={"held": True, "by": "", "left": running_task, "version": read_ledger()["version"]})
+    _log_owner(owner)
+    emit_event(
+        event="answer", answer={"held": True, "by": "", "left": running_task, "version": read_ledger()["version"]}
+    )
     _wait_for_end()
     file.truncate(0)
     return ""
 
 
-def _note(owner: Data) -> None:
+def _log_owner(owner: Data) -> None:
     """Log the operator and the command to the journal, so that a diagnosis finds them among the engines' lines."""
     syslog.openlog("holdfast")
     syslog.syslog(syslog.LOG_NOTICE, f"{owner['user']} on {owner['machine']} runs 'holdfast {owner['command']}'")
@@ -55,6 +57,6 @@ def _note(owner: Data) -> None:
 
 def _wait_for_end() -> None:
     # Unbuffered reads: select must see every heartbeat.
-    while select.select([sys.stdin], [], [], SILENCE_S)[0]:
+    while select.select([sys.stdin], [], [], HEARTBEAT_TIMEOUT_S)[0]:
         if not os.read(sys.stdin.fileno(), 64):
             return

@@ -8,7 +8,7 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.ledger import read_ledger
 from holdfast.model.preflight import Card, Identity
-from holdfast.runner.onhost.processes import ask, must
+from holdfast.runner.onhost.processes import ask, run_checked
 from holdfast.runner.onhost.protocol import Data
 
 _FENCE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comment "holdfast-')
@@ -17,22 +17,22 @@ _FENCE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comm
 def answer(_request: Data) -> Data:
     """Return the `Identity` of this machine."""
     # Containers may share their kernel's boot ID, but not their network namespace.
-    instance = f"{text_of('/proc/sys/kernel/random/boot_id')} {Path('/proc/self/ns/net').stat().st_ino}"
+    instance = f"{read_text_or_empty('/proc/sys/kernel/random/boot_id')} {Path('/proc/self/ns/net').stat().st_ino}"
     identity = Identity(
         instance=instance,
-        machine_id=text_of("/etc/machine-id"),
-        host_key=" ".join(text_of("/etc/ssh/ssh_host_ed25519_key.pub").split()[:2]),
+        machine_id=read_text_or_empty("/etc/machine-id"),
+        host_key=" ".join(read_text_or_empty("/etc/ssh/ssh_host_ed25519_key.pub").split()[:2]),
         hostname=socket.gethostname(),
-        architecture=must(["dpkg", "--print-architecture"]).strip(),
-        cards=cards(),
+        architecture=run_checked(["dpkg", "--print-architecture"]).strip(),
+        cards=list_interfaces(),
         vault=read_ledger()["vault"],
         slowness=commands.slowness(),
-        fenced=fenced(ask(["nft", "--terse", "list", "ruleset"]).stdout),
+        fenced=find_fenced_ports(ask(["nft", "--terse", "list", "ruleset"]).stdout),
     )
     return {"identity": records.dump(identity)}
 
 
-def cards() -> tuple[Card, ...]:
+def list_interfaces() -> tuple[Card, ...]:
     """Return the network interfaces that are up. Raises Failed."""
     return tuple(
         Card(
@@ -44,17 +44,17 @@ def cards() -> tuple[Card, ...]:
                 if address["family"] == "inet"
             ),
         )
-        for interface in json.loads(must(["ip", "-json", "address"]))
+        for interface in json.loads(run_checked(["ip", "-json", "address"]))
         if "UP" in interface["flags"]
     )
 
 
-def fenced(ruleset: str) -> tuple[str, ...]:
+def find_fenced_ports(ruleset: str) -> tuple[str, ...]:
     """Return each ``address:port`` that Holdfast's own rules reject, from the text of an nftables ruleset."""
     return tuple(f"{address}:{port}" for address, ports in _FENCE.findall(ruleset) for port in ports.split(", "))
 
 
-def text_of(path: str | Path) -> str:
+def read_text_or_empty(path: str | Path) -> str:
     """Return the text of a small file; "" if it cannot be read."""
     try:
         return Path(path).read_text(errors="replace").strip()

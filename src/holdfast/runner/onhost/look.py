@@ -12,14 +12,14 @@ from holdfast.host.certificates import paths_of
 from holdfast.host.errors import Failed
 from holdfast.host.ledger import read_ledger, text_digest
 from holdfast.runner.onhost import manifests
-from holdfast.runner.onhost.certificates import filled, look_certificates
+from holdfast.runner.onhost.certificates import fill_server_values, look_certificates
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
-from holdfast.runner.onhost.systemd import unit_facts
-from holdfast.runner.onhost.units import foreign, loose_units, outdated
+from holdfast.runner.onhost.systemd import read_unit_properties
+from holdfast.runner.onhost.units import find_autostart_units, find_foreign_services, find_outdated_units
 from holdfast.runner.onhost.users import group_name, lacks_group, members_of, user_name
 
-SHOWN_BYTES = 200_000
+MAX_DIFF_BYTES = 200_000
 
 
 def installed_packages() -> set[str]:
@@ -35,7 +35,7 @@ def installed_packages() -> set[str]:
 def answer(request: Data) -> Data:
     """Return the state of every part, the ledger's files that no part names, and the ledger itself.
 
-    ``wanted``, if present: units and ports to check for foreign services (`foreign`).
+    ``wanted``, if present: units and ports to check for foreign services (`find_foreign_services`).
     ``partial``: the request has only some of this host's parts, so the ledger's other files are not examined.
     """
     ledger, parts = read_ledger(), request["parts"]
@@ -49,10 +49,12 @@ def answer(request: Data) -> Data:
             (part["key"], pool.submit(look_step, part))
             for part in (*parts_by_kind.pop("step", []), *parts_by_kind.pop("once", []))
         ]
-        foreign_services = pool.submit(foreign, **request["wanted"], ledger=ledger) if "wanted" in request else None
+        foreign_services = (
+            pool.submit(find_foreign_services, **request["wanted"], ledger=ledger) if "wanted" in request else None
+        )
         facts: Data = {
             "packages": installed_packages(),
-            "loose": told_by(parts_by_kind.get("package", []), loose_units(ledger)),
+            "loose": attribute_loose_units(parts_by_kind.get("package", []), find_autostart_units(ledger)),
         }
         facts["installing"] = ledger["installing"]
         design_paths = {part["path"] for part in parts if part["kind"] in ("file", "link")}
@@ -63,7 +65,7 @@ def answer(request: Data) -> Data:
         unnamed = () if request.get("partial") else (path for path in ledger["files"] if path not in design_paths)
         extra = {path: files.digest_of(Path(path)) for path in unnamed}
         remaining = [part for kind, group in parts_by_kind.items() if kind != "unit" for part in group]
-        states = certificates | {part["key"]: looked(part, facts) for part in remaining}
+        states = certificates | {part["key"]: look_part(part, facts) for part in remaining}
         facts |= units.result()
     states |= {part["key"]: look_unit(part, facts) for part in parts_by_kind.get("unit", [])}
     states |= {key: future.result() for key, future in steps}
@@ -76,10 +78,10 @@ def answer(request: Data) -> Data:
     }
 
 
-def looked(part: Data, facts: Data) -> Data:
+def look_part(part: Data, facts: Data) -> Data:
     """Return the state of a part. A path behind an untrusted link counts as differing; ``act`` will refuse it."""
     try:
-        state: Data = LOOKS[part["kind"]](part, facts)
+        state: Data = LOOK_BY_KIND[part["kind"]](part, facts)
     except Failed as error:
         return {"state": "differs", "why": str(error)}
     return state
@@ -89,13 +91,16 @@ def look_at_systemd(parts_by_kind: dict[str, list[Data]]) -> Data:
     """Return the properties of all units, and which are outdated. Uses one query, as systemd is slow per unit."""
     names = [part["name"] for part in parts_by_kind.get("unit", [])]
     units, running = (
-        unit_facts(names, "Id,ActiveState,UnitFileState,LoadState,ExecMainStartTimestamp"),
-        read_at_start(parts_by_kind),
+        read_unit_properties(names, "Id,ActiveState,UnitFileState,LoadState,ExecMainStartTimestamp"),
+        packages_by_running_unit(parts_by_kind),
     )
-    return {"units": units, "outdated": outdated(running, {name: units[name] for name in running if name in units})}
+    return {
+        "units": units,
+        "outdated": find_outdated_units(running, {name: units[name] for name in running if name in units}),
+    }
 
 
-def read_at_start(parts_by_kind: dict[str, list[Data]]) -> dict[str, list[str]]:
+def packages_by_running_unit(parts_by_kind: dict[str, list[Data]]) -> dict[str, list[str]]:
     """Return every unit that should run, with the packages that it reads when it starts."""
     packages = parts_by_kind.get("package", [])
     names = [part["name"] for part in parts_by_kind.get("unit", []) if part["running"]]
@@ -113,7 +118,7 @@ def look_package(part: Data, facts: Data) -> Data:
     return {"state": "differs", "why": f"would start {', '.join(loose)} beside ours"} if loose else {}
 
 
-def told_by(packages: list[Data], loose: dict[str, list[str]]) -> dict[str, list[str]]:
+def attribute_loose_units(packages: list[Data], loose: dict[str, list[str]]) -> dict[str, list[str]]:
     """Group loose units by the design's package that reports them; the first one reports those of dependencies."""
     app_packages = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     by_package: dict[str, list[str]] = {}
@@ -156,13 +161,13 @@ def look_file(part: Data, facts: Data) -> Data:
         status = os.fstat(file.fileno())
         actual_digest = hashlib.file_digest(file, "sha256").hexdigest()
         file.seek(0)
-        data = file.read(SHOWN_BYTES + 1)
+        data = file.read(MAX_DIFF_BYTES + 1)
     names = part.get("certificates", [])
     if any(name.rpartition(".")[0] in facts["reissued"] for name in names):
         return {"state": "differs", "why": "its certificate is reissued", "sha256": actual_digest}
-    if actual_digest == (text_digest(filled(part)) if names else part["sha256"]):
+    if actual_digest == (text_digest(fill_server_values(part)) if names else part["sha256"]):
         return look_owner(part, status) | {"sha256": actual_digest}
-    can_show = not part["sensitive"] and len(data) <= SHOWN_BYTES
+    can_show = not part["sensitive"] and len(data) <= MAX_DIFF_BYTES
     text = {"text": data.decode(errors="replace")} if can_show else {}
     return {"state": "differs", "why": "content", "sha256": actual_digest} | text
 
@@ -208,7 +213,7 @@ def look_step(part: Data) -> Data:
     return {"state": "differs", "why": (result.stdout or result.stderr).strip()[:300] or "not done yet"}
 
 
-LOOKS = {
+LOOK_BY_KIND = {
     "package": look_package,
     "user": look_user,
     "directory": look_directory,

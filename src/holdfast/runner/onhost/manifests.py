@@ -22,59 +22,61 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 NAMES_SHOWN = 3
 
 
-def manifest_of(folder: Path) -> dict[str, str]:
+def make_manifest(folder: Path) -> dict[str, str]:
     """Return the kind, mode and digest of each entry of a directory, except bundles, kept for the next release."""
     paths = (
         Path(parent, name) for parent, folders, file_names in os.walk(folder) for name in (*folders, *file_names)
     )
     names = sorted(str(path.relative_to(folder)) for path in paths)
-    return {name: _described(folder / name) for name in names if not f"{name}/".startswith(BUNDLES)}
+    return {name: _describe_entry(folder / name) for name in names if not f"{name}/".startswith(BUNDLES)}
 
 
 def keep(folder: Path, manifest: Mapping[str, str]) -> None:
     """Store the manifest of a directory."""
-    files.replace(_place(folder, "json"), json.dumps(manifest), 0o600)
+    files.replace(_metadata_path(folder, "json"), json.dumps(manifest), 0o600)
 
 
-def forget(folder: Path) -> None:
+def remove_manifest(folder: Path) -> None:
     """Remove the manifest of a directory, and the cached result of its check."""
     for kind in ("json", "checked"):
-        files.remove(_place(folder, kind))
+        files.remove(_metadata_path(folder, kind))
 
 
-def damaged(folder: Path) -> list[str] | None:
+def find_damaged(folder: Path) -> list[str] | None:
     """Return the names that are missing or changed; None for a directory without a manifest."""
-    manifest = _read(_place(folder, "json"))
+    manifest = _read_json(_metadata_path(folder, "json"))
     if manifest is None:
         return None
     # Take the signature before reading, so that a file that changes meanwhile is read again next time.
     signature = _signature(folder, manifest)
-    checked = _read(_place(folder, "checked")) or {}
+    checked = _read_json(_metadata_path(folder, "checked")) or {}
     if checked.get("signature") == signature:
         return list(checked["damaged"])
-    names = [name for name, expected in manifest.items() if _described(folder / name) != expected]
-    _note(folder, signature, names)
+    names = [name for name, expected in manifest.items() if _describe_entry(folder / name) != expected]
+    _cache_result(folder, signature, names)
     return names
 
 
-def note_sound(folder: Path) -> None:
+def mark_intact(folder: Path) -> None:
     """Record a directory as intact right after its manifest was made, so that the next check need not read it."""
-    _note(folder, _signature(folder, _read(_place(folder, "json")) or {}), [])
+    _cache_result(folder, _signature(folder, _read_json(_metadata_path(folder, "json")) or {}), [])
 
 
-def _note(folder: Path, signature: str, names: list[str]) -> None:
+def _cache_result(folder: Path, signature: str, names: list[str]) -> None:
     # On a full disk the result is not cached, which only makes the next check slower.
     with suppress(OSError):
-        files.replace(_place(folder, "checked"), json.dumps({"signature": signature, "damaged": names}), 0o600)
+        files.replace(
+            _metadata_path(folder, "checked"), json.dumps({"signature": signature, "damaged": names}), 0o600
+        )
 
 
 def is_live(folder: Path) -> bool:
     """Return whether a link in the releases' home points to a directory, or to another one with links into it."""
-    linked = _targets(folder.parent.parent)
-    return folder in linked or any(folder == inner.parent for target in linked for inner in _targets(target))
+    linked = _link_targets(folder.parent.parent)
+    return folder in linked or any(folder == inner.parent for target in linked for inner in _link_targets(target))
 
 
-def lacking_links(folder: Path, beside: str) -> list[Path]:
+def find_missing_links(folder: Path, beside: str) -> list[Path]:
     """Return the directories in ``beside`` for which a release has no entry of the same name."""
     entries = sorted(Path(beside).glob("*")) if beside else []
     return [entry for entry in entries if entry.is_dir() and not os.path.lexists(folder / entry.name)]
@@ -84,10 +86,10 @@ def state_of(folder: Path, beside: str) -> Data:
     """Return an archive's state for ``look``; ``live``: a service runs from it, and a repair will restart that."""
     if not files.is_folder(folder):
         return {"state": "absent"} | ({"why": "it is gone", "live": True} if is_live(folder) else {})
-    names = damaged(folder)
+    names = find_damaged(folder)
     if names is None:
         return {"state": "differs", "why": "its files were never checked", "unchecked": True}
-    names = names or [entry.name for entry in lacking_links(folder, beside)]
+    names = names or [entry.name for entry in find_missing_links(folder, beside)]
     if not names:
         return {}
     shown = ", ".join(ascii(name[-80:]) for name in names[:NAMES_SHOWN])
@@ -95,22 +97,22 @@ def state_of(folder: Path, beside: str) -> Data:
     return {"state": "differs", "why": f"damaged or missing: {shown}{more}", "live": is_live(folder)}
 
 
-def _targets(folder: Path) -> list[Path]:
+def _link_targets(folder: Path) -> list[Path]:
     return [entry.readlink() for entry in folder.glob("*") if entry.is_symlink()]
 
 
-def _place(folder: Path, kind: str) -> Path:
+def _metadata_path(folder: Path, kind: str) -> Path:
     return folder.parent / MANIFESTS / f"{folder.name}.{kind}"
 
 
-def _read(path: Path) -> Data | None:
+def _read_json(path: Path) -> Data | None:
     try:
         return dict(json.loads(path.read_text()))
     except (FileNotFoundError, ValueError):
         return None
 
 
-def _described(path: Path) -> str:
+def _describe_entry(path: Path) -> str:
     """Return the kind, mode and digest of a path; "" if it is missing or unreadable."""
     try:
         mode = path.lstat().st_mode
@@ -127,7 +129,7 @@ def _described(path: Path) -> str:
 def _signature(folder: Path, names: Iterable[str]) -> str:
     """Return a hash that changes with these files, their manifest, or a reboot. A ctime cannot be set back."""
     digest = hashlib.sha256(BOOT_ID.read_bytes())
-    for path in (str(_place(folder, "json")), *(f"{folder}/{name}" for name in names)):
+    for path in (str(_metadata_path(folder, "json")), *(f"{folder}/{name}" for name in names)):
         with suppress(OSError):
             status = os.lstat(path)
             digest.update(f"{status.st_ino} {status.st_size} {status.st_ctime_ns}".encode())

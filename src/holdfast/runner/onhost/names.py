@@ -14,17 +14,18 @@ def own_names(cluster_hosts: str) -> str:
     """Return the lines to keep in ``/etc/hosts`` besides the cluster's, which are given as text."""
     source = FORMER if str(HOSTS) in read_ledger()["files"] else HOSTS
     former_hosts = source.read_text(errors="replace") if source.is_file() else ""
-    return "\n".join(lines_beside(cluster_hosts, former_hosts, socket.gethostname()))
+    return "\n".join(merge_host_lines(cluster_hosts, former_hosts, socket.gethostname()))
 
 
-def lines_beside(cluster_hosts: str, former_hosts: str, hostname: str) -> list[str]:
+def merge_host_lines(cluster_hosts: str, former_hosts: str, hostname: str) -> list[str]:
     """Return the former lines without the cluster's names, plus a line for the hostname if it has none.
 
     A host's name in the cluster must resolve only to its real address, which is passed on to other hosts.
     """
-    cluster_names = {name for _, names in entries(cluster_hosts) for name in names}
+    cluster_names = {name for _, names in parse_hosts(cluster_hosts) for name in names}
     retained = [
-        (address, [name for name in names if name not in cluster_names]) for address, names in entries(former_hosts)
+        (address, [name for name in names if name not in cluster_names])
+        for address, names in parse_hosts(former_hosts)
     ]
     known_names = cluster_names.union(*(names for _, names in retained))
     names = [
@@ -33,7 +34,7 @@ def lines_beside(cluster_hosts: str, former_hosts: str, hostname: str) -> list[s
     return [" ".join((address, *names)) for address, names in (*retained, (OWN_ADDRESS, names)) if names]
 
 
-def entries(text: str) -> list[tuple[str, list[str]]]:
+def parse_hosts(text: str) -> list[tuple[str, list[str]]]:
     """Return every address in a hosts file with its names."""
     lines = (line.partition("#")[0].split() for line in text.splitlines())
     return [(address, names) for address, *names in filter(None, lines)]

@@ -11,10 +11,10 @@ from holdfast.runner.onhost.processes import run
 
 _ARP = 0x0806
 _REQUEST, _REPLY = 1, 2
-_EVERYBODY = b"\xff" * 6
-_FORM = struct.Struct("!6s6sH HHBBH 6s4s6s4s")
+_BROADCAST = b"\xff" * 6
+_ARP_FRAME = struct.Struct("!6s6sH HHBBH 6s4s6s4s")
 # A probe has no sender address (RFC 5227), so it changes no ARP table.
-_NOBODY = bytes(4)
+_NO_SENDER = bytes(4)
 RETRY_S = 2.0
 LOCAL_ADDRESSES = Path("/proc/net/fib_trie")
 
@@ -45,7 +45,7 @@ class Neighbours:
     def ask(self, now_s: float) -> None:
         """Send one probe."""
         self._asked_s = self._answered_s = now_s
-        self._macs = {self.mac} if is_here(self._address) else set()
+        self._macs = {self.mac} if is_local_address(self._address) else set()
         if self._socket is None and now_s >= self._retry_s:
             # Looking for the interface starts a process.
             self._retry_s = now_s + RETRY_S
@@ -65,7 +65,7 @@ class Neighbours:
         except OSError:
             self._close()
             return
-        if sender := replier(frame, self._mac, self._bytes):
+        if sender := parse_reply_sender(frame, self._mac, self._bytes):
             self._macs.add(sender.hex(":"))
             self._answered_s = now_s
 
@@ -96,14 +96,14 @@ class Neighbours:
 
 def probe(mac: bytes, address: bytes) -> bytes:
     """Return the ARP probe frame for an address."""
-    return _FORM.pack(_EVERYBODY, mac, _ARP, 1, 0x0800, 6, 4, _REQUEST, mac, _NOBODY, bytes(6), address)
+    return _ARP_FRAME.pack(_BROADCAST, mac, _ARP, 1, 0x0800, 6, 4, _REQUEST, mac, _NO_SENDER, bytes(6), address)
 
 
-def replier(frame: bytes, mac: bytes, address: bytes) -> bytes:
+def parse_reply_sender(frame: bytes, mac: bytes, address: bytes) -> bytes:
     """Return the sender's hardware address if a frame replies to our probe for an address; otherwise b""."""
-    if len(frame) < _FORM.size:
+    if len(frame) < _ARP_FRAME.size:
         return b""
-    fields = _FORM.unpack(frame[: _FORM.size])
+    fields = _ARP_FRAME.unpack(frame[: _ARP_FRAME.size])
     target, kind, operation, sender, claimed = fields[0], fields[2], fields[7], fields[8], fields[9]
     is_our_reply = target == mac and kind == _ARP and operation == _REPLY and claimed == address
     return bytes(sender) if is_our_reply else b""
@@ -121,7 +121,7 @@ def interface_to(address: str) -> tuple[str, bytes] | None:
     return None
 
 
-def is_here(address: str) -> bool:
+def is_local_address(address: str) -> bool:
     """Return whether this machine has an address. A bind would not prove it: non-local binds may be allowed."""
     blocks = LOCAL_ADDRESSES.read_text().split("|-- ")
     return any(block.startswith(f"{address}\n") and "host LOCAL" in block for block in blocks)

@@ -8,7 +8,7 @@ from holdfast.runner.onhost.protocol import Data
 
 # One probe per processor, plus one that may be waiting. More would only queue for the shared libraries' pages, and
 # any process started meanwhile joins that queue, however urgent: 0.3 s with eight probes on two processors.
-AT_ONCE = min(8, (os.cpu_count() or 1) + 1)
+MAX_PARALLEL_PROBES = min(8, (os.cpu_count() or 1) + 1)
 
 
 def answer(request: Data, aside: bool = False) -> Data:
@@ -17,7 +17,7 @@ def answer(request: Data, aside: bool = False) -> Data:
     ``aside`` runs them at low priority, for a caller that has not lowered its own.
     """
     probes = request["probes"]
-    with ThreadPoolExecutor(max_workers=AT_ONCE) as pool:
+    with ThreadPoolExecutor(max_workers=MAX_PARALLEL_PROBES) as pool:
         outputs = pool.map(lambda probe: run(probe["argv"], probe["timeout_s"], aside=aside), probes)
     return {
         probe["key"]: {"exit_code": result.exit_code, "stdout": result.stdout, "stderr": result.stderr}

@@ -13,9 +13,9 @@ from holdfast.host.errors import Failed
 from holdfast.host.ledger import Ledger, write_ledger
 from holdfast.host.waiting import polls
 from holdfast.runner.onhost.look import installed_packages
-from holdfast.runner.onhost.processes import must, run
-from holdfast.runner.onhost.protocol import Data, say
-from holdfast.runner.onhost.units import loose_units
+from holdfast.runner.onhost.processes import run, run_checked
+from holdfast.runner.onhost.protocol import Data, emit_event
+from holdfast.runner.onhost.units import find_autostart_units
 
 # A process that updates package lists, downloads or installs holds one of these locks.
 LOCKS = (
@@ -30,7 +30,7 @@ LOCK_TIMEOUT_S, LOCK_POLL_S = 600.0, 1.0
 _LOCKED = re.compile("Could not get lock|frontend lock was locked|is locked by another")
 _FLOCK = "@hhqqi0q"
 # HOLDFAST_INSTALLS makes our policy-rc.d refuse every service start: a new package has no configuration yet.
-_QUIET = {"HOLDFAST_INSTALLS": "1", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
+_INSTALL_ENV = {"HOLDFAST_INSTALLS": "1", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
 _APT = ("apt-get", "-q", "-o", "Dpkg::Options::=--force-confold")
 # Without Pattern-Only, apt treats an unknown name with a dot as a pattern and installs every match.
 _INSTALL = ("-o", "APT::Cmd::Pattern-Only=true", "install", "-y", "--no-install-recommends")
@@ -38,7 +38,7 @@ _INSTALL = ("-o", "APT::Cmd::Pattern-Only=true", "install", "-y", "--no-install-
 
 def install(ledger: Ledger, parts: list[Data]) -> None:
     """Install packages, and mask the units that come with those marked ``masked``. Raises Failed."""
-    os.environ |= _QUIET
+    os.environ |= _INSTALL_ENV
     if ledger["installing"]:
         repair(ledger)
     installed = installed_packages()
@@ -46,28 +46,28 @@ def install(ledger: Ledger, parts: list[Data]) -> None:
         try:
             install_missing(ledger, missing)
         finally:
-            note_flushed(ledger)
-    mask(ledger)
+            flush_installation(ledger)
+    mask_package_units(ledger)
     for part in parts:
-        say(event="done", key=part["key"])
+        emit_event(event="done", key=part["key"])
 
 
 def install_missing(ledger: Ledger, parts: list[Data]) -> None:
     """Install packages, recording them in the ledger first for `repair`. Raises Failed."""
     names = {part["name"] for part in parts}
-    note_installing(ledger, names)
+    record_installing(ledger, names)
     run_apt([*_APT, "update"], 300)
     finish_interrupted()
-    say(event="note", text=f"installing {len(parts)} packages")
+    emit_event(event="note", text=f"installing {len(parts)} packages")
     if unmasked := {part["name"] for part in parts if not part["masked"]}:
-        note_installing(ledger, names | coming(unmasked))
-        add(unmasked)
+        record_installing(ledger, names | simulate_install(unmasked))
+        install_with_apt(unmasked)
     if masked := names - unmasked:
         # Record them before installing: an apply may be interrupted between the two steps.
-        new_packages = coming(masked)
+        new_packages = simulate_install(masked)
         ledger["masked"] = sorted({*ledger["masked"], *new_packages})
-        note_installing(ledger, {*ledger["installing"], *new_packages})
-        add(masked)
+        record_installing(ledger, {*ledger["installing"], *new_packages})
+        install_with_apt(masked)
 
 
 def repair(ledger: Ledger) -> None:
@@ -76,7 +76,7 @@ def repair(ledger: Ledger) -> None:
     dpkg flushes its own database, but nothing flushes apt's lists and downloads or the files that package scripts
     write. A package may therefore count as installed and have empty files.
     """
-    say(event="note", text="an installation of packages was cut off: it is made again")
+    emit_event(event="note", text="an installation of packages was cut off: it is made again")
     run_apt([*_APT, "clean"], 60)
     for path in LISTS.glob("*_*"):
         files.discard(path)
@@ -84,7 +84,7 @@ def repair(ledger: Ledger) -> None:
     finish_interrupted()
     if to_reinstall := sorted(installed_packages().intersection(ledger["installing"])):
         run_apt([*_APT, *_INSTALL, "--reinstall", "--", *to_reinstall], 1200)
-    note_flushed(ledger)
+    flush_installation(ledger)
 
 
 def finish_interrupted() -> None:
@@ -92,45 +92,45 @@ def finish_interrupted() -> None:
     # dpkg fails if a dependency is not fully unpacked yet; apt repairs that below.
     with suppress(Failed):
         run_apt(["dpkg", "--configure", "-a", "--force-confold"], 600)
-    statuses = must(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
+    statuses = run_checked(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
     if re.search(r"^install \S+ (half-\w+|unpacked) ", statuses, re.MULTILINE):
         # apt treats these as installed unless it is asked to reinstall them.
         half_installed = re.findall(r"^install \S+ half-installed (\S+)$", statuses, re.MULTILINE)
         run_apt([*_APT, *_INSTALL, "--fix-broken", "--no-remove", "--reinstall", "--", *half_installed], 1200)
 
 
-def note_installing(ledger: Ledger, names: Iterable[str]) -> None:
+def record_installing(ledger: Ledger, names: Iterable[str]) -> None:
     """Record in the ledger which packages cannot be trusted after a power cut."""
     ledger["installing"] = sorted(names)
     write_ledger(ledger)
 
 
-def note_flushed(ledger: Ledger) -> None:
+def flush_installation(ledger: Ledger) -> None:
     """Flush the installed files to disk and clear the ledger's list; dpkg's database is reliable from then on."""
     files.flush(*files.SYSTEM)
-    note_installing(ledger, ())
+    record_installing(ledger, ())
 
 
-def add(names: Iterable[str]) -> None:
+def install_with_apt(names: Iterable[str]) -> None:
     """Install packages with a single apt command."""
     run_apt([*_APT, *_INSTALL, "--", *sorted(names)], 1200)
 
 
-def coming(names: Iterable[str]) -> set[str]:
+def simulate_install(names: Iterable[str]) -> set[str]:
     """Return the packages that installing ``names`` would add, including dependencies."""
     stdout = run_apt([*_APT, *_INSTALL, "--simulate", "--", *sorted(names)], 60)
     # "Inst NAME (VERSION …)" is new, "Inst NAME [OLD] (VERSION …)" an update.
     return set(re.findall(r"^Inst (\S+) \(", stdout, re.MULTILINE))
 
 
-def mask(ledger: Ledger) -> None:
+def mask_package_units(ledger: Ledger) -> None:
     """Mask the units that came with the application's packages: they would duplicate Holdfast's own units."""
-    units = sorted(unit for package_units in loose_units(ledger).values() for unit in package_units)
+    units = sorted(unit for package_units in find_autostart_units(ledger).values() for unit in package_units)
     if not units:
         return
-    must(["systemctl", "mask", "--now", "--quiet", "--", *units], 90)
+    run_checked(["systemctl", "mask", "--now", "--quiet", "--", *units], 90)
     run(["systemctl", "reset-failed", "--", *units])
-    say(event="note", text=f"kept off: {', '.join(units)}")
+    emit_event(event="note", text=f"kept off: {', '.join(units)}")
 
 
 def run_apt(argv: list[str], timeout_s: float) -> str:
@@ -140,18 +140,18 @@ def run_apt(argv: list[str], timeout_s: float) -> str:
     """
     announced = "another process"
     for _ in polls(LOCK_TIMEOUT_S, LOCK_POLL_S):
-        if not (holder := next(filter(None, map(held_by, LOCKS)), "")):
+        if not (holder := next(filter(None, map(find_lock_holder, LOCKS)), "")):
             result = run(argv, timeout_s)
             # Another process may have taken the lock since the check.
             if result.ok or not _LOCKED.search(result.stderr):
                 return result.checked()
         elif holder != announced:
-            say(event="note", text=f"waiting for apt, which is in use by {holder}")
+            emit_event(event="note", text=f"waiting for apt, which is in use by {holder}")
             announced = holder
     raise Failed(f"apt is still in use by {announced} after {LOCK_TIMEOUT_S:.0f} s; when that has ended, try again")
 
 
-def held_by(lock_path: str) -> str:
+def find_lock_holder(lock_path: str) -> str:
     """Return the command line and PID of the process that holds a lock, or "" if the lock is free."""
     try:
         with Path(lock_path).open("rb") as file:

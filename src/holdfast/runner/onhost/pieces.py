@@ -12,7 +12,7 @@ from posixpath import dirname
 # The index file of a release: it maps the path of every separately stored file to its piece name.
 PIECES = ".pieces"
 # A piece name is the SHA-256 of the content, followed by an x if the file is executable.
-PIECE = re.compile("[0-9a-f]{64}x?")
+PIECE_NAME_PATTERN = re.compile("[0-9a-f]{64}x?")
 # The folder of a release that holds its bundles.
 BUNDLES = ".bundles/"
 LARGE_BYTES, BUNDLE_BYTES = 2**20, 16 * 2**20
@@ -23,7 +23,7 @@ def piece_name(digest: str, mode: int) -> str:
     return digest + ("x" if mode & 0o100 else "")
 
 
-def bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
+def group_into_bundles(sizes_bytes: Mapping[str, int]) -> dict[str, list[str]]:
     """Group the small files into bundles, keyed by bundle name; the result is empty if there are few such files.
 
     Files are assigned by directory, so a change within one directory changes only one bundle.

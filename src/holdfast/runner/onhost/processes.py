@@ -8,7 +8,7 @@ from holdfast.host import commands
 from holdfast.host.commands import Argv, Result
 
 # A third of the weight of an ordinary process: a busy server still answers within the timeouts of its probes.
-LOOKING_NICE = 5
+READ_ONLY_NICE = 5
 # A query that timed out is retried once, with this multiple of its timeout.
 RETRY_FACTOR = 3
 # Our own exit code for a timeout, and curl's.
@@ -36,9 +36,9 @@ def lower_priority(pid: int) -> None:
     """
     # A short command may have ended already.
     with suppress(OSError):
-        os.setpriority(os.PRIO_PROCESS, pid, max(LOOKING_NICE, os.getpriority(os.PRIO_PROCESS, pid)))
+        os.setpriority(os.PRIO_PROCESS, pid, max(READ_ONLY_NICE, os.getpriority(os.PRIO_PROCESS, pid)))
         if os.getsid(pid) == pid:
-            Path(f"/proc/{pid}/autogroup").write_text(str(LOOKING_NICE))
+            Path(f"/proc/{pid}/autogroup").write_text(str(READ_ONLY_NICE))
 
 
 def run(argv: Argv, timeout_s: commands.Limit = 60.0, aside: bool = False) -> Result:
@@ -54,7 +54,7 @@ def run(argv: Argv, timeout_s: commands.Limit = 60.0, aside: bool = False) -> Re
     return result.as_text()._replace(program=" ".join(map(str, argv[:4])))
 
 
-def must(argv: Argv, timeout_s: float = 60.0) -> str:
+def run_checked(argv: Argv, timeout_s: float = 60.0) -> str:
     """Run a command that must succeed, and return its output. Raises Failed."""
     return run(argv, timeout_s).checked()
 

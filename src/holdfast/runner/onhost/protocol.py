@@ -7,7 +7,7 @@ from typing import Any
 Data = dict[str, Any]
 
 
-def say(**event: object) -> None:
+def emit_event(**event: object) -> None:
     """Send one event to the operator's side."""
     sys.stdout.write(json.dumps(event) + "\n")
     sys.stdout.flush()

@@ -12,14 +12,14 @@ from dataclasses import dataclass
 
 from holdfast.host import records
 from holdfast.model.preflight import Echo, Reach, Route, Target
-from holdfast.runner.onhost.echo import LARGEST_BYTES, VRRP_HEADER, open_socket, question
+from holdfast.runner.onhost.echo import MAX_MESSAGE_BYTES, VRRP_HEADER, open_socket, query_suffix
 from holdfast.runner.onhost.protocol import Data
 
 NO_ANSWER = "no answer"
 # Only a blocked path uses up all tries. Slow hosts get a longer timeout.
-TRY_S, TRIES = 1.0, 6
+TRY_TIMEOUT_S, TRIES = 1.0, 6
 # Every target needs an open file.
-AT_ONCE = 300
+MAX_PARALLEL_TARGETS = 300
 # The MTUs of providers and tunnels, and the minimum that every network supports.
 USUAL_MTUS = (8950, 1500, 1480, 1460, 1450, 1420, 1400, 1380, 1350, 1300, 1280, 1200, 1000, 576)
 # Round trips are timed until one of these limits is reached: samples, lost packets or total time.
@@ -32,7 +32,7 @@ _IP_MTU, _IP_TRANSPARENT, _TCP_INFO, _TOTAL_RETRANS = 14, 19, 11, slice(100, 104
 def answer(request: Data) -> Data:
     """Return the `Reach` of ``targets``. If ``vip`` is set, also send datagrams with that source address."""
     targets = records.load(tuple[Target, ...], request["targets"])
-    prober = Prober(request["token"].encode(), TRY_S * request["slowness"])
+    prober = Prober(request["token"].encode(), TRY_TIMEOUT_S * request["slowness"])
     if request["vip"]:
         prober.send_as(request["vip"], [target for target in targets if target.protocol == "udp"])
     return {"reach": records.dump(asyncio.run(prober.reach(targets)))}
@@ -59,8 +59,8 @@ class Prober:
     async def echoes(self, targets: Sequence[Target]) -> tuple[tuple[Target, Echo], ...]:
         """Try targets concurrently, and return each with its reply."""
         echoes: list[Echo] = []
-        for start in range(0, len(targets), AT_ONCE):
-            echoes += await asyncio.gather(*map(self.insist, targets[start : start + AT_ONCE]))
+        for start in range(0, len(targets), MAX_PARALLEL_TARGETS):
+            echoes += await asyncio.gather(*map(self.insist, targets[start : start + MAX_PARALLEL_TARGETS]))
         return tuple(zip(targets, echoes, strict=True))
 
     async def route(self, target: Target) -> Route:
@@ -76,7 +76,7 @@ class Prober:
                 lost += 1
             else:
                 round_trips_s.append(round_trip_s)
-        mtu = passes_bytes = _mtu(target.address)
+        mtu = passes_bytes = _route_mtu(target.address)
         if (await self.exchange(target, mtu))[0].error:
             sizes = [mtu, *(size for size in USUAL_MTUS if size < mtu)]
             echoes = await asyncio.gather(*(self.insist(target, size) for size in sizes))
@@ -107,7 +107,7 @@ class Prober:
                     started_s = time.monotonic()
                     await loop.sock_sendall(sock, self._question(payload_bytes))
                     echo, round_trip_s = await self._echo(sock), time.monotonic() - started_s
-                return echo, None if _retransmitted(sock) else round_trip_s
+                return echo, None if _has_retransmitted(sock) else round_trip_s
         except TimeoutError:
             return Echo(error=NO_ANSWER), None
         except OSError as error:
@@ -130,24 +130,24 @@ class Prober:
             await asyncio.get_running_loop().sock_connect(sock, (target.address, target.port))
 
     def _question(self, size_bytes: int) -> bytes:
-        return VRRP_HEADER + question(self.token).rjust(size_bytes - len(VRRP_HEADER))
+        return VRRP_HEADER + query_suffix(self.token).rjust(size_bytes - len(VRRP_HEADER))
 
     async def _echo(self, sock: socket.socket) -> Echo:
         # A raw socket also receives the peer's own requests, and real VRRP advertisements.
-        while data := await asyncio.get_running_loop().sock_recv(sock, LARGEST_BYTES):
+        while data := await asyncio.get_running_loop().sock_recv(sock, MAX_MESSAGE_BYTES):
             if match := re.search(rb"!" + self.token + rb" (\S+) (\S+)\n", data):
                 return Echo(match[1].decode(), match[2].decode())
         return Echo(error="another program answers")
 
 
-def _retransmitted(sock: socket.socket) -> bool:
+def _has_retransmitted(sock: socket.socket) -> bool:
     # The operator's computer may not run Linux.
     if sock.type != socket.SOCK_STREAM or sys.platform != "linux":
         return False
     return any(sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTAL_RETRANS.stop)[_TOTAL_RETRANS])
 
 
-def _mtu(address: str) -> int:
+def _route_mtu(address: str) -> int:
     with open_socket("udp") as sock:
         sock.connect((address, 9))
         return min(sock.getsockopt(socket.IPPROTO_IP, _IP_MTU), 2**15)

@@ -3,15 +3,15 @@
 import shutil
 
 from holdfast.host import files, ledger
-from holdfast.runner.onhost.protocol import say
+from holdfast.runner.onhost.protocol import emit_event
 
 # Enough free space for the files that an apply itself writes.
-ROOM_BYTES = 32 * 2**20
+MIN_FREE_BYTES = 32 * 2**20
 
 
-def make_room() -> None:
+def release_reserve_if_full() -> None:
     """Release the reserve when the disk is too full for our own files."""
     reserve = ledger.LEDGER.with_name("reserve")
-    if reserve.exists() and shutil.disk_usage(reserve.parent).free < ROOM_BYTES:
+    if reserve.exists() and shutil.disk_usage(reserve.parent).free < MIN_FREE_BYTES:
         files.remove(reserve)
-        say(event="note", text="the disk is full: its reserve is released, now remove something")
+        emit_event(event="note", text="the disk is full: its reserve is released, now remove something")

@@ -6,10 +6,10 @@ from holdfast.host import files
 from holdfast.host.errors import Failed
 from holdfast.host.ledger import LEDGER, Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost.act import FORMER, UNIT_FILES
-from holdfast.runner.onhost.processes import ask, must, run
+from holdfast.runner.onhost.processes import ask, run, run_checked
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import unit_states
-from holdfast.runner.onhost.turn import in_turn
+from holdfast.runner.onhost.turn import exclusive_change
 
 # Programs and releases: everything in these folders belongs to Holdfast.
 OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"))
@@ -17,7 +17,7 @@ OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"))
 STOP_TIMEOUT_S = 900
 
 
-@in_turn()
+@exclusive_change()
 def answer(request: Data) -> Data:
     """Stop ``member``, or clear the whole server if none is given; return the files ``left``. Raises Failed."""
     ledger = read_ledger()
@@ -26,15 +26,15 @@ def answer(request: Data) -> Data:
     if ledger["vault"] != request["vault"]:
         raise Failed("it belongs to another cluster by now: nothing is removed from it (see --without)")
     if "member" not in request:
-        return {"left": clear(ledger, request["system"], request["unmask"])}
-    member_units = [name for name, member in units_of(ledger).items() if member == request["member"]]
-    stop(ledger, [name for name in member_units if name not in request["keep"]])
+        return {"left": clear_server(ledger, request["system"], request["unmask"])}
+    member_units = [name for name, member in members_by_unit(ledger).items() if member == request["member"]]
+    stop_units(ledger, [name for name in member_units if name not in request["keep"]])
     for folder in request["discard"]:
         files.remove(Path(folder))
     return {"left": []}
 
 
-def units_of(ledger: Ledger) -> dict[str, str]:
+def members_by_unit(ledger: Ledger) -> dict[str, str]:
     """Map Holdfast's units to their members, including the units that its timers and sockets start."""
     unit_files = {
         Path(path).name.replace("@.", "@*."): entry["member"]
@@ -44,14 +44,14 @@ def units_of(ledger: Ledger) -> dict[str, str]:
     return unit_files | {name: entry["member"] for name, entry in ledger["units"].items()}
 
 
-def stop(ledger: Ledger, units: list[str]) -> None:
+def stop_units(ledger: Ledger, units: list[str]) -> None:
     """Stop and disable units, and remove them from the ledger. Raises Failed if a unit keeps running."""
     states = unit_states([name for name in units if "*" not in name])
     existing = [name for name in units if states.get(name, {}).get("LoadState") != "not-found"]
     if enabled := [name for name in existing if name in ledger["units"]]:
-        must(["systemctl", "disable", "--quiet", "--", *enabled], STOP_TIMEOUT_S)
+        run_checked(["systemctl", "disable", "--quiet", "--", *enabled], STOP_TIMEOUT_S)
     if existing:
-        must(["systemctl", "stop", "--quiet", "--", *existing], STOP_TIMEOUT_S)
+        run_checked(["systemctl", "stop", "--quiet", "--", *existing], STOP_TIMEOUT_S)
         # Some units leave their workers running, so that a restart interrupts no client.
         run(["systemctl", "kill", "--", *existing])
         run(["systemctl", "reset-failed", "--", *existing])
@@ -63,19 +63,21 @@ def stop(ledger: Ledger, units: list[str]) -> None:
     write_ledger(ledger)
 
 
-def clear(ledger: Ledger, system: list[str], unmask: list[str]) -> list[str]:
+def clear_server(ledger: Ledger, system: list[str], unmask: list[str]) -> list[str]:
     """Remove everything Holdfast put here, the ledger last; return the files kept because they were modified.
 
     Debian's own units of ``system`` members keep running: a server needs its clock.
     """
-    units = units_of(ledger)
-    stop(ledger, [name for name in units if units[name] not in system])
-    stop(ledger, [name for name in units if units[name] in system and UNIT_FILES + name in ledger["files"]])
-    drop_tables()
-    modified = [path for path, entry in ledger["files"].items() if not restore_former(Path(path), entry["sha256"])]
+    units = members_by_unit(ledger)
+    stop_units(ledger, [name for name in units if units[name] not in system])
+    stop_units(ledger, [name for name in units if units[name] in system and UNIT_FILES + name in ledger["files"]])
+    drop_nft_tables()
+    modified = [
+        path for path, entry in ledger["files"].items() if not restore_original_file(Path(path), entry["sha256"])
+    ]
     if unmask:
-        must(["systemctl", "unmask", "--quiet", "--", *unmask])
-    must(["systemctl", "daemon-reload"])
+        run_checked(["systemctl", "unmask", "--quiet", "--", *unmask])
+    run_checked(["systemctl", "daemon-reload"])
     for path in (
         *OWN_FOLDERS,
         *(child for child in LEDGER.parent.iterdir() if child not in (LEDGER, FORMER)),
@@ -87,14 +89,14 @@ def clear(ledger: Ledger, system: list[str], unmask: list[str]) -> list[str]:
     return [path for path in modified if files.digest_of(Path(path))]
 
 
-def drop_tables() -> None:
+def drop_nft_tables() -> None:
     """Delete Holdfast's packet filter tables; some are meant to outlive the unit that loads them."""
     for fields in map(str.split, ask(["nft", "list", "tables"]).stdout.splitlines()):
         if fields[-1].partition("_")[0] == "holdfast":
-            must(["nft", "delete", *fields])
+            run_checked(["nft", "delete", *fields])
 
 
-def restore_former(path: Path, written_sha256: str) -> bool:
+def restore_original_file(path: Path, written_sha256: str) -> bool:
     """Restore a file's original, or remove the file if it had none; return False if it was modified since."""
     former = FORMER / path.relative_to("/")
     if files.digest_of(path) not in ("", written_sha256, files.digest_of(former)):

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from holdfast.host.commands import Result
 from holdfast.model.preflight import Packages
-from holdfast.runner.onhost.packages import LOCKS, held_by
+from holdfast.runner.onhost.packages import LOCKS, find_lock_holder
 from holdfast.runner.onhost.processes import run
 
 APT_TIMEOUT_S = 120.0
 # APT::Update is cleared because its hooks would write their own stamps and caches.
-_SETTINGS = """
+_APT_CONF = """
 #clear APT::Update;
 Dir::State::Lists "{folder}/lists";
 Dir::Cache "{folder}";
@@ -30,23 +30,25 @@ Acquire::http::Timeout "{timeout_s}";
 """
 
 
-def examine(missing: tuple[str, ...], folder: str) -> Packages:
+def examine_packages(missing: tuple[str, ...], folder: str) -> Packages:
     """Return the state of apt and dpkg. ``folder`` has space for package lists; "" skips querying the sources."""
-    report = Packages(missing, unfinished=unfinished(), locked_by=next(filter(None, map(held_by, LOCKS)), ""))
+    report = Packages(
+        missing, unfinished=find_unfinished_packages(), locked_by=next(filter(None, map(find_lock_holder, LOCKS)), "")
+    )
     if not folder:
         return report
     with tempfile.TemporaryDirectory(prefix="holdfast-preflight-", dir=folder) as temp_dir:
-        return _ask_apt(replace(report, asked=True), Path(temp_dir))
+        return _query_apt(replace(report, asked=True), Path(temp_dir))
 
 
-def _ask_apt(report: Packages, folder: Path) -> Packages:
+def _query_apt(report: Packages, folder: Path) -> Packages:
     # apt downloads as a separate user.
     folder.chmod(0o755)
     (folder / "lists/partial").mkdir(parents=True)
     (folder / "lists").chmod(0o755)
     # With nothing to install, each source's signed index is enough, and an unresponsive source gets little time.
     fetch_lists, timeout_s = ("true", 20) if report.missing else ("false", 3)
-    (folder / "apt.conf").write_text(_SETTINGS.format(folder=folder, lists=fetch_lists, timeout_s=timeout_s))
+    (folder / "apt.conf").write_text(_APT_CONF.format(folder=folder, lists=fetch_lists, timeout_s=timeout_s))
 
     def apt(*args: str) -> Result:
         return run(["env", "LC_ALL=C.UTF-8", "apt-get", "-q", "-c", folder / "apt.conf", *args], APT_TIMEOUT_S)
@@ -55,7 +57,10 @@ def _ask_apt(report: Packages, folder: Path) -> Packages:
         return replace(report, timed_out=True)
     indexes = [path.read_text(errors="replace") for path in folder.glob("lists/*Release")]
     report = replace(
-        report, releases=releases(indexes), source_errors=errors(update.stderr), update_fails=not update.ok
+        report,
+        releases=parse_debian_codenames(indexes),
+        source_errors=parse_source_errors(update.stderr),
+        update_fails=not update.ok,
     )
     # dpkg's unfinished work would be blamed on our packages; apply finishes it first.
     if not report.missing or report.update_fails or report.unfinished or report.locked_by:
@@ -63,10 +68,10 @@ def _ask_apt(report: Packages, folder: Path) -> Packages:
     if (install := apt("install", "--simulate", "--no-install-recommends", "--", *report.missing)).timed_out:
         return replace(report, timed_out=True)
     removed = tuple(re.findall(r"^Remv (\S+)", install.stdout, re.MULTILINE))
-    return replace(report, removed=removed, install_error="" if install.ok else why_not(install))
+    return replace(report, removed=removed, install_error="" if install.ok else explain_install_failure(install))
 
 
-def releases(indexes: Iterable[str]) -> tuple[str, ...]:
+def parse_debian_codenames(indexes: Iterable[str]) -> tuple[str, ...]:
     """Return the code names from those Release files whose origin is Debian."""
     debian_indexes = (text for text in indexes if re.search(r"^Origin: Debian$", text, re.MULTILINE))
     return tuple(
@@ -74,19 +79,19 @@ def releases(indexes: Iterable[str]) -> tuple[str, ...]:
     )
 
 
-def errors(stderr: str) -> tuple[str, ...]:
+def parse_source_errors(stderr: str) -> tuple[str, ...]:
     """Return apt's messages about failed sources, with any credentials removed from their URLs."""
     messages = re.findall(r"^(?:E: |W: (?=Failed to fetch))(?!Some index)(.*)", stderr, re.MULTILINE)
     return tuple(re.sub(r"//[^/\s]*@", "//", line)[:300] for line in messages)
 
 
-def why_not(install: Result) -> str:
+def explain_install_failure(install: Result) -> str:
     """Return in one line why packages cannot be installed."""
     unmet = re.findall(r"^ (\S+ : .*)", install.stdout, re.MULTILINE)
-    return "; ".join((unmet or errors(install.stderr) or [install.failure])[:3])
+    return "; ".join((unmet or parse_source_errors(install.stderr) or [install.failure])[:3])
 
 
-def unfinished() -> tuple[str, ...]:
+def find_unfinished_packages() -> tuple[str, ...]:
     """Return the packages that dpkg has left half installed, or else its journal if that awaits replay."""
     statuses = run(["dpkg-query", "--show", "--showformat=${Status} ${Package}\n"]).stdout
     half_installed = re.findall(r"^\S+ \S+ (?:half-\w+|unpacked|triggers-\w+) (\S+)$", statuses, re.MULTILINE)

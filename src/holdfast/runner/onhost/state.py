@@ -26,14 +26,14 @@ def answer(request: Data) -> Data:
             shutil.copyfileobj(source, destination)
         return {}
     if "wanted" not in request:
-        return keep(request["files"], request["names"], request["stamp"])
+        return store_files(request["files"], request["names"], request["stamp"])
     names = sorted(path.name for path in FOLDER.iterdir()) if FOLDER.is_dir() else []
     exists = request["wanted"] in names
     data = base64.b64encode((FOLDER / request["wanted"]).read_bytes()).decode() if exists else ""
     return {"names": names, "stamp": read_ledger()["state"], "data": data}
 
 
-def keep(files: Data, names: list[str], stamp: Data) -> Data:
+def store_files(files: Data, names: list[str], stamp: Data) -> Data:
     """Store ``files`` if they complete the state that ``names`` lists; return the names still ``missing``.
 
     ``files`` refer to the other files, so they are written last: an interrupted update leaves the previous state

@@ -7,7 +7,7 @@ from pathlib import Path
 from holdfast.host.files import make_folder, remove, replace
 from holdfast.host.ledger import read_ledger
 from holdfast.runner.onhost.packages import install
-from holdfast.runner.onhost.processes import must
+from holdfast.runner.onhost.processes import run_checked
 from holdfast.runner.onhost.protocol import Data
 
 COPY_TIMEOUT_S = 600.0
@@ -27,7 +27,7 @@ def answer(request: Data) -> Data:
         make_folder(target, 0o700, os.geteuid(), os.getegid())
         for path, content in request["files"].items():
             replace(Path(path), content.encode(), 0o600)
-        must(request["argv"], COPY_TIMEOUT_S)
+        run_checked(request["argv"], COPY_TIMEOUT_S)
         return {path.name: base64.b64encode(path.read_bytes()).decode() for path in target.iterdir()}
     finally:
         remove(folder)

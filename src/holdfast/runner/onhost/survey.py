@@ -16,8 +16,8 @@ def answer(request: Data) -> Data:
     ``unanswered`` gives the reason if the units' state is unknown; the probe outputs are still valid then.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
-        unit_states = pool.submit(units.state_of, request["packages"])
-        archives = pool.submit(states_of, request["archives"])
+        unit_states = pool.submit(units.check_units, request["packages"])
+        archives = pool.submit(read_archive_states, request["archives"])
         result = {"probes": observe.answer(request), "archives": archives.result()}
     try:
         return result | unit_states.result()
@@ -25,7 +25,7 @@ def answer(request: Data) -> Data:
         return result | {"outdated": {}, "idle": [], "unanswered": str(error)}
 
 
-def states_of(archives: dict[str, str]) -> dict[str, Data]:
+def read_archive_states(archives: dict[str, str]) -> dict[str, Data]:
     """Return the state of archives. ``archives`` maps each path to the folder whose directories it links to."""
     states: dict[str, Data] = {}
     for path, beside in archives.items():

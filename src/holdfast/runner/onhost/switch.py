@@ -26,16 +26,16 @@ PAUSES_S = (0.5, 1.0, 2.0, 4.0, 0.0)
 def main(folder: Path) -> None:
     """Wait until the fault's time is up, then undo it unless it has been undone already."""
     state = json.loads((folder / ARMED).read_text())
-    put(folder / READY, str(os.getpid()))
+    write_atomically(folder / READY, str(os.getpid()))
     time.sleep(state["undo_after_s"])
-    with held(folder):
+    with lock_fault(folder):
         if (folder / ARMED).exists():
-            failures = undo(state["heal"])
-            put(folder / FIRED, json.dumps({"at": time.time(), "complaints": failures}))
+            failures = run_undo_commands(state["heal"])
+            write_atomically(folder / FIRED, json.dumps({"at": time.time(), "complaints": failures}))
 
 
 @contextmanager
-def held(folder: Path) -> Iterator[None]:
+def lock_fault(folder: Path) -> Iterator[None]:
     """Lock a fault, so that the switch and a heal request exclude each other. A no-op if its folder is gone."""
     try:
         file = (folder / "lock").open("a")
@@ -47,22 +47,22 @@ def held(folder: Path) -> Iterator[None]:
         yield
 
 
-def undo(commands: list[list[str]]) -> list[str]:
+def run_undo_commands(commands: list[list[str]]) -> list[str]:
     """Run commands in order, with retries; return the error messages of those that never succeeded."""
-    return [failure for argv in commands if (failure := insist(argv))]
+    return [failure for argv in commands if (failure := run_with_retries(argv))]
 
 
-def insist(argv: list[str]) -> str:
+def run_with_retries(argv: list[str]) -> str:
     """Run a command, retrying a few times; return its last error message, or "" once it succeeds."""
     failure = ""
     for pause_s in PAUSES_S:
-        if not (failure := complaint(argv)):
+        if not (failure := try_command(argv)):
             return ""
         time.sleep(pause_s)
     return failure
 
 
-def complaint(argv: list[str]) -> str:
+def try_command(argv: list[str]) -> str:
     """Run a command; return an error message, or "" on success."""
     try:
         result = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=COMMAND_TIMEOUT_S)
@@ -78,14 +78,14 @@ def complaint(argv: list[str]) -> str:
     )
 
 
-def put(path: Path, text: str) -> None:
+def write_atomically(path: Path, text: str) -> None:
     """Write a file atomically."""
     temp_path = path.with_suffix(".new")
     temp_path.write_text(text)
     temp_path.replace(path)
 
 
-def read(path: Path) -> Any:
+def read_optional_json(path: Path) -> Any:
     """Return the content of a JSON file, or None if the file does not exist."""
     try:
         return json.loads(path.read_text())

@@ -7,10 +7,10 @@ Properties = dict[str, str]
 
 def unit_states(names: list[str]) -> dict[str, Properties]:
     """Return the state of units by name; UnitFileState is "" for a unit that does not exist. Raises Unanswered."""
-    return unit_facts(names, "Id,ActiveState,UnitFileState,LoadState,NeedDaemonReload")
+    return read_unit_properties(names, "Id,ActiveState,UnitFileState,LoadState,NeedDaemonReload")
 
 
-def unit_facts(names: list[str], properties: str) -> dict[str, Properties]:
+def read_unit_properties(names: list[str], properties: str) -> dict[str, Properties]:
     """Return the properties of units by name; timestamps are ``@`` followed by Unix time. Raises Unanswered."""
     if not names:
         return {}

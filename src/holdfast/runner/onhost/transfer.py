@@ -14,7 +14,7 @@ from pathlib import Path
 from holdfast.host import commands, disks, files
 from holdfast.host.errors import Failed
 from holdfast.runner.onhost.processes import lower_own_priority
-from holdfast.runner.onhost.protocol import Data, say
+from holdfast.runner.onhost.protocol import Data, emit_event
 
 # While this marker is in a folder, the files there are a copy that may be overwritten.
 SEEDING = ".seeding"
@@ -33,25 +33,25 @@ def answer(request: Data) -> Data:
     commands.become(request["user"])
     os.umask(0o027)
     if step == "list":
-        return {"files": listing(folder, request["patterns"])}
+        return {"files": list_entries(folder, request["patterns"])}
     if step == "begin":
         return {"aside": begin(folder, request["patterns"])}
     if step == "abandon":
-        return {"aside": abandon(folder, request["patterns"])}
+        return {"aside": abandon_seeding(folder, request["patterns"])}
     if step == "send":
-        send(folder, request["names"])
+        send_files(folder, request["names"])
     elif step == "receive":
         for name in request["remove"]:
-            files.remove(within(folder, name))
+            files.remove(path_within(folder, name))
         if refusal := request["size_bytes"] and disks.refuses_copy(folder, request["size_bytes"]):
             raise Failed(f"{folder}: {refusal}")
-        receive(folder, map(json.loads, sys.stdin.buffer))
+        receive_files(folder, map(json.loads, sys.stdin.buffer))
     else:
         files.remove(folder / SEEDING)
     return {}
 
 
-def listing(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
+def list_entries(folder: Path, patterns: list[str]) -> dict[str, tuple[int, int]]:
     """Return size and modification time (ns) by name, in the order of ``patterns``; zeros for a directory."""
     # Glob in reverse order, so that everything a listed file refers to is listed too, despite concurrent writes.
     matches = [sorted(folder.glob(pattern)) for pattern in reversed(patterns)]
@@ -78,7 +78,7 @@ def begin(folder: Path, patterns: list[str]) -> str:
     return aside_dir
 
 
-def abandon(folder: Path, patterns: list[str]) -> str:
+def abandon_seeding(folder: Path, patterns: list[str]) -> str:
     """Move an unfinished copy aside; return its new location, or "" if nothing was moved."""
     if not files.is_folder(folder / SEEDING):
         return ""
@@ -89,7 +89,7 @@ def abandon(folder: Path, patterns: list[str]) -> str:
 
 def _put_aside(folder: Path, patterns: list[str], label: str) -> str:
     aside_dir = folder / time.strftime(f".{label}-%Y%m%d-%H%M%S", time.gmtime())
-    for name in sorted(listing(folder, patterns)):
+    for name in sorted(list_entries(folder, patterns)):
         # A missing entry was already moved with its directory.
         if files.status(folder / name):
             files.make_folder((aside_dir / name).parent, 0o700)
@@ -97,23 +97,23 @@ def _put_aside(folder: Path, patterns: list[str], label: str) -> str:
     return str(aside_dir) if files.is_folder(aside_dir) else ""
 
 
-def send(folder: Path, names: Iterable[str]) -> None:
+def send_files(folder: Path, names: Iterable[str]) -> None:
     """Send the content of files as events, skipping files that no longer exist."""
     for name in names:
-        if files.is_folder(path := within(folder, name)):
-            say(event="directory", name=name)
+        if files.is_folder(path := path_within(folder, name)):
+            emit_event(event="directory", name=name)
             continue
         with suppress(FileNotFoundError), files.reading(path) as file:
-            say(event="file", name=name, time_ns=os.fstat(file.fileno()).st_mtime_ns)
+            emit_event(event="file", name=name, time_ns=os.fstat(file.fileno()).st_mtime_ns)
             while chunk := file.read(CHUNK_BYTES):
-                say(event="chunk", data=base64.b64encode(chunk).decode())
-            say(event="end")
+                emit_event(event="chunk", data=base64.b64encode(chunk).decode())
+            emit_event(event="end")
 
 
-def receive(folder: Path, events: Iterator[Data]) -> None:
-    """Write the files from the events of `send`, each one atomically. Raises Failed."""
+def receive_files(folder: Path, events: Iterator[Data]) -> None:
+    """Write the files from the events of `send_files`, each one atomically. Raises Failed."""
     for event in events:
-        path = within(folder, event["name"])
+        path = path_within(folder, event["name"])
         if event["event"] == "directory":
             files.make_folder(path, 0o750)
             continue
@@ -127,7 +127,7 @@ def receive(folder: Path, events: Iterator[Data]) -> None:
             os.utime(file.fileno(), ns=(event["time_ns"], event["time_ns"]))
 
 
-def within(folder: Path, name: str) -> Path:
+def path_within(folder: Path, name: str) -> Path:
     """Return the path for a name received from another host. Raises Failed if it lies outside ``folder``."""
     if ".." in (path := folder / name).parts or folder not in path.parents:
         raise Failed(f"{name!r} is not within {folder}")

@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from holdfast.host.locks import Busy, locked
-from holdfast.runner.onhost.protocol import say
+from holdfast.runner.onhost.protocol import emit_event
 
 LOCK = Path("/run/holdfast-act.lock")
 # As long as an installation may take.
@@ -17,14 +17,14 @@ TIMEOUT_S = 1200.0
 
 
 @contextmanager
-def in_turn() -> Iterator[None]:
+def exclusive_change() -> Iterator[None]:
     """Wait for an earlier request to end, and make later ones wait. Raises Busy."""
     with ExitStack() as stack:
         try:
             stack.enter_context(locked(LOCK, timeout_s=0))
         except Busy:
-            say(event="note", text=f"waiting up to {TIMEOUT_S:.0f} s for the last step of an interrupted run")
+            emit_event(event="note", text=f"waiting up to {TIMEOUT_S:.0f} s for the last step of an interrupted run")
             stack.enter_context(locked(LOCK, TIMEOUT_S))
             # Writing an event ends this request if its own operator has disconnected meanwhile.
-            say(event="note", text="that step has ended")
+            emit_event(event="note", text="that step has ended")
         yield

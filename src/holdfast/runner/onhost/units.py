@@ -7,40 +7,40 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host.ledger import Ledger
-from holdfast.runner.onhost.processes import ask, must
+from holdfast.runner.onhost.processes import ask, run_checked
 from holdfast.runner.onhost.protocol import Data
-from holdfast.runner.onhost.systemd import unit_facts
+from holdfast.runner.onhost.systemd import read_unit_properties
 
-PROC, PACKAGES = Path("/proc"), Path("/var/lib/dpkg/info")
+PROC, DPKG_INFO = Path("/proc"), Path("/var/lib/dpkg/info")
 # Templates do not count as units here, and neither do static units that other units start.
 _UNIT_FILE = re.compile(r"/systemd/system/([^/@]+\.(?:service|socket|timer|path))$")
 _INIT_SCRIPT = re.compile(r"^/etc/init\.d/([^/]+)$")
-STARTED = "Id,ActiveState,ExecMainStartTimestamp"
-_BY_ITSELF = ("enabled", "enabled-runtime", "generated")
+START_PROPERTIES = "Id,ActiveState,ExecMainStartTimestamp"
+_AUTOSTART_STATES = ("enabled", "enabled-runtime", "generated")
 
 
-def state_of(packages: Mapping[str, Iterable[str]]) -> Data:
-    """Return which of the units in ``packages`` are outdated (see `outdated`), and which are not running."""
+def check_units(packages: Mapping[str, Iterable[str]]) -> Data:
+    """Return which units in ``packages`` are outdated (see `find_outdated_units`), and which are not running."""
     names = sorted(packages)
     # `systemctl show` fetches every property of a unit, whichever are requested, and takes five times as long.
     states = ask(["systemctl", "is-active", "--", *names]).stdout.split()
     idle = [name for name, state in zip(names, states, strict=False) if state in ("inactive", "failed")]
-    facts = unit_facts([name for name in names if packages[name]], STARTED)
-    return {"outdated": outdated(packages, facts), "idle": idle}
+    facts = read_unit_properties([name for name in names if packages[name]], START_PROPERTIES)
+    return {"outdated": find_outdated_units(packages, facts), "idle": idle}
 
 
-def loose_units(ledger: Ledger) -> dict[str, list[str]]:
+def find_autostart_units(ledger: Ledger) -> dict[str, list[str]]:
     """Return, by package, the units that came with the application's packages and would start automatically."""
-    units_by_package = {package: units_in(package) for package in ledger["masked"]}
+    units_by_package = {package: list_package_units(package) for package in ledger["masked"]}
     names = sorted(
         {name for package_units in units_by_package.values() for name in package_units} - set(ledger["units"])
     )
-    facts = unit_facts(names, "Id,UnitFileState,FragmentPath")
+    facts = read_unit_properties(names, "Id,UnitFileState,FragmentPath")
     loose = {
         name
         for name, properties in facts.items()
         # A unit file in /etc belongs to the administrator. An alias cannot be masked, and follows its unit.
-        if properties.get("UnitFileState") in _BY_ITSELF
+        if properties.get("UnitFileState") in _AUTOSTART_STATES
         and not properties.get("FragmentPath", "").startswith("/etc/")
         and properties.get("Id", name) == name
     }
@@ -51,46 +51,46 @@ def loose_units(ledger: Ledger) -> dict[str, list[str]]:
     }
 
 
-def units_in(package: str) -> set[str]:
+def list_package_units(package: str) -> set[str]:
     """Return the names of the units that a package installs, including legacy init scripts."""
-    lines = [line for path in file_lists(package) for line in path.read_text().splitlines()]
+    lines = [line for path in dpkg_file_lists(package) for line in path.read_text().splitlines()]
     scripts = {f"{match[1]}.service" for line in lines if (match := _INIT_SCRIPT.search(line))}
     return scripts | {match[1] for line in lines if (match := _UNIT_FILE.search(line))}
 
 
-def file_lists(package: str) -> list[Path]:
+def dpkg_file_lists(package: str) -> list[Path]:
     """Return the paths of dpkg's file lists for a package; every update rewrites them."""
-    plain = PACKAGES / f"{package}.list"
+    plain = DPKG_INFO / f"{package}.list"
     # Only multi-arch packages have the architecture in the file name.
-    return [plain] if plain.exists() else list(PACKAGES.glob(f"{package}:*.list"))
+    return [plain] if plain.exists() else list(DPKG_INFO.glob(f"{package}:*.list"))
 
 
-def outdated(packages: Mapping[str, Iterable[str]], facts: Mapping[str, Data]) -> dict[str, str]:
+def find_outdated_units(packages: Mapping[str, Iterable[str]], facts: Mapping[str, Data]) -> dict[str, str]:
     """Return the units that still run code replaced by an update, each with the package or file that was replaced.
 
     ``packages`` maps each unit to the packages whose files it reads only at startup (Python programs).
     ``facts`` has the systemd properties of those units.
     """
     outdated_units: dict[str, str] = {}
-    for unit, started_s in started(facts).items():
+    for unit, started_s in parse_start_times(facts).items():
         updated = (
-            name for name in packages[unit] if any(path.stat().st_mtime > started_s for path in file_lists(name))
+            name for name in packages[unit] if any(path.stat().st_mtime > started_s for path in dpkg_file_lists(name))
         )
         if name := next(updated, ""):
             outdated_units[unit] = name
     seen: set[tuple[str, str]] = set()
-    for pid in pids():
+    for pid in list_pids():
         with suppress(OSError):
             # Processes of a unit that run the same program are forks of the first, so one check is enough.
             unit, program = unit_of(pid), str((PROC / pid / "exe").readlink())
             if unit in packages and unit not in outdated_units and (unit, program) not in seen:
                 seen.add((unit, program))
-                if file := replaced_file(pid):
+                if file := find_replaced_file(pid):
                     outdated_units[unit] = file
     return outdated_units
 
 
-def started(facts: Mapping[str, Data]) -> dict[str, float]:
+def parse_start_times(facts: Mapping[str, Data]) -> dict[str, float]:
     """Return the start time (Unix time) of the main process of each active unit."""
     timestamps = {
         name: properties.get("ExecMainStartTimestamp", "").removeprefix("@") for name, properties in facts.items()
@@ -98,7 +98,7 @@ def started(facts: Mapping[str, Data]) -> dict[str, float]:
     return {name: float(text) for name, text in timestamps.items() if text and facts[name]["ActiveState"] == "active"}
 
 
-def pids() -> list[str]:
+def list_pids() -> list[str]:
     """Return all PIDs in ascending order, which is most likely the order in which they started."""
     return sorted((path.name for path in PROC.iterdir() if path.name.isdigit()), key=int)
 
@@ -109,7 +109,7 @@ def unit_of(pid: str) -> str:
     return match[1] if match else ""
 
 
-def replaced_file(pid: str) -> str:
+def find_replaced_file(pid: str) -> str:
     """Return the name of a program or library that a process has mapped but that was deleted from disk, or ""."""
     lines = (PROC / pid / "maps").read_text(errors="replace").splitlines()
     for fields in (line.split(maxsplit=5) for line in lines if line.endswith(" (deleted)")):
@@ -118,22 +118,22 @@ def replaced_file(pid: str) -> str:
     return ""
 
 
-def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) -> list[Data]:
+def find_foreign_services(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) -> list[Data]:
     """Return the running services that Holdfast does not manage and that conflict with the design.
 
     ``units`` and ``ports`` map the unit names and ports that the design claims to the claiming member.
     """
     # Some managed units are started by other units, so the ledger lists only their files.
     managed_units = {*ledger["units"], *(Path(path).name for path in ledger["files"])}
-    groups = unit_facts([name for name in units if name not in managed_units], "Id,ConsistsOf")
+    groups = read_unit_properties([name for name in units if name not in managed_units], "Id,ConsistsOf")
     parts = {name: (name, *properties.get("ConsistsOf", "").split()) for name, properties in groups.items()}
     member_by_unit = {part: units[name] for name, group_units in parts.items() for part in group_units}
     conflicts: dict[str, Data] = {
         name: {"member": member_by_unit[name], "pid": facts["MainPID"], "ports": []}
-        for name, facts in unit_facts(sorted(member_by_unit), "Id,MainPID").items()
+        for name, facts in read_unit_properties(sorted(member_by_unit), "Id,MainPID").items()
         if facts.get("MainPID", "0") != "0"
     }
-    used_ports = [(port, pid) for port, pid in listeners() if port in ports]
+    used_ports = [(port, pid) for port, pid in list_tcp_listeners() if port in ports]
     sockets = socket_units() if any(pid == "1" for _, pid in used_ports) else {}
     for port, pid in used_ports:
         try:
@@ -145,10 +145,10 @@ def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) 
         unit = sockets.get(port, unit) if pid == "1" else unit
         if unit not in managed_units:
             conflicts.setdefault(unit, {"member": ports[port], "pid": pid, "ports": []})["ports"].append(port)
-    return [described(name, conflict) for name, conflict in sorted(conflicts.items())]
+    return [describe_service(name, conflict) for name, conflict in sorted(conflicts.items())]
 
 
-def listeners() -> list[tuple[str, str]]:
+def list_tcp_listeners() -> list[tuple[str, str]]:
     """Return the listening TCP ports as (port, PID) pairs."""
     lines = ask(["ss", "-Hltnp"]).stdout.splitlines()
     matches = (re.search(r":(\d+)\s+\S+\s+users:.*?pid=(\d+)", line) for line in lines)
@@ -157,11 +157,11 @@ def listeners() -> list[tuple[str, str]]:
 
 def socket_units() -> dict[str, str]:
     """Return systemd's socket units by port. Raises Failed, since systemd would otherwise look foreign."""
-    sockets = json.loads(must(["systemctl", "list-sockets", "--output=json"]) or "[]")
+    sockets = json.loads(run_checked(["systemctl", "list-sockets", "--output=json"]) or "[]")
     return {entry["listen"].rpartition(":")[2]: entry["unit"] for entry in sockets}
 
 
-def described(unit: str, conflict: Data) -> Data:
+def describe_service(unit: str, conflict: Data) -> Data:
     """Return the details by which an operator can recognise a service: description, ports and data folder."""
     folder = description = ""
     # The process may have just exited.
@@ -169,7 +169,7 @@ def described(unit: str, conflict: Data) -> Data:
         folder = str((PROC / conflict["pid"] / "cwd").readlink()).removesuffix("/")
         description = (PROC / conflict["pid"] / "comm").read_text().strip()
     if "." in unit:
-        description = unit_facts([unit], "Description").get(unit, {}).get("Description", "")
+        description = read_unit_properties([unit], "Description").get(unit, {}).get("Description", "")
     return {
         "unit": unit,
         "member": conflict["member"],

@@ -34,9 +34,9 @@ from holdfast.host.files import (
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.archives import extract, received
-from holdfast.runner.onhost.pieces import BUNDLES, PIECE, PIECES, piece_name
+from holdfast.runner.onhost.pieces import BUNDLES, PIECE_NAME_PATTERN, PIECES, piece_name
 from holdfast.runner.onhost.protocol import Data
-from holdfast.runner.onhost.reserve import make_room
+from holdfast.runner.onhost.reserve import release_reserve_if_full
 
 _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 
@@ -50,14 +50,14 @@ def answer(request: Data) -> Data:
     path = Path(request["path"])
     pieces_dir = path.parent / PIECES
     if "pieces" in request:
-        return {"missing": [name for name in request["pieces"] if not is_sound(pieces_dir / name)]}
-    make_room()
+        return {"missing": [name for name in request["pieces"] if not is_intact_piece(pieces_dir / name)]}
+    release_reserve_if_full()
     # The root folder of all releases. The design grants access later, once its user exists.
     if not is_folder(path.parent.parent):
         make_folder(path.parent.parent, 0o700, os.geteuid(), os.getegid())
     with received(path.parent, request["size_bytes"]) as file:
         if "piece" in request:
-            put(pieces_dir / request["piece"], file)
+            store_piece(pieces_dir / request["piece"], file)
             return {}
         ledger = read_ledger()
         unpack(ledger, request, file)
@@ -69,17 +69,17 @@ def answer(request: Data) -> Data:
     return {}
 
 
-def is_sound(piece: Path) -> bool:
+def is_intact_piece(piece: Path) -> bool:
     """Return whether a piece matches its name; damage to a release also damages the pieces that it shares."""
     return is_file(piece) and piece_name(digest_of(piece), piece.stat().st_mode) == piece.name
 
 
-def put(piece: Path, file: IO[bytes]) -> None:
+def store_piece(piece: Path, file: IO[bytes]) -> None:
     """Store a piece atomically. Raises Failed if its content does not match its name."""
     digest = hashlib.sha256()
     with tarfile.open(fileobj=file) as archive:
         member = next((entry for entry in archive if entry.isfile()), None)
-        data = archive.extractfile(member) if member and PIECE.fullmatch(piece.name) else None
+        data = archive.extractfile(member) if member and PIECE_NAME_PATTERN.fullmatch(piece.name) else None
         if member is None or data is None:
             raise Failed(f"{piece.name} is no piece of a release")
         with replacing(
@@ -98,18 +98,18 @@ def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
     pieces_dir = path.parent / PIECES
     with scratch(path.parent) as new_dir:
         with tarfile.open(fileobj=file) as archive:
-            names = pieces_in(archive)
-            extract_with_bundles(archive, new_dir, names, pieces_dir, predecessor(ledger, path))
+            names = read_piece_index(archive)
+            extract_with_bundles(archive, new_dir, names, pieces_dir, find_predecessor(ledger, path))
         for name, piece in names.items():
             hard_link(new_dir / name, pieces_dir / piece)
-        for target in manifests.lacking_links(new_dir, part["beside"]):
+        for target in manifests.find_missing_links(new_dir, part["beside"]):
             link(new_dir / target.name, str(target))
         make_folder(new_dir, 0o755, os.geteuid(), os.getegid())
         # Keep a live copy that was never checked: its host has not been drained. The next inspection checks it.
         spared = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
-        manifests.keep(path, manifests.manifest_of(new_dir))
+        manifests.keep(path, manifests.make_manifest(new_dir))
         if is_new := not spared and bool(manifests.state_of(path, "")):
-            put_in_place(ledger, part, new_dir)
+            swap_into_place(ledger, part, new_dir)
     ledger["archives"] = [
         *(archive_path for archive_path in ledger["archives"] if archive_path != part["path"]),
         part["path"],
@@ -117,10 +117,10 @@ def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
     prune_archives(ledger, path.parent.parent, part["keep"])
     if is_new:
         # Do this last: a file looks changed when a hard link to it is added or removed.
-        manifests.note_sound(path)
+        manifests.mark_intact(path)
 
 
-def put_in_place(ledger: Ledger, part: Data, new_dir: Path) -> None:
+def swap_into_place(ledger: Ledger, part: Data, new_dir: Path) -> None:
     """Replace an archive's directory with ``new_dir``, first recording a pending restart if the old one is live."""
     path = Path(part["path"])
     if manifests.is_live(path) and part["unit"]:
@@ -134,13 +134,14 @@ def put_in_place(ledger: Ledger, part: Data, new_dir: Path) -> None:
         move(new_dir, path)
 
 
-def predecessor(ledger: Ledger, path: Path) -> Path | None:
+def find_predecessor(ledger: Ledger, path: Path) -> Path | None:
     """Return the newest other release beside ``path``, provided that it arrived in pieces and is undamaged."""
     others = [
         release for release in map(Path, ledger["archives"]) if release.parent == path.parent and release != path
     ]
     return next(
-        (release for release in others[-1:] if is_file(release / PIECES) and manifests.damaged(release) == []), None
+        (release for release in others[-1:] if is_file(release / PIECES) and manifests.find_damaged(release) == []),
+        None,
     )
 
 
@@ -164,13 +165,13 @@ def extract_with_bundles(
         extract(archive, folder, *bundles, unpacked=unpacked)
 
 
-def pieces_in(archive: tarfile.TarFile) -> dict[str, str]:
+def read_piece_index(archive: tarfile.TarFile) -> dict[str, str]:
     """Return a release's piece names by path. Raises Failed for a path outside the release or an invalid name."""
     index_entry = next((entry for entry in archive.getmembers() if Path(entry.name) == Path(PIECES)), None)
     file = archive.extractfile(index_entry) if index_entry and index_entry.isfile() else None
     names: dict[str, str] = json.loads(file.read(_NAMES_MAX_BYTES)) if file else {}
     for name, piece in names.items():
-        if os.path.normpath(name).startswith(("..", "/")) or not PIECE.fullmatch(piece):
+        if os.path.normpath(name).startswith(("..", "/")) or not PIECE_NAME_PATTERN.fullmatch(piece):
             raise Failed(f"{name!r} ({piece!r}) does not belong into a release")
     return names
 
@@ -184,5 +185,5 @@ def prune_archives(ledger: Ledger, home: Path, keep: int) -> None:
     for path in archives[:-keep]:
         if link_mark(path) not in linked:
             remove(Path(path))
-            manifests.forget(Path(path))
+            manifests.remove_manifest(Path(path))
             ledger["archives"].remove(path)

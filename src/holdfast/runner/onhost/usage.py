@@ -6,11 +6,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.runner.onhost.protocol import Data
-from holdfast.runner.onhost.units import PROC, pids, unit_of
+from holdfast.runner.onhost.units import PROC, list_pids, unit_of
 
 STAT = PROC / "stat"
 # A machine that is a control group has its own counters; on other machines the kernel's counters apply.
-GROUP, KERNEL = Path("/sys/fs/cgroup"), PROC / "pressure"
+CGROUP_ROOT, KERNEL_PRESSURE = Path("/sys/fs/cgroup"), PROC / "pressure"
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
@@ -18,24 +18,24 @@ def answer(_request: Data) -> Data:
     """Return cumulative seconds: CPU time in total and by process, and time spent waiting for CPU and disk."""
     usable_cpus = {f"cpu{number}" for number in os.sched_getaffinity(0)}
     processes = {}
-    for pid in pids():
+    for pid in list_pids():
         # The process may have just exited.
         with suppress(OSError):
-            name, spent_s = process(pid)
+            name, spent_s = read_process_usage(pid)
             processes[pid] = {"unit": unit_of(pid), "name": name, "spent_s": spent_s}
-    busy_s, taken_s = processors(STAT.read_text(), usable_cpus)
+    busy_s, taken_s = parse_cpu_times(STAT.read_text(), usable_cpus)
     return {
         "at_s": time.monotonic(),
         "processors": len(usable_cpus),
         "busy_s": busy_s,
         "taken_s": taken_s,
-        "waited_s": waited_s(GROUP / "cpu.pressure", KERNEL / "cpu"),
-        "disk_waited_s": waited_s(GROUP / "io.pressure", KERNEL / "io"),
+        "waited_s": read_pressure_s(CGROUP_ROOT / "cpu.pressure", KERNEL_PRESSURE / "cpu"),
+        "disk_waited_s": read_pressure_s(CGROUP_ROOT / "io.pressure", KERNEL_PRESSURE / "io"),
         "processes": processes,
     }
 
 
-def processors(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
+def parse_cpu_times(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
     """Return the busy time and steal time of the given processors, in seconds (see proc(5))."""
     busy_ticks = steal_ticks = 0
     for line in stat.splitlines():
@@ -47,14 +47,14 @@ def processors(stat: str, usable_cpus: set[str]) -> tuple[float, float]:
     return busy_ticks / TICKS_PER_S, steal_ticks / TICKS_PER_S
 
 
-def process(pid: str) -> tuple[str, float]:
+def read_process_usage(pid: str) -> tuple[str, float]:
     """Return a process's name and the CPU seconds it has used. Raises OSError if it has exited."""
     before, _, after = (PROC / pid / "stat").read_text().rpartition(")")
     fields = after.split()
     return before.partition("(")[2], (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
-def waited_s(*pressure_files: Path) -> float:
+def read_pressure_s(*pressure_files: Path) -> float:
     """Return the total stall time in seconds from the first readable pressure file, or 0 if there is none."""
     for path in pressure_files:
         with suppress(OSError, ValueError):

@@ -38,7 +38,7 @@ def group_name(group_id: int) -> str:
     return str(group_id)
 
 
-def is_free(user_id: int) -> bool:
+def is_uid_free(user_id: int) -> bool:
     """Return whether a user ID is unused."""
     with suppress(KeyError):
         return not pwd.getpwuid(user_id)

@@ -17,19 +17,19 @@ from typing import Any
 from holdfast.host.commands import DEVNULL, PIPE, started
 from holdfast.host.waiting import FOREVER
 from holdfast.runner.onhost import observe
-from holdfast.runner.onhost.neighbours import Neighbours, is_here
-from holdfast.runner.onhost.protocol import Data, say
+from holdfast.runner.onhost.neighbours import Neighbours, is_local_address
+from holdfast.runner.onhost.protocol import Data, emit_event
 
 # The delay before a command that exited is restarted. Polling a server that is down must be cheap, especially while
 # the others elect a new leader.
 RETRY_S = 0.5
 # The operator's side requests the clock far more often than this.
-SILENCE_S = 30.0
+IDLE_TIMEOUT_S = 30.0
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-_TELLING = threading.Lock()
+_OUTPUT_LOCK = threading.Lock()
 
 
-class Asker:
+class CommandPoller:
     """A long-running command that is polled one question at a time, so none pile up when its server hangs."""
 
     def __init__(self, key: str, argv: list[str], question: str) -> None:
@@ -89,14 +89,14 @@ class Asker:
             self._process = self._running.enter_context(command)
 
 
-class Post:
+class WatchSession:
     """All watches on this server, and the stream that reports them to the operator's side."""
 
     def __init__(self, request: Data) -> None:
         self._request = request
         self._probing: threading.Thread | None = None
         self._period_s = float(request["period_s"])
-        self._askers = [Asker(watch["key"], watch["argv"], watch["question"]) for watch in request["watches"]]
+        self._askers = [CommandPoller(watch["key"], watch["argv"], watch["question"]) for watch in request["watches"]]
         self._address = request["address"]
         self._neighbours = Neighbours(self._address) if self._address and not request["routed"] else None
         self._answers: list[list[Any]] = []
@@ -104,11 +104,11 @@ class Post:
         self._heard = b""
 
     def keep(self) -> None:
-        """Watch until standard input is closed or has been idle for `SILENCE_S`."""
+        """Watch until standard input is closed or has been idle for `IDLE_TIMEOUT_S`."""
         mac = self._neighbours.mac if self._neighbours else ""
-        tell(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._clock())
+        emit_locked(event="hello", boot=BOOT_ID.read_text().strip(), mac=mac, **self._clock())
         # Count rounds, not seconds: time during which the machine was frozen is not idle time.
-        while self._silent_rounds * self._period_s < SILENCE_S:
+        while self._silent_rounds * self._period_s < IDLE_TIMEOUT_S:
             self._silent_rounds += 1
             self._ask(time.monotonic())
             if not self._listen(time.monotonic() + self._period_s):
@@ -149,14 +149,14 @@ class Post:
             if verb == "probe":
                 self._probe(number)
             else:
-                tell(event="clock", n=number, **self._clock())
+                emit_locked(event="clock", n=number, **self._clock())
         self._silent_rounds = 0
         return bool(data)
 
     def _probe(self, number: str) -> None:
         """Run the probes in a background thread, unless the previous run is still in progress."""
         if self._probing is None or not self._probing.is_alive():
-            self._probing = threading.Thread(target=_probe, args=(self._request, number), daemon=True)
+            self._probing = threading.Thread(target=_run_probes, args=(self._request, number), daemon=True)
             self._probing.start()
 
     def _clock(self) -> Data:
@@ -166,17 +166,17 @@ class Post:
         answers, self._answers = self._answers, []
         arp = self._neighbours.tell(time.monotonic()) if self._neighbours else None
         holds = self._holds() if self._address and not arp else None
-        tell(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=holds)
+        emit_locked(event="seen", mono_s=time.monotonic(), answers=answers, arp=arp, holds=holds)
 
     def _holds(self) -> list[Any]:
         """Return the start and end time of the check, and whether this machine had the floating address."""
-        asked_s, has_address = time.monotonic(), is_here(self._address)
+        asked_s, has_address = time.monotonic(), is_local_address(self._address)
         return [asked_s, time.monotonic(), has_address]
 
 
 def answer(request: Data) -> Data:
     """Watch until the operator's side ends the session or disconnects."""
-    session = Post(request)
+    session = WatchSession(request)
     try:
         session.keep()
     finally:
@@ -184,12 +184,12 @@ def answer(request: Data) -> Data:
     return {}
 
 
-def _probe(request: Data, number: str) -> None:
+def _run_probes(request: Data, number: str) -> None:
     with suppress(BrokenPipeError):
-        tell(event="probed", n=number, outputs=observe.answer(request, aside=True))
+        emit_locked(event="probed", n=number, outputs=observe.answer(request, aside=True))
 
 
-def tell(**event: Any) -> None:
+def emit_locked(**event: Any) -> None:
     """Send one event under a lock, because the probes run in a separate thread."""
-    with _TELLING:
-        say(**event)
+    with _OUTPUT_LOCK:
+        emit_event(**event)

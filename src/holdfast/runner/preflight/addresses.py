@@ -4,20 +4,20 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface
 from itertools import combinations
 
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.preflight import Card, Facts, Identity
 from holdfast.model.spec import Host, Spec
 from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
 
 Identities = Mapping[str, Identity]
-TRIED_ARCHITECTURE = "amd64"
+TESTED_ARCHITECTURE = "amd64"
 # The identity fields that a clone shares with its original: field, display name, and how to regenerate the value.
-_CLONED = (
+_CLONE_FIELDS = (
     ("machine_id", "machine-id", "rm /etc/machine-id && systemd-machine-id-setup, and reboot"),
     ("host_key", "SSH host key", "rm /etc/ssh/ssh_host_* && ssh-keygen -A, and accept the new key here"),
     ("hostname", "hostname", "hostnamectl hostname NAME"),
 )
-NO_ARP = "have the provider move it (announce), or leave vip out and use a load balancer"
+NO_ARP_REMEDY = "have the provider move it (announce), or leave vip out and use a load balancer"
 
 
 def outer_address(spec: Spec, host: Host) -> str:
@@ -25,7 +25,7 @@ def outer_address(spec: Spec, host: Host) -> str:
     return host.public if spec.wireguard else host.address
 
 
-def clones(identities: Identities) -> Iterator[Obstacle]:
+def check_clones(identities: Identities) -> Iterator[Obstacle]:
     """Check for hosts that are the same machine, and for new hosts that are clones of another."""
     for (host, first), (other_host, second) in combinations(sorted(identities.items()), 2):
         if first.instance == second.instance:
@@ -34,7 +34,7 @@ def clones(identities: Identities) -> Iterator[Obstacle]:
                 Check.IDENTITY, (host, other_host), "these are names for one machine", remedy, refuses=True
             )
         elif not (first.vault and second.vault):
-            for field, name, remedy in _CLONED:
+            for field, name, remedy in _CLONE_FIELDS:
                 if getattr(first, field) and getattr(first, field) == getattr(second, field):
                     problem = f"they have the same {name}, as clones do"
                     yield Obstacle(
@@ -42,9 +42,9 @@ def clones(identities: Identities) -> Iterator[Obstacle]:
                     )
 
 
-def architectures(identities: Identities) -> Iterator[Obstacle]:
+def check_architectures(identities: Identities) -> Iterator[Obstacle]:
     """Check the CPU architectures: a release is built once for all hosts, and replicas copy files byte for byte."""
-    hosts = grouped((identity.architecture, host) for host, identity in sorted(identities.items()))
+    hosts = group_by_key((identity.architecture, host) for host, identity in sorted(identities.items()))
     if len(hosts) > 1:
         problem = "their architectures differ: " + "; ".join(
             f"{architecture} on {', '.join(names)}" for architecture, names in hosts.items()
@@ -54,12 +54,14 @@ def architectures(identities: Identities) -> Iterator[Obstacle]:
         )
         return
     for host, identity in identities.items():
-        if identity.architecture != TRIED_ARCHITECTURE and not identity.vault:
+        if identity.architecture != TESTED_ARCHITECTURE and not identity.vault:
             problem = f"Holdfast has never been tried on {identity.architecture}"
-            yield warning(Check.ARCHITECTURE, host, problem, f"use {TRIED_ARCHITECTURE}, or run holdfast prove first")
+            yield warning(
+                Check.ARCHITECTURE, host, problem, f"use {TESTED_ARCHITECTURE}, or run holdfast prove first"
+            )
 
 
-def own_addresses(spec: Spec, host: Host, identities: Identities, facts: Facts) -> Iterator[Obstacle]:
+def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: Facts) -> Iterator[Obstacle]:
     """Check that a host has its address, and that no other host has its public address."""
     identity = identities[host.name]
     if not spec.wireguard and not identity.card_of(host.address):
@@ -89,7 +91,7 @@ def own_addresses(spec: Spec, host: Host, identities: Identities, facts: Facts) 
             yield warning(Check.ADDRESS, host.name, problem, "choose another network in the cluster file")
 
 
-def card_towards(identity: Identity, address: str) -> Card | None:
+def find_interface_towards(identity: Identity, address: str) -> Card | None:
     """Return the interface whose subnet contains ``address``, where neighbours resolve the address by ARP."""
     networks = (
         (interface, IPv4Interface(cidr).network) for interface in identity.cards for cidr in interface.addresses
@@ -100,7 +102,7 @@ def card_towards(identity: Identity, address: str) -> Card | None:
     )
 
 
-def vip_fits(site: Spec, host: str, identity: Identity) -> Iterator[Obstacle]:
+def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[Obstacle]:
     """Check that an edge host can take over the floating address."""
     entry = site.entry
     if (
@@ -110,14 +112,14 @@ def vip_fits(site: Spec, host: str, identity: Identity) -> Iterator[Obstacle]:
     ):
         problem = f"it has no interface {entry.interface} that is up, only {', '.join(names)}"
         yield refusal(Check.VIP, host, problem, "correct interface in the edge layer, or leave it out")
-    elif entry.vip and not entry.moved_by_provider and not card_towards(identity, entry.vip):
+    elif entry.vip and not entry.moved_by_provider and not find_interface_towards(identity, entry.vip):
         problem = f"the floating address {entry.vip} is in none of its subnets, so no neighbour will ask it by ARP"
         # An address outside the cluster's network may be routed to the link, or to the only edge host.
         cannot_work = IPv4Address(entry.vip) in site.network and len(site.hosts_of("edge")) > 1
-        yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP)
+        yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
 
 
-def vip_is_free(site: Spec, host: str, identity: Identity, facts: Facts) -> Iterator[Obstacle]:
+def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Facts) -> Iterator[Obstacle]:
     """Check that the floating address of a cluster that is not running yet is unused."""
     vip, routed = site.entry.vip or "", site.entry.moved_by_provider
     if interface := identity.card_of(vip):
@@ -129,7 +131,7 @@ def vip_is_free(site: Spec, host: str, identity: Identity, facts: Facts) -> Iter
         yield refusal(Check.VIP, host, problem, "choose a free address for vip, outside the range of DHCP")
 
 
-def domains(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_domains(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
     """Check that the resolved domains point to the cluster."""
     cluster_addresses = {
         *(site.entry.vip for site in spec.by_site),

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.design.design import Design
-from holdfast.design.layout import data_of
+from holdfast.design.layout import data_folders_of
 from holdfast.host import records
 from holdfast.model.domains import is_wildcard
 from holdfast.model.parts import Package
@@ -17,17 +17,17 @@ from holdfast.model.preflight import Echo, Facts, Identity, Inspection, Reach, T
 from holdfast.model.spec import Spec
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
-from holdfast.runner.fleet import Fleet, claims, each_host
+from holdfast.runner.fleet import Fleet, claimed_units_and_ports, run_on_hosts
 from holdfast.runner.onhost.reach import Prober
 from holdfast.runner.preflight import addresses, machine, network, system
-from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, merged, refusal, warning
+from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, merge_obstacles, refusal, warning
 from holdfast.wire.base import Wire, WireError
 
 T = TypeVar("T")
 # Only a hung server takes this long: the timeouts of its own commands expire sooner.
 TIMEOUT_S = 900.0
 # The operator's computer may be far away or blocked on purpose, so its attempts must not take long.
-VISITS, VISIT_TIMEOUT_S = 2, 1.5
+PUBLIC_TRIES, PUBLIC_TRY_TIMEOUT_S = 2, 1.5
 
 
 async def examine(
@@ -41,21 +41,21 @@ async def examine(
     return await _Examination(design, fleet, spared).run(vault, is_first_apply)
 
 
-def inspection(design: Design, host: str) -> Inspection:
+def build_inspection(design: Design, host: str) -> Inspection:
     """Return the request for the facts of a new host."""
     spec, host_spec = design.spec, design.spec.host(host)
     parts = (part for member in design.on(host) for part in design.parts[member] if isinstance(part, Package))
-    data_folders = (Path(folder) for member in design.on(host) for folder in data_of(design, member))
+    data_folders = (Path(folder) for member in design.on(host) for folder in data_folders_of(design, member))
     return Inspection(
         packages=tuple(sorted({part.name for part in parts if not part.physical_only})),
-        paths=tuple(machine.ROOM),
-        public=tuple(machine.PUBLIC),
+        paths=tuple(machine.REQUIRED_FREE),
+        public=tuple(machine.REQUIRED_MODES),
         time_servers=spec.time_servers,
         addresses=tuple(filter(None, (host_spec.address, spec.at(host_spec.site).entry.vip))),
         names=tuple(name for name in spec.domains if spec.entry.acme and not is_wildcard(name)),
         # Check an engine's whole folder, such as /var/lib/etcd: another cluster would use another subfolder.
         data=tuple(sorted({str(Path(*folder.parts[:4])) for folder in data_folders})),
-        **claims(design, host),
+        **claimed_units_and_ports(design, host),
     )
 
 
@@ -63,17 +63,19 @@ def judge_hosts(
     design: Design, identities: Mapping[str, Identity], facts: Mapping[str, Facts], is_first_apply: bool
 ) -> Iterator[Obstacle]:
     """Yield the problems of new hosts, given their facts and the identities of all hosts. Pure."""
-    yield from addresses.clones(identities)
-    yield from addresses.architectures(identities)
+    yield from addresses.check_clones(identities)
+    yield from addresses.check_architectures(identities)
     for site in design.spec.by_site:
-        yield from network.mtus(site, identities)
+        yield from network.check_mtus(site, identities)
         for host in (site_host for site_host in site.hosts if site_host.name in facts):
             name = host.name
-            yield from machine.judge(design, name, facts[name])
-            yield from addresses.own_addresses(site, host, identities, facts[name])
-            yield from addresses.domains(design.spec, name, facts[name])
-            yield from addresses.vip_fits(site, name, identities[name]) if name in site.hosts_of("edge") else ()
-            yield from addresses.vip_is_free(site, name, identities[name], facts[name]) if is_first_apply else ()
+            yield from machine.check_machine(design, name, facts[name])
+            yield from addresses.check_host_addresses(site, host, identities, facts[name])
+            yield from addresses.check_domains(design.spec, name, facts[name])
+            yield from (
+                addresses.check_vip_interface(site, name, identities[name]) if name in site.hosts_of("edge") else ()
+            )
+            yield from addresses.check_vip_unused(site, name, identities[name], facts[name]) if is_first_apply else ()
 
 
 @dataclass
@@ -91,12 +93,16 @@ class _Examination:
             self.found.append(
                 refusal(Check.LOGIN, host, reason, "check its address, the firewalls, and your SSH key")
             )
-        greetings = await self._each(self.fleet.wires, lambda _, wire: system.greet(wire))
+        greetings = await self._each(self.fleet.wires, lambda _, wire: system.fetch_system_info(wire))
         unusable = {
-            host: obstacle for host, greeting in greetings.items() if (obstacle := system.unusable(host, greeting))
+            host: obstacle
+            for host, greeting in greetings.items()
+            if (obstacle := system.check_usable(host, greeting))
         }
         self.found += unusable.values()
-        identities = await self._each(greetings.keys() - unusable, lambda _, wire: _ask(wire, "identity", Identity))
+        identities = await self._each(
+            greetings.keys() - unusable, lambda _, wire: _request_record(wire, "identity", Identity)
+        )
         new_hosts = [host for host, identity in identities.items() if not identity.vault]
         for host in (host for host, identity in identities.items() if identity.vault not in ("", vault)):
             remedy = (
@@ -104,7 +110,7 @@ class _Examination:
             )
             self.found.append(refusal(Check.IDENTITY, host, "it belongs to a cluster with other secrets", remedy))
         if new_hosts:
-            self.found += [obstacle for host in new_hosts for obstacle in system.clock_offset(host, greetings[host])]
+            self.found += [obstacle for host in new_hosts for obstacle in system.check_clock(host, greetings[host])]
             facts = await self._each(new_hosts, self._facts)
             self.found += judge_hosts(
                 self.design, identities, facts, is_first_apply and len(new_hosts) == len(identities)
@@ -113,10 +119,12 @@ class _Examination:
             await self._try_network(identities, new_hosts)
         set_up = identities.keys() - new_hosts
         examined = {*self.fleet.wires, *self.fleet.unreachable} - set_up
-        return Preflight(tuple(sorted(examined)), tuple(sorted(set_up)), merged(self.found))
+        return Preflight(tuple(sorted(examined)), tuple(sorted(set_up)), merge_obstacles(self.found))
 
     async def _facts(self, host: str, wire: Wire) -> Facts:
-        return await _ask(wire, "facts", Facts, inspection=records.dump(inspection(self.design, host)))
+        return await _request_record(
+            wire, "facts", Facts, inspection=records.dump(build_inspection(self.design, host))
+        )
 
     async def _try_network(self, identities: Mapping[str, Identity], new_hosts: list[str]) -> None:
         """Test the paths to new hosts only: on the others, the firewall still blocks them and the ports are taken."""
@@ -126,7 +134,7 @@ class _Examination:
         # Skip fenced ports: a dead leader stays fenced until its successor at that address is a replica.
         paths = [
             (source, target)
-            for source, target in network.ways(self.design, addressable, listeners)
+            for source, target in network.list_required_paths(self.design, addressable, listeners)
             if f"{target.address}:{target.port}" not in identities[source].fenced
         ]
         public = network.public_targets(self.design, listeners)
@@ -140,7 +148,7 @@ class _Examination:
         finished = asyncio.Event()
         async with AsyncExitStack() as stack:
             echoes = {
-                host: _Echoes(self._listen(host, all_targets, hidden_ports, finished, stack))
+                host: _EchoListener(self._listen(host, all_targets, hidden_ports, finished, stack))
                 for host in {target.host for target in all_targets}
             }
             stack.callback(finished.set)
@@ -148,15 +156,15 @@ class _Examination:
             listening = {
                 target for target in all_targets if [target.protocol, target.port] in ready.get(target.host, ())
             }
-            vips = _vips_to_try(spec, {host: identities[host] for host in addressable})
+            vips = _select_vips_to_test(spec, {host: identities[host] for host in addressable})
             slowness = max(identity.slowness for identity in identities.values())
 
             async def reach(host: str, wire: Wire) -> Reach:
                 targets = [target for source, target in paths if source == host and target in listening]
                 request = {"targets": records.dump(targets), "token": self.token, "vip": vips.get(host, "")}
-                return await _ask(wire, "reach", Reach, slowness=slowness, **request)
+                return await _request_record(wire, "reach", Reach, slowness=slowness, **request)
 
-            prober = Prober(self.token.encode(), VISIT_TIMEOUT_S * slowness, VISITS)
+            prober = Prober(self.token.encode(), PUBLIC_TRY_TIMEOUT_S * slowness, PUBLIC_TRIES)
             public_probe = prober.echoes(
                 [target for target in public if target in listening and target.address not in self.spared]
             )
@@ -166,7 +174,7 @@ class _Examination:
         self.found += judge_network(spec, identities, reaches, public_echoes)
         for vip in set(vips.values()):
             senders = {host: host_reach for host, host_reach in reaches.items() if vips.get(host) == vip}
-            self.found += network.filtered(vip, senders, seen_sources)
+            self.found += network.check_vip_filtering(vip, senders, seen_sources)
 
     def _listen(
         self,
@@ -178,7 +186,7 @@ class _Examination:
     ) -> AsyncIterator[Data]:
         ports = sorted({(target.protocol, target.port) for target in all_targets if target.host == host})
         request = {"host": host, "token": self.token, "ports": ports, "hidden": sorted(hidden_ports)}
-        events = agent.events(self.fleet.wires[host], "echo", request, _until(finished))
+        events = agent.events(self.fleet.wires[host], "echo", request, _newline_when_set(finished))
         stack.push_async_exit(aclosing(events))
         return events
 
@@ -189,7 +197,7 @@ class _Examination:
             except TimeoutError:
                 raise WireError(f"no answer within {TIMEOUT_S:g} s") from None
 
-        answers, failures = await each_host(
+        answers, failures = await run_on_hosts(
             Fleet({host: self.fleet.wires[host] for host in sorted(hosts)}, {}), run_with_timeout
         )
         for host, reason in failures.items():
@@ -199,7 +207,7 @@ class _Examination:
 
 
 @dataclass(frozen=True, slots=True)
-class _Echoes:
+class _EchoListener:
     """The two events of a listening host: its open ports, then the source addresses it saw; see `onhost.echo`."""
 
     events: AsyncIterator[Data]
@@ -218,13 +226,13 @@ def judge_network(
     public_echoes: Iterable[tuple[Target, Echo]],
 ) -> Iterator[Obstacle]:
     """Yield the problems of the paths between hosts, and from the operator's computer to them. Pure."""
-    yield from network.closed(reaches)
-    yield from network.black_holes(spec, reaches)
-    yield from network.losses(reaches)
-    yield from network.delays(spec, reaches)
-    yield from network.visitors(identities, public_echoes)
+    yield from network.check_blocked_paths(reaches)
+    yield from network.check_mtu_black_holes(spec, reaches)
+    yield from network.check_packet_loss(reaches)
+    yield from network.check_latency(spec, reaches)
+    yield from network.check_public_ports(identities, public_echoes)
     for source, reach in reaches.items():
-        yield from network.wrong_addresses(spec, source, reach)
+        yield from network.check_seen_addresses(spec, source, reach)
 
 
 def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> bool:
@@ -234,7 +242,7 @@ def _has_address(spec: Spec, host: str, identities: Mapping[str, Identity]) -> b
     return is_first and (spec.wireguard or identity.card_of(spec.host(host).address) is not None)
 
 
-def _vips_to_try(spec: Spec, identities: Mapping[str, Identity]) -> dict[str, str]:
+def _select_vips_to_test(spec: Spec, identities: Mapping[str, Identity]) -> dict[str, str]:
     """Return the floating address of each edge host that would send from it on the link between the hosts.
 
     The result is empty unless all hosts are new: a neighbour drops packets from an address that it holds itself.
@@ -246,14 +254,15 @@ def _vips_to_try(spec: Spec, identities: Mapping[str, Identity]) -> dict[str, st
         if not any(identity.vault or identity.card_of(vip) for identity in identities.values())
         for host in site.hosts_of("edge")
         if host in identities
-        if addresses.card_towards(identities[host], vip) == identities[host].card_of(site.host(host).address)
+        if addresses.find_interface_towards(identities[host], vip)
+        == identities[host].card_of(site.host(host).address)
     }
 
 
-async def _ask(wire: Wire, module: str, record_type: type[T], **request: object) -> T:
+async def _request_record(wire: Wire, module: str, record_type: type[T], **request: object) -> T:
     return records.load(record_type, (await agent.ask(wire, module, request))[module])
 
 
-async def _until(finished: asyncio.Event) -> AsyncIterator[bytes]:
+async def _newline_when_set(finished: asyncio.Event) -> AsyncIterator[bytes]:
     await finished.wait()
     yield b"\n"

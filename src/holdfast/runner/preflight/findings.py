@@ -5,7 +5,7 @@ from dataclasses import asdict, dataclass, replace
 from enum import StrEnum, auto
 from typing import Any
 
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 
 
 class Check(StrEnum):
@@ -57,9 +57,9 @@ def warning(check: Check, host: str, problem: str, remedy: str) -> Obstacle:
     return Obstacle(check, (host,), problem, remedy, refuses=False)
 
 
-def merged(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
+def merge_obstacles(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
     """Merge equal obstacles of different hosts; sort refusals first, and causes before their effects."""
-    hosts_by_obstacle = grouped(
+    hosts_by_obstacle = group_by_key(
         (replace(obstacle, hosts=()), host) for obstacle in obstacles for host in obstacle.hosts
     )
     combined = (replace(obstacle, hosts=tuple(sorted(set(hosts)))) for obstacle, hosts in hosts_by_obstacle.items())

@@ -15,24 +15,26 @@ MB, GB = 10**6, 10**9
 MEMORY_MIN_BYTES, MEMORY_ADVISED_BYTES = 750 * MB, 1700 * MB
 AVAILABLE_MIN_BYTES = 400 * MB
 # The bytes and inodes that must be free where Holdfast writes. Disks mounted below /var/lib need as much as it does.
-_MUCH, _LITTLE = (GB, 10_000), (20 * MB, 200)
+_LARGE_MINIMUM, _SMALL_MINIMUM = (GB, 10_000), (20 * MB, 200)
 SHARED_MEMORY = "/dev/shm"  # noqa: S108
-ROOM = {
-    "/usr": _MUCH,
-    "/var/lib": _MUCH,
+REQUIRED_FREE = {
+    "/usr": _LARGE_MINIMUM,
+    "/var/lib": _LARGE_MINIMUM,
     "/var/cache": (300 * MB, 1000),
     "/opt": (300 * MB, 1000),
-    "/usr/local": _LITTLE,
-    "/etc": _LITTLE,
-    "/var/log": _LITTLE,
-    **dict.fromkeys(TEMPORARY, _LITTLE),
-    SHARED_MEMORY: _LITTLE,
+    "/usr/local": _SMALL_MINIMUM,
+    "/etc": _SMALL_MINIMUM,
+    "/var/log": _SMALL_MINIMUM,
+    **dict.fromkeys(TEMPORARY, _SMALL_MINIMUM),
+    SHARED_MEMORY: _SMALL_MINIMUM,
     "/run": (5 * MB, 200),
     "/etc/hosts": (0, 0),
 }
 # The permission bits that apt and service users need.
-PUBLIC = {
-    **dict.fromkeys((*ROOM, "/", "/var", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/ssl", "/etc/ssl/certs"), 0o1),
+REQUIRED_MODES = {
+    **dict.fromkeys(
+        (*REQUIRED_FREE, "/", "/var", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/ssl", "/etc/ssl/certs"), 0o1
+    ),
     **dict.fromkeys(("/etc/hosts", "/etc/passwd", "/etc/group", "/etc/nsswitch.conf", "/etc/resolv.conf"), 0o4),
     **dict.fromkeys((*TEMPORARY, SHARED_MEMORY), 0o1777),
     "/dev/urandom": 0o4,
@@ -40,13 +42,13 @@ PUBLIC = {
 }
 DATA_ADVISED_BYTES = 5 * GB
 # Programs, releases and package scripts run from these paths.
-EXECUTABLE = ("/usr", "/usr/local", "/opt", "/var/lib")
-VOLATILE = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY)
+EXECUTABLE_PATHS = ("/usr", "/usr/local", "/opt", "/var/lib")
+VOLATILE_PATHS = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY)
 FLUSH_WARN_S = 0.02
 _OWN_FIREWALL = "Holdfast brings its own firewall, and a packet has to pass both"
 _CONTAINERS = "Holdfast's firewall forwards nothing, so its containers will lose their network"
 # Services that conflict with a cluster, each with the reason and the remedy.
-CONFLICTING = {
+CONFLICTING_SERVICES = {
     "ufw.service": (_OWN_FIREWALL, "ufw disable"),
     "firewalld.service": (_OWN_FIREWALL, "systemctl disable --now firewalld"),
     "docker.service": (
@@ -57,36 +59,36 @@ CONFLICTING = {
     "k3s.service": (_CONTAINERS, "use a server that is no node of Kubernetes"),
     "cloud-final.service": ("the server is still being set up", "wait for it: cloud-init status --wait"),
 }
-_MANAGER = "/etc/systemd/system.conf and system.conf.d, and reboot"
+_SYSTEMD_CONFIG_HINT = "/etc/systemd/system.conf and system.conf.d, and reboot"
 # chrony replaces this package by design.
-_REPLACED = {"systemd-timesyncd"}
+_EXPECTED_REMOVALS = {"systemd-timesyncd"}
 
 
-def judge(design: Design, host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_machine(design: Design, host: str, facts: Facts) -> Iterator[Obstacle]:
     """Yield all problems of a server that do not involve other hosts."""
-    yield from privileges(host, facts)
-    yield from memory(design.spec, host, facts)
+    yield from check_privileges(host, facts)
+    yield from check_memory(design.spec, host, facts)
     for place in facts.places:
-        yield from mount(host, place)
-    yield from permissions(host, facts.modes)
-    yield from room(host, facts.places)
-    yield from flush(host, facts.flush_s)
-    yield from time_sources(host, facts)
-    yield from way_out(host, facts)
-    yield from sources(host, facts.packages)
-    yield from installation(host, facts.packages)
-    yield from services(host, facts)
-    yield from former_use(host, facts)
-    yield from alterations(host, facts.alterations)
-    yield from ports(host, facts, ports_of(design, host))
+        yield from check_mount(host, place)
+    yield from check_permissions(host, facts.modes)
+    yield from check_free_space(host, facts.places)
+    yield from check_flush_time(host, facts.flush_s)
+    yield from check_time_servers(host, facts)
+    yield from check_dns_and_gateway(host, facts)
+    yield from check_apt_sources(host, facts.packages)
+    yield from check_installation(host, facts.packages)
+    yield from check_services(host, facts)
+    yield from check_leftovers(host, facts)
+    yield from check_alterations(host, facts.alterations)
+    yield from ports(host, facts, listening_ports_of(design, host))
 
 
-def size(size_bytes: int) -> str:
+def format_size(size_bytes: int) -> str:
     """Format a size in GB or MB."""
     return f"{size_bytes / GB:.1f} GB" if size_bytes >= GB else f"{size_bytes // MB} MB"
 
 
-def privileges(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_privileges(host: str, facts: Facts) -> Iterator[Obstacle]:
     """Check that root has full privileges."""
     remedy = "use a virtual machine, or a privileged container with a network of its own"
     if facts.lacking:
@@ -97,7 +99,7 @@ def privileges(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.CONTAINER, host, problem, remedy)
 
 
-def memory(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_memory(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
     """Check the amount of memory. A host without a database or an application may be small."""
     bytes_by_layer = {
         name: layer.options.memory_bytes(host) for name, layer in spec.layers.items() if host in layer.hosts
@@ -105,21 +107,24 @@ def memory(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
     layer_names = [name for name in bytes_by_layer if bytes_by_layer[name]]
     needs_memory = host in spec.hosts_of("app") or any(spec.layers[name].kind == "database" for name in layer_names)
     if needs_memory and facts.memory_bytes < MEMORY_ADVISED_BYTES:
-        problem = f"it has {size(facts.memory_bytes)} of memory, too little for a database or an application"
+        problem = f"it has {format_size(facts.memory_bytes)} of memory, too little for a database or an application"
         make_obstacle = refusal if facts.memory_bytes < MEMORY_MIN_BYTES else warning
         yield make_obstacle(Check.MEMORY, host, problem, "give it 2 GB or more")
     elif (total_bytes := sum(bytes_by_layer.values())) > facts.memory_bytes:
         problem = (
-            f"it has {size(facts.memory_bytes)} of memory, "
-            f"and the file gives {size(total_bytes)} to {', '.join(layer_names)}"
+            f"it has {format_size(facts.memory_bytes)} of memory, "
+            f"and the file gives {format_size(total_bytes)} to {', '.join(layer_names)}"
         )
         yield warning(Check.MEMORY, host, problem, "give it more, or them less")
     elif facts.available_bytes < AVAILABLE_MIN_BYTES:
-        problem = f"only {size(facts.available_bytes)} of its {size(facts.memory_bytes)} of memory are available"
+        problem = (
+            f"only {format_size(facts.available_bytes)} of its {format_size(facts.memory_bytes)} "
+            "of memory are available"
+        )
         yield warning(Check.MEMORY, host, problem, "stop what takes it (ps aux --sort -rss | head), or give it more")
 
 
-def mount(host: str, place: Place) -> Iterator[Obstacle]:
+def check_mount(host: str, place: Place) -> Iterator[Obstacle]:
     """Check the file system and mount options of a path."""
     permanently = f"{place.mount}, and correct /etc/fstab"
     if place.read_only:
@@ -129,11 +134,11 @@ def mount(host: str, place: Place) -> Iterator[Obstacle]:
         yield refusal(Check.MOUNT, host, f"root cannot write to {place.path}", f"chattr -i {place.path}")
     elif place.mount == "/etc/hosts":
         yield refusal(Check.MOUNT, host, "/etc/hosts is a mount, so it cannot be replaced", "umount /etc/hosts")
-    if place.noexec and place.path in (*EXECUTABLE, *TEMPORARY):
+    if place.noexec and place.path in (*EXECUTABLE_PATHS, *TEMPORARY):
         problem = f"{place.mount} is mounted noexec, so no program can run from it"
-        make_obstacle = refusal if place.path in EXECUTABLE else warning
+        make_obstacle = refusal if place.path in EXECUTABLE_PATHS else warning
         yield make_obstacle(Check.MOUNT, host, problem, f"mount -o remount,exec {permanently}")
-    if place.kind in ("tmpfs", "ramfs") and place.path not in VOLATILE:
+    if place.kind in ("tmpfs", "ramfs") and place.path not in VOLATILE_PATHS:
         problem = f"{place.mount} is kept in memory ({place.kind}), so a reboot empties it"
         yield refusal(Check.MOUNT, host, problem, "put it on a disk")
     if place.kind.startswith(("nfs", "cifs", "9p")) and place.path == "/var/lib":
@@ -141,24 +146,24 @@ def mount(host: str, place: Place) -> Iterator[Obstacle]:
         yield warning(Check.MOUNT, host, problem, "put it on a disk")
 
 
-def permissions(host: str, modes: Mapping[str, int]) -> Iterator[Obstacle]:
+def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Obstacle]:
     """Check that service users can access the system's files and folders."""
-    for path, needed in PUBLIC.items():
+    for path, needed in REQUIRED_MODES.items():
         if (mode := modes.get(path, needed)) & needed != needed:
             problem = f"{path} has mode {mode:o}, which keeps out apt and the users of services"
             yield refusal(Check.MOUNT, host, problem, f"chmod {mode | needed:o} {path}")
 
 
-def room(host: str, places: tuple[Place, ...]) -> Iterator[Obstacle]:
+def check_free_space(host: str, places: tuple[Place, ...]) -> Iterator[Obstacle]:
     """Check the free space and inodes of each file system against its most demanding path."""
-    ordered = sorted(places, key=lambda place: (ROOM.get(place.path, _MUCH), place.path))
+    ordered = sorted(places, key=lambda place: (REQUIRED_FREE.get(place.path, _LARGE_MINIMUM), place.path))
     for place in {place.mount: place for place in ordered if not place.read_only}.values():
-        need_bytes, need_inodes = ROOM.get(place.path, _MUCH)
-        problem = f"{place.mount} has {size(place.free_bytes)} free of {size(place.size_bytes)}"
+        need_bytes, need_inodes = REQUIRED_FREE.get(place.path, _LARGE_MINIMUM)
+        problem = f"{place.mount} has {format_size(place.free_bytes)} free of {format_size(place.size_bytes)}"
         remedy = f"make it larger, or remove something: du -xm {place.mount} | sort -n | tail"
         nearly_full = 100 * place.free_bytes < (100 - UPLOADS_REFUSED_PERCENT) * place.size_bytes
         if place.free_bytes < need_bytes:
-            yield refusal(Check.DISK, host, f"{problem}, and needs {size(need_bytes)}", remedy)
+            yield refusal(Check.DISK, host, f"{problem}, and needs {format_size(need_bytes)}", remedy)
         elif place.path.startswith("/var/lib") and (nearly_full or place.free_bytes < DATA_ADVISED_BYTES):
             yield warning(Check.DISK, host, f"{problem}: data, logs and backups will soon fill it", remedy)
         if place.free_inodes is not None and place.free_inodes < need_inodes:
@@ -168,14 +173,14 @@ def room(host: str, places: tuple[Place, ...]) -> Iterator[Obstacle]:
             )
 
 
-def flush(host: str, flush_s: float | None) -> Iterator[Obstacle]:
+def check_flush_time(host: str, flush_s: float | None) -> Iterator[Obstacle]:
     """Check how long a write takes to reach the disk."""
     if flush_s is not None and flush_s > FLUSH_WARN_S:
         problem = f"a flush to the disk of /var/lib takes {flush_s * 1000:.0f} ms, and every commit waits for one"
         yield warning(Check.FLUSH, host, problem, "use an SSD, or a volume with more IOPS")
 
 
-def time_sources(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_time_servers(host: str, facts: Facts) -> Iterator[Obstacle]:
     """Check the time servers. Without any, a server never becomes healthy unless something else sets its clock."""
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
@@ -185,8 +190,11 @@ def time_sources(host: str, facts: Facts) -> Iterator[Obstacle]:
         )
 
 
-def way_out(host: str, facts: Facts) -> Iterator[Obstacle]:
-    """Check DNS and the default route. A proxy may replace both, so `sources` checks that packages are reachable."""
+def check_dns_and_gateway(host: str, facts: Facts) -> Iterator[Obstacle]:
+    """Check DNS and the default route.
+
+    A proxy may replace both, so `check_apt_sources` checks that packages are reachable.
+    """
     if facts.resolved is None:
         remedy = "correct /etc/resolv.conf, and allow port 53 outwards"
         yield warning(Check.DNS, host, "no DNS server answers, so names cannot be resolved", remedy)
@@ -195,7 +203,7 @@ def way_out(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.ADDRESS, host, problem, "give it a gateway")
 
 
-def sources(host: str, packages: Packages) -> Iterator[Obstacle]:
+def check_apt_sources(host: str, packages: Packages) -> Iterator[Obstacle]:
     """Check apt's sources. A failing source blocks an apply only if there is something to install."""
     remedy = "correct /etc/apt/sources.list, sources.list.d or apt's proxy, until apt-get update succeeds"
     has_debian = SUITE in packages.releases
@@ -216,12 +224,12 @@ def sources(host: str, packages: Packages) -> Iterator[Obstacle]:
         yield warning(Check.PACKAGES, host, problem, f"keep those of {SUITE} only")
 
 
-def installation(host: str, packages: Packages) -> Iterator[Obstacle]:
+def check_installation(host: str, packages: Packages) -> Iterator[Obstacle]:
     """Check that the design's packages can be installed."""
     if packages.install_error and not packages.source_errors:
         remedy = "check the names in the cluster file, apt's sources, apt-mark showhold and /etc/apt/preferences.d"
         yield refusal(Check.PACKAGES, host, f"packages cannot be installed: {packages.install_error}", remedy)
-    if removed := sorted(set(packages.removed) - _REPLACED):
+    if removed := sorted(set(packages.removed) - _EXPECTED_REMOVALS):
         problem = f"the packages of the cluster would replace {', '.join(removed)}"
         yield warning(Check.PACKAGES, host, problem, "make sure that nothing needs them")
     if packages.locked_by:
@@ -233,11 +241,11 @@ def installation(host: str, packages: Packages) -> Iterator[Obstacle]:
         yield warning(Check.PACKAGES, host, problem, "dpkg --configure -a && apt-get --fix-broken install")
 
 
-def services(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_services(host: str, facts: Facts) -> Iterator[Obstacle]:
     """Check a server's other services, packet filters, pending reboot and sshd settings."""
-    conflicting = sorted(CONFLICTING.keys() & set(facts.running))
+    conflicting = sorted(CONFLICTING_SERVICES.keys() & set(facts.running))
     for unit in conflicting:
-        reason, remedy = CONFLICTING[unit]
+        reason, remedy = CONFLICTING_SERVICES[unit]
         yield warning(Check.SERVICES, host, f"{unit.removesuffix('.service')} is active: {reason}", remedy)
     for table in () if conflicting else facts.filters:
         problem = f"the nftables table {table} drops packets: {_OWN_FIREWALL}"
@@ -254,7 +262,7 @@ def services(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.LOGIN, host, problem, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
 
 
-def former_use(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_leftovers(host: str, facts: Facts) -> Iterator[Obstacle]:
     """Check for masked units and old data left from an earlier use of the server."""
     if facts.masked:
         problem = f"somebody has masked {', '.join(facts.masked)}, which the cluster needs"
@@ -264,12 +272,16 @@ def former_use(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.SERVICES, host, f"{folder} holds data of an earlier use", remedy)
 
 
-def alterations(host: str, altered: Alterations) -> Iterator[Obstacle]:
+def check_alterations(host: str, altered: Alterations) -> Iterator[Obstacle]:
     """Check for system modifications that the engines would inherit. They may be intentional, so they only warn."""
     for names, problem, remedy in (
         (altered.overrides, "units of the cluster are overridden by", "remove that, then: systemctl daemon-reload"),
-        (altered.environment, "services or commands inherit", f"unset that in /etc/environment or {_MANAGER}"),
-        (altered.limits, "systemd limits every service too much", f"remove that from {_MANAGER}"),
+        (
+            altered.environment,
+            "services or commands inherit",
+            f"unset that in /etc/environment or {_SYSTEMD_CONFIG_HINT}",
+        ),
+        (altered.limits, "systemd limits every service too much", f"remove that from {_SYSTEMD_CONFIG_HINT}"),
         (altered.damaged, "files of packages are missing or changed", "find them with dpkg --search, and reinstall"),
         (altered.shadowing, "Debian's programs or Python modules are shadowed by", "remove that from /usr/local"),
         (altered.preloaded, "every program loads", "remove that from /etc/ld.so.preload"),
@@ -280,7 +292,7 @@ def alterations(host: str, altered: Alterations) -> Iterator[Obstacle]:
             yield warning(Check.SYSTEM, host, f"{problem}: {', '.join(names[:5])}", remedy)
 
 
-def ports_of(design: Design, host: str) -> frozenset[tuple[str, int]]:
+def listening_ports_of(design: Design, host: str) -> frozenset[tuple[str, int]]:
     """Return the protocols and ports that the members of a host will listen on."""
     declared = [design.declarations[member] for member in design.on(host)]
     udp = (("udp", peer.port) for declaration in declared for peer in declaration.peers if peer.protocol == "udp")

@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from holdfast.design.design import Design
 from holdfast.model.component import TUNNEL_PACKET_BYTES
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.preflight import Echo, Identity, Reach, Route, Target
 from holdfast.model.spec import Spec
-from holdfast.runner.preflight.addresses import NO_ARP, outer_address
+from holdfast.runner.preflight.addresses import NO_ARP_REMEDY, outer_address
 from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
 
 # Within a site every commit waits for a round trip; between sites only a switch does.
@@ -15,10 +15,12 @@ ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
 # One or two late replies are normal on a busy machine.
 LOST_WARN = 3
 _FIREWALLS = "in the provider's firewall and on the servers"
-Way = tuple[str, Target]
+NetworkPath = tuple[str, Target]
 
 
-def ways(design: Design, sources: Collection[str], targets: Collection[str]) -> tuple[Way, ...]:
+def list_required_paths(
+    design: Design, sources: Collection[str], targets: Collection[str]
+) -> tuple[NetworkPath, ...]:
     """Return the required paths from ``sources`` to ``targets``. With a tunnel, only its own port can be tested."""
     spec = design.spec
     flows = (flow for flow in design.flows if flow.target in targets and flow.source in sources)
@@ -30,13 +32,15 @@ def ways(design: Design, sources: Collection[str], targets: Collection[str]) -> 
     names = sorted(sources)
     vrrp_pairs = {(source, target.host) for source, target in paths if target.protocol == "vrrp"}
     # Test VRRP one way only: it has no ports, so a stateful firewall would take the reverse packets for replies.
-    reverse_pairs = {pair for pair in vrrp_pairs if pair[::-1] in vrrp_pairs and not _begins(*map(names.index, pair))}
+    reverse_pairs = {
+        pair for pair in vrrp_pairs if pair[::-1] in vrrp_pairs and not _is_initiator(*map(names.index, pair))
+    }
     return tuple(
         sorted(path for path in paths if path[1].protocol != "vrrp" or (path[0], path[1].host) not in reverse_pairs)
     )
 
 
-def _begins(source_index: int, target_index: int) -> bool:
+def _is_initiator(source_index: int, target_index: int) -> bool:
     """Return whether the source tests this pair, chosen so that each of three or more hosts is a target."""
     return (source_index < target_index) == bool((target_index - source_index) % 2)
 
@@ -54,21 +58,23 @@ def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]
     return tuple(sorted(targets))
 
 
-def named(targets: Iterable[Target]) -> str:
+def format_ports(targets: Iterable[Target]) -> str:
     """Format ports for entry into a firewall's form: ``TCP 2379, 2380 and UDP 51820``."""
-    ports = grouped((target.protocol.upper(), str(target.port)) for target in sorted(set(targets)))
+    ports = group_by_key((target.protocol.upper(), str(target.port)) for target in sorted(set(targets)))
     return " and ".join(f"{protocol} {', '.join(numbers)}" for protocol, numbers in ports.items())
 
 
-def closed(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
     """Check for paths that got no reply. Sources with the same failure are reported together."""
-    failed = grouped(
+    failed = group_by_key(
         ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
         for source, reach in sorted(reaches.items())
         for target, echo in reach.echoes
         if echo.error
     )
-    sources_by_failure = grouped(((*key, named(targets)), source) for (source, *key), targets in failed.items())
+    sources_by_failure = group_by_key(
+        ((*key, format_ports(targets)), source) for (source, *key), targets in failed.items()
+    )
     blocked = {(source, host) for source, host, *_, is_vrrp in failed if not is_vrrp}
     routed = {(source, route.host) for source, reach in reaches.items() for route in reach.routes}
     for (host, address, error, is_vrrp, ports), sources in sources_by_failure.items():
@@ -84,7 +90,7 @@ def closed(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
             yield refusal(Check.VRRP, str(host), problem, remedy)
 
 
-def wrong_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Obstacle]:
+def check_seen_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Obstacle]:
     """Check for replies from the wrong host, and for packets that arrive with an unexpected source address."""
     expected_address = outer_address(spec, spec.host(source))
     for target, echo in reach.echoes:
@@ -102,10 +108,10 @@ def wrong_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Obstacle]
             yield refusal(Check.ADDRESS, source, problem, remedy)
 
 
-def black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
     """Check for paths that deliver small packets but silently drop full-size ones."""
-    holes = [(source, route) for source, route in _routes(reaches) if route.passes_bytes < route.mtu]
-    for (host, mtu), host_holes in grouped(
+    holes = [(source, route) for source, route in _list_routes(reaches) if route.passes_bytes < route.mtu]
+    for (host, mtu), host_holes in group_by_key(
         ((route.host, route.mtu), (source, route)) for source, route in holes
     ).items():
         problem = (
@@ -123,9 +129,9 @@ def black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
         yield (refusal if certain else warning)(Check.MTU, host, problem, remedy)
 
 
-def losses(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
     """Check how many packets were lost between each pair of hosts."""
-    for (host, peer), routes in _by_pair(reaches).items():
+    for (host, peer), routes in _group_routes_by_pair(reaches).items():
         if (lost := sum(route.lost for route in routes)) >= LOST_WARN:
             problem = (
                 f"packets get lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
@@ -134,9 +140,9 @@ def losses(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
             yield Obstacle(Check.LOSS, (host, peer), problem, remedy, refuses=False)
 
 
-def delays(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_latency(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
     """Check the round-trip time between each pair of hosts, using the faster measurement."""
-    for pair, routes in _by_pair(reaches).items():
+    for pair, routes in _group_routes_by_pair(reaches).items():
         round_trip_s = min(route.round_trip_s for route in routes)
         problem = f"a round trip between {' and '.join(pair)} takes {round_trip_s * 1000:.0f} ms"
         if len({spec.host(name).site for name in pair}) > 1:
@@ -148,20 +154,20 @@ def delays(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
             yield Obstacle(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy, refuses=False)
 
 
-def _routes(reaches: Mapping[str, Reach]) -> list[tuple[str, Route]]:
+def _list_routes(reaches: Mapping[str, Reach]) -> list[tuple[str, Route]]:
     return [(source, route) for source, reach in sorted(reaches.items()) for route in reach.routes]
 
 
-def _by_pair(reaches: Mapping[str, Reach]) -> dict[tuple[str, ...], list[Route]]:
-    return grouped((tuple(sorted((source, route.host))), route) for source, route in _routes(reaches))
+def _group_routes_by_pair(reaches: Mapping[str, Reach]) -> dict[tuple[str, ...], list[Route]]:
+    return group_by_key((tuple(sorted((source, route.host))), route) for source, route in _list_routes(reaches))
 
 
-def mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Obstacle]:
+def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Obstacle]:
     """Check that a site's interfaces share one MTU. TCP negotiates the smaller one, so a test would not show this."""
     interfaces = (
         (identities[host.name].card_of(host.address), host.name) for host in site.hosts if host.name in identities
     )
-    hosts = grouped((interface.mtu, name) for interface, name in interfaces if interface)
+    hosts = group_by_key((interface.mtu, name) for interface, name in interfaces if interface)
     if len(hosts) > 1 and not site.wireguard:
         problem = "their MTUs differ: " + "; ".join(
             f"{mtu} on {', '.join(host_names)}" for mtu, host_names in hosts.items()
@@ -170,9 +176,11 @@ def mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Obstacle]:
         yield Obstacle(Check.MTU, names, problem, "give all the MTU of their network", refuses=False)
 
 
-def visitors(identities: Mapping[str, Identity], echoes: Iterable[tuple[Target, Echo]]) -> Iterator[Obstacle]:
+def check_public_ports(
+    identities: Mapping[str, Identity], echoes: Iterable[tuple[Target, Echo]]
+) -> Iterator[Obstacle]:
     """Check the public ports as seen from the operator's computer, which may be blocked on purpose."""
-    for (host, address), results in grouped(
+    for (host, address), results in group_by_key(
         ((target.host, target.address), (target, echo)) for target, echo in echoes
     ).items():
         others = {echo.host for _, echo in results} - {"", host}
@@ -182,13 +190,13 @@ def visitors(identities: Mapping[str, Identity], echoes: Iterable[tuple[Target, 
             yield refusal(Check.ADDRESS, host, problem, "correct the addresses in the cluster file")
         elif len(failed) == len(results) and not identities[host].card_of(address):
             problem = f"no interface has the address {address}, and from this computer it does not lead there"
-            yield warning(Check.ADDRESS, host, problem, f"correct it, or allow {named(failed)} {_FIREWALLS}")
+            yield warning(Check.ADDRESS, host, problem, f"correct it, or allow {format_ports(failed)} {_FIREWALLS}")
         elif failed:
-            problem = f"this computer does not reach it on {named(failed)}, so visitors may not either"
+            problem = f"this computer does not reach it on {format_ports(failed)}, so visitors may not either"
             yield warning(Check.REACH, host, problem, f"allow that {_FIREWALLS}")
 
 
-def filtered(
+def check_vip_filtering(
     vip: str, reaches: Mapping[str, Reach], seen_sources: Mapping[str, Collection[str]]
 ) -> Iterator[Obstacle]:
     """Check that datagrams from the floating address arrived where ordinary ones did.
@@ -201,4 +209,6 @@ def filtered(
     )
     if listening and not any(vip in seen_sources[host] for host in listening):
         problem = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
-        yield Obstacle(Check.VIP, tuple(reaches), problem, f"allow it for each edge host, {NO_ARP}", refuses=True)
+        yield Obstacle(
+            Check.VIP, tuple(reaches), problem, f"allow it for each edge host, {NO_ARP_REMEDY}", refuses=True
+        )

@@ -31,7 +31,7 @@ _REINSTALL = f"install Debian {DEBIAN} on it: providers offer that when you orde
 
 
 @dataclass(frozen=True, slots=True)
-class Greeting:
+class SystemInfo:
     """The output of `SCRIPT`, with the times at which it started and ended by this computer's clock."""
 
     output: Output
@@ -44,24 +44,24 @@ class Greeting:
         return dict(line.split("=", 1) for line in self.output.stdout.splitlines() if "=" in line)
 
 
-async def greet(wire: Wire) -> Greeting:
+async def fetch_system_info(wire: Wire) -> SystemInfo:
     """Run `SCRIPT` on a server to identify its system. Raises WireError."""
     asked_s = time.time()
-    return Greeting(await wire.run(("sh", "-c", SCRIPT), timeout_s=TIMEOUT_S), asked_s, time.time())
+    return SystemInfo(await wire.run(("sh", "-c", SCRIPT), timeout_s=TIMEOUT_S), asked_s, time.time())
 
 
 async def explain_failure(host: str, wire: Wire) -> None:
     """After a failed request, raise WireError with a clear explanation if the server cannot run any request."""
     try:
-        greeting = await greet(wire)
+        greeting = await fetch_system_info(wire)
     except WireError:
         return
     # Empty output adds nothing to the original error.
-    if (greeting.output.stdout or greeting.output.stderr) and (obstacle := unusable(host, greeting)):
+    if (greeting.output.stdout or greeting.output.stderr) and (obstacle := check_usable(host, greeting)):
         raise WireError(f"{host}: {obstacle.what}; {obstacle.remedy}")
 
 
-def unusable(host: str, greeting: Greeting) -> Obstacle | None:
+def check_usable(host: str, greeting: SystemInfo) -> Obstacle | None:
     """Return the obstacle that prevents all further requests to a server, or None."""
     output, values = greeting.output, greeting.values
     if output.timed_out:
@@ -86,7 +86,7 @@ def unusable(host: str, greeting: Greeting) -> Obstacle | None:
     return None
 
 
-def clock_offset(host: str, greeting: Greeting) -> Iterator[Obstacle]:
+def check_clock(host: str, greeting: SystemInfo) -> Iterator[Obstacle]:
     """Compare a server's clock with this computer's, allowing for the duration of the request."""
     now_s = float(greeting.values["now"])
     ahead_s, behind_s = now_s - greeting.answered_s, greeting.asked_s - now_s

@@ -40,7 +40,7 @@ def commit(statements: list[str]) -> list[str]:
     return [str(row[0]) for row in rows]
 
 
-def act(verb: str, name: str, body: bytes) -> list[str]:
+def handle_request(verb: str, name: str, body: bytes) -> list[str]:
     """Perform a request. ``sql`` commits statements; ``write`` stores a file, and ``rename`` does so by renaming.
 
     ``digests`` lists the uploads, ``edition`` returns the release, and ``connections`` a setting of the database.
@@ -66,7 +66,7 @@ def act(verb: str, name: str, body: bytes) -> list[str]:
     return []
 
 
-def ship() -> None:
+def run_shipping_worker() -> None:
     """Record a shipment for each new order, forever."""
     while True:
         try:
@@ -76,14 +76,14 @@ def ship() -> None:
         time.sleep(2)
 
 
-class Page(BaseHTTPRequestHandler):
+class TillHandler(BaseHTTPRequestHandler):
     """Handles POST ``/VERB/NAME``, and answers every GET as a health check."""
 
     def do_POST(self) -> None:
         """Perform the request, and acknowledge it only afterwards."""
         verb, _, name = self.path.strip("/").partition("/")
         try:
-            result = act(verb, name, self.rfile.read(int(self.headers["Content-Length"])))
+            result = handle_request(verb, name, self.rfile.read(int(self.headers["Content-Length"])))
         except Exception as error:
             self.answer(500, repr(error))
         else:
@@ -107,5 +107,5 @@ class Page(BaseHTTPRequestHandler):
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["ship"]:
-        ship()
-    ThreadingHTTPServer((os.environ["HOST"], int(os.environ["PORT"])), Page).serve_forever()
+        run_shipping_worker()
+    ThreadingHTTPServer((os.environ["HOST"], int(os.environ["PORT"])), TillHandler).serve_forever()

@@ -5,14 +5,14 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from holdfast.audit.result import Severity
-from holdfast.design.planning.units import amount, rounded
+from holdfast.design.planning.units import format_estimate, format_rough_duration
 from holdfast.drills.record import Verdict
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.report import outcomes
-from holdfast.views.report.markdown import plain, table
-from holdfast.views.text import capital, counted, joined
+from holdfast.views.report.markdown import escape_markdown, table
+from holdfast.views.text import capitalize_first, counted, join_names
 
-NEVER = "Never tried"
+NEVER_TRIED = "Never tried"
 RESULTS = {Verdict.KEPT: "passed", Verdict.UNKNOWN: "inconclusive", Verdict.BROKEN: "FAILED"}
 
 
@@ -26,72 +26,73 @@ class Check(NamedTuple):
     record: Record | None = None
 
 
-def checks(subject: Subject) -> tuple[Check, ...]:
+def collect_checks(subject: Subject) -> tuple[Check, ...]:
     """Return every promise with its latest test."""
-    return (*_drills(subject), *_load(subject), *_restores(subject), _audit(subject))
+    return (*_drill_checks(subject), *_load_checks(subject), *_restore_checks(subject), _audit_check(subject))
 
 
-def evidence_words(subject: Subject) -> str:
+def summarize_evidence(subject: Subject) -> str:
     """Return the summary's sentences on which promises have been tested, when, and with what result."""
-    all_checks = checks(subject)
+    all_checks = collect_checks(subject)
     if not any(check.record for check in all_checks):
         return "No test of this cluster is on record yet. All times in this document are estimates."
     groups: dict[str, list[str]] = {}
     for check in all_checks:
-        state = NEVER
+        state = NEVER_TRIED
         if check.record:
-            state = (
-                f"{capital(RESULTS[check.verdict]) if check.verdict else 'Measured'} {_when(subject, check.record)}"
-            )
+            result_text = capitalize_first(RESULTS[check.verdict]) if check.verdict else "Measured"
+            state = f"{result_text} {_describe_run(subject, check.record)}"
         groups.setdefault(state, []).append(check.test)
-    return " ".join(f"{state}: {joined(tests)}." for state, tests in groups.items())
+    return " ".join(f"{state}: {join_names(tests)}." for state, tests in groups.items())
 
 
-def evidence(subject: Subject) -> Iterator[str]:
+def evidence_chapter(subject: Subject) -> Iterator[str]:
     """Yield the chapter on promises and test results."""
     rows = (
         (
-            capital(test),
+            capitalize_first(test),
             promise,
             measured,
             RESULTS[verdict] if verdict else "",
-            _when(subject, record) if record else "",
+            _describe_run(subject, record) if record else "",
         )
-        for test, promise, measured, verdict, record in checks(subject)
+        for test, promise, measured, verdict, record in collect_checks(subject)
     )
     yield table(("Test", "Promise", "Measured", "Result", "When"), rows)
-    if played := _played(subject):
-        yield plain(f"These drills have run, and no others: {', '.join(sorted(played))}.")
+    if played := _latest_drills(subject):
+        yield escape_markdown(f"These drills have run, and no others: {', '.join(sorted(played))}.")
     yield (
         "The table shows the latest results recorded in this folder; those from real servers take precedence over "
         "those from a lab. A lab tests the design, but says nothing about your hardware or its speed."
     )
 
 
-def _when(subject: Subject, record: Record) -> str:
+def _describe_run(subject: Subject, record: Record) -> str:
     location = {True: " in a lab", False: " on the real servers", None: ""}[record.run.lab]
     changed = "" if record.run.digest == subject.design.digest else ", before the latest change"
     return f"on {record.day}{location}{changed}"
 
 
-def _ranked(records: Iterable[Record]) -> list[Record]:
+def _sort_by_relevance(records: Iterable[Record]) -> list[Record]:
     """Sort records so that the most relevant is last: runs on real servers outrank the others, then newer runs."""
     return sorted(records, key=lambda record: (record.run.lab is False, record.run.begun))
 
 
-def _with(subject: Subject, key: str) -> list[Record]:
-    return _ranked(record for record in subject.records if key in record.results)
+def _records_with(subject: Subject, key: str) -> list[Record]:
+    return _sort_by_relevance(record for record in subject.records if key in record.results)
 
 
-def _played(subject: Subject) -> dict[str, tuple[Any, Record]]:
+def _latest_drills(subject: Subject) -> dict[str, tuple[Any, Record]]:
     return {
-        drill["name"]: (drill, record) for record in _with(subject, "drills") for drill in record.results["drills"]
+        drill["name"]: (drill, record)
+        for record in _records_with(subject, "drills")
+        for drill in record.results["drills"]
     }
 
 
-def _drills(subject: Subject) -> Iterator[Check]:
+def _drill_checks(subject: Subject) -> Iterator[Check]:
     """Yield a check for each drill that the summary relies on, and one for the worst of the other drills."""
-    played, promises = _played(subject), subject.spec.promises
+    played, promises = _latest_drills(subject), subject.spec.promises
     promise = f"Back within {promises.rto_s:g} s{'' if promises.rpo_s else ', no confirmed write lost'}"
     key_drills = {}
     if any(len(layer.hosts) > 1 for layer in subject.databases):
@@ -101,38 +102,40 @@ def _drills(subject: Subject) -> Iterator[Check]:
     for name, (test, promised) in key_drills.items():
         if name in played:
             drill, record = played.pop(name)
-            yield Check(test, promised, _drill_words(drill), Verdict(drill["verdict"]), record)
+            yield Check(test, promised, _describe_drill(drill), Verdict(drill["verdict"]), record)
         else:
-            yield Check(test, promised, f"{NEVER}: holdfast drill run {name}, in a lab")
+            yield Check(test, promised, f"{NEVER_TRIED}: holdfast drill run {name}, in a lab")
     test, promised = "other drills" if key_drills else "drills", "Each drill's own limits on outage and loss"
     if not played:
-        yield _unmeasured(subject, test, promised, "prove")
+        yield _unmeasured_check(subject, test, promised, "prove")
         return
     drill, record = max(
-        played.values(), key=lambda entry: (list(RESULTS).index(entry[0]["verdict"]), _gap_s(entry[0]))
+        played.values(), key=lambda entry: (list(RESULTS).index(entry[0]["verdict"]), _longest_gap_s(entry[0]))
     )
     passed = sum(result["verdict"] == Verdict.KEPT for result, _ in played.values())
-    measured = f"{passed} of {len(played)} passed. The worst was {drill['name']}. {_drill_words(drill)}"
+    measured = f"{passed} of {len(played)} passed. The worst was {drill['name']}. {_describe_drill(drill)}"
     yield Check(test, promised, measured, Verdict(drill["verdict"]), record)
 
 
-def _gap_s(drill: Any) -> float:
+def _longest_gap_s(drill: Any) -> float:
     return max((float(path["longest_gap_s"]) for path in drill["paths"] if path["acknowledged"]), default=0.0)
 
 
-def _drill_words(drill: Any) -> str:
-    phrases = [f"Longest interruption {outcomes.duration(_gap_s(drill))}"] if _gap_s(drill) else []
+def _describe_drill(drill: Any) -> str:
+    phrases = (
+        [f"Longest interruption {outcomes.format_duration(_longest_gap_s(drill))}"] if _longest_gap_s(drill) else []
+    )
     phrases += [f"writes: {promise['measured']}" for promise in drill["promises"] if promise["target"] == "0 lost"]
     return "; ".join((*phrases, *([drill["reason"]] if drill["verdict"] != Verdict.KEPT else [])))
 
 
-def _load(subject: Subject) -> Iterator[Check]:
+def _load_checks(subject: Subject) -> Iterator[Check]:
     needed = subject.proposal.load.planned_per_s if subject.proposal else 0
-    promise = f"{rounded(needed)} requests a second" if needed else "No goal given"
+    promise = f"{format_estimate(needed)} requests a second" if needed else "No goal given"
     for test, option in (("load", ""), ("load with a server down", " --failures")):
         latest = {
             record.results["application"]: (min(results, key=lambda result: result["per_s"]), record)
-            for record in _with(subject, "capacity")
+            for record in _records_with(subject, "capacity")
             if (
                 results := [
                     result for result in record.results["capacity"] if bool(result["without"]) == bool(option)
@@ -144,33 +147,37 @@ def _load(subject: Subject) -> Iterator[Check]:
             verdict = Verdict.KEPT if lowest["per_s"] >= needed else Verdict.BROKEN
             yield Check(test, promise, measured, verdict if needed and record.run.lab is False else None, record)
         if not latest and not (option and subject.alone):
-            yield _unmeasured(subject, test, promise, f"load{option}")
+            yield _unmeasured_check(subject, test, promise, f"load{option}")
 
 
-def _unmeasured(subject: Subject, test: str, promise: str, command: str) -> Check:
+def _unmeasured_check(subject: Subject, test: str, promise: str, command: str) -> Check:
     """Return the check for a test without results, because it was either never started or aborted."""
-    if attempts := _ranked(
+    if attempts := _sort_by_relevance(
         record for record in subject.records if record.run.command == command and not record.results
     ):
         return Check(
             test, promise, f"No result: see holdfast history {attempts[-1].run.id}", Verdict.UNKNOWN, attempts[-1]
         )
-    return Check(test, promise, f"{NEVER}: holdfast {command}")
+    return Check(test, promise, f"{NEVER_TRIED}: holdfast {command}")
 
 
-def _restores(subject: Subject) -> Iterator[Check]:
+def _restore_checks(subject: Subject) -> Iterator[Check]:
     if not subject.backup:
         return
     promise = "A backup can be restored"
     ended = (record for record in subject.records if record.run.result.startswith(("done", "failed")))
-    restores = _ranked(record for record in ended if record.run.command.startswith(("restore", "backup prove")))
+    restores = _sort_by_relevance(
+        record for record in ended if record.run.command.startswith(("restore", "backup prove"))
+    )
     if not restores:
         hint = (
             "backup prove. The weekly restore tests show in holdfast backup list" if subject.databases else "restore"
         )
-        yield Check("restore", promise, f"{NEVER} by hand: holdfast {hint}")
+        yield Check("restore", promise, f"{NEVER_TRIED} by hand: holdfast {hint}")
     elif (run := restores[-1].run).result == "done":
-        duration = amount((datetime.fromisoformat(run.ended) - datetime.fromisoformat(run.begun)).total_seconds())
+        duration = format_rough_duration(
+            (datetime.fromisoformat(run.ended) - datetime.fromisoformat(run.begun)).total_seconds()
+        )
         yield Check("restore", promise, f"holdfast {run.command} took {duration}", Verdict.KEPT, restores[-1])
     else:
         yield Check(
@@ -184,10 +191,10 @@ def _restores(subject: Subject) -> Iterator[Check]:
         yield Check("rebuild after a fire", "The off-site backup is enough", "Holdfast keeps no record of this test")
 
 
-def _audit(subject: Subject) -> Check:
+def _audit_check(subject: Subject) -> Check:
     test, promise = "security audit", "No finding above low"
-    if not (audits := _with(subject, "findings")):
-        return _unmeasured(subject, test, promise, "audit")
+    if not (audits := _records_with(subject, "findings")):
+        return _unmeasured_check(subject, test, promise, "audit")
     findings, unknown = audits[-1].results["findings"], audits[-1].results["unknown"]
     serious = sum(Severity[finding["severity"].upper()] > Severity.LOW for finding in findings)
     measured = (

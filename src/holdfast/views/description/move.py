@@ -4,29 +4,29 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.design.design import Design
 from holdfast.design.planning.answers import Answers
-from holdfast.design.planning.size import load_of
-from holdfast.design.planning.units import amount
+from holdfast.design.planning.size import estimate_load
+from holdfast.design.planning.units import format_rough_duration
 from holdfast.model.progress import size_words
 from holdfast.model.spec import SiteOptions
 from holdfast.model.sql import SqlTerms
-from holdfast.moving.plan import FETCH_SHARE, IMPORT_BYTES_PER_S, SWITCH_S, Move, Transfer, outage_s
+from holdfast.moving.plan import FETCH_SHARE, IMPORT_BYTES_PER_S, SWITCH_S, Move, Transfer, estimate_outage_s
 from holdfast.views.report.markdown import bullets
-from holdfast.views.text import joined
+from holdfast.views.text import join_names
 
 DATABASE, UPLOADS, WORKING_FILES = "the database", "the uploads", "the working files"
-NO_MORE = "Do not import again: that would erase the new data."
+REIMPORT_WARNING = "Do not import again: that would erase the new data."
 # A longer outage does not fit into one night.
 NIGHT_S = 6 * 3600.0
 
 
 def move_plan(design: Design, application: str, move: Move, answers: Answers | None) -> Iterator[str]:
     """Yield the plan for one application, as blocks of Markdown."""
-    parts = _parts(design, application, move)
-    if answers and load_of(answers).bucket_gb:
+    parts = _transfers(design, application, move)
+    if answers and estimate_load(answers).bucket_gb:
         yield (
-            f"**First fill the bucket.** {bucket_words(answers)} Follow your software's manual: a plain copy is not "
-            "always enough, and `holdfast import` does not do it. Copy what is new once the old site is closed, and "
-            "the other way if you go back."
+            f"**First fill the bucket.** {describe_bucket_copy(answers)} Follow your software's manual: "
+            "a plain copy is not always enough, and `holdfast import` does not do it. "
+            "Copy what is new once the old site is closed, and the other way if you go back."
         )
         if UPLOADS in parts:
             parts[WORKING_FILES] = parts.pop(UPLOADS)
@@ -37,76 +37,93 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
             "Run `holdfast apply`, test the application, and point DNS at the cluster. To go back, point DNS back."
         )
         return
-    yield f"**{move_outage_words(design, application, move)}**"
-    yield bullets(_basis(parts))
-    steps = _steps(design, application, joined(list(parts)))
+    yield f"**{describe_move_outage(design, application, move)}**"
+    yield bullets(_explain_estimate(parts))
+    steps = _move_steps(design, application, join_names(list(parts)))
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, start=1))
     yield (
         "**The way back.** Until DNS has changed, just reopen the old site: nothing is lost. After that, new data "
-        f"exists only in the cluster. Close the site again, fetch {joined(list(parts))} with "
-        f"`holdfast export FOLDER{_option(design, application)}`, load that on the old server, and point DNS back. "
+        f"exists only in the cluster. Close the site again, fetch {join_names(list(parts))} with "
+        f"`holdfast export FOLDER{_app_option(design, application)}`, "
+        "load that on the old server, and point DNS back. "
         "Try it during the rehearsal." + " An older database may refuse a newer dump." * (DATABASE in parts)
     )
 
 
-def move_outage_words(design: Design, application: str, move: Move) -> str:
+def describe_move_outage(design: Design, application: str, move: Move) -> str:
     """Describe how long the move takes the site offline. Returns "" if nothing has to be copied."""
-    parts = _parts(design, application, move).values()
+    parts = _transfers(design, application, move).values()
     if not parts:
         return ""
     if not all(part.import_s for part in parts):
         return "Moving in takes the service offline once; a rehearsal will show for how long."
     basis = "based on the rehearsal" if all(part.rehearsal for part in parts) else "a rough estimate until rehearsed"
-    advice = " A database specialist can shorten that." if _too_long(move.dump) else ""
-    if any(_too_long(part) for part in parts if part is not move.dump):
+    advice = " A database specialist can shorten that." if _exceeds_night(move.dump) else ""
+    if any(_exceeds_night(part) for part in parts if part is not move.dump):
         advice += " Copying the files beforehand shortens that."
-    return f"Moving in takes the service offline once, for about {amount(outage_s(*parts))} ({basis}).{advice}"
+    return (
+        f"Moving in takes the service offline once, for about {format_rough_duration(estimate_outage_s(*parts))} "
+        f"({basis}).{advice}"
+    )
 
 
-def bucket_words(answers: Answers) -> str:
+def describe_bucket_copy(answers: Answers) -> str:
     """Describe how to copy the existing uploads to object storage."""
     if not answers.uploads_gb:
         return "There are no uploads to copy to object storage yet."
     copy = Transfer(answers.uploads_gb * 1e9)
     return (
         f"Unless they are there already, copy the {answers.uploads_gb:,g} GB of uploads to object storage while the "
-        f"old site still runs. Allow {amount(copy.import_s)}, at {size_words(IMPORT_BYTES_PER_S)} a second."
+        f"old site still runs. Allow {format_rough_duration(copy.import_s)}, "
+        f"at {size_words(IMPORT_BYTES_PER_S)} a second."
     )
 
 
-def _too_long(transfer: Transfer) -> bool:
-    return outage_s(transfer) > NIGHT_S
+def _exceeds_night(transfer: Transfer) -> bool:
+    return estimate_outage_s(transfer) > NIGHT_S
 
 
-def _export(design: Design, application: str) -> str:
+def _dump_command(design: Design, application: str) -> str:
     """Return the command that dumps an application's old database, or "" if it has no database in the cluster."""
     servers = design.contexts[design.of(design.serving(application))[0]].bound(SqlTerms)
     return next((server.offer.terms.dumps.export for server in servers if server.offer.terms.dumps), "")
 
 
-def _folders(design: Design, application: str) -> tuple[str, ...]:
+def _upload_folders(design: Design, application: str) -> tuple[str, ...]:
     return SiteOptions.of(design.spec.layers[application]).files
 
 
-def _option(design: Design, application: str) -> str:
+def _app_option(design: Design, application: str) -> str:
     return f" --app {application}" if len(design.spec.of_kind("app")) > 1 else ""
 
 
-def _parts(design: Design, application: str, move: Move) -> dict[str, Transfer]:
-    database = {DATABASE: move.dump} if _export(design, application) else {}
-    return database | ({UPLOADS: move.files} if _folders(design, application) else {})
+def _transfers(design: Design, application: str, move: Move) -> dict[str, Transfer]:
+    database = {DATABASE: move.dump} if _dump_command(design, application) else {}
+    return database | ({UPLOADS: move.files} if _upload_folders(design, application) else {})
 
 
-def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
+def _explain_estimate(parts: Mapping[str, Transfer]) -> Iterator[str]:
     for name, part in parts.items():
-        estimate = f"Importing {name} ({size_words(part.size_bytes)}) takes about {amount(max(part.import_s, 1))}"
+        estimate = (
+            f"Importing {name} ({size_words(part.size_bytes)}) "
+            f"takes about {format_rough_duration(max(part.import_s, 1))}"
+        )
         if trial := part.rehearsal:
-            yield f"{estimate}. On {trial.day}, {size_words(trial.size_bytes)} took {amount(trial.took_s)}."
+            yield (
+                f"{estimate}. On {trial.day}, {size_words(trial.size_bytes)} "
+                f"took {format_rough_duration(trial.took_s)}."
+            )
         elif part.size_bytes:
             yield f"{estimate}, assuming {size_words(IMPORT_BYTES_PER_S)} a second, uncompressed."
         else:
-            yield f"Allow {amount(1e9 / IMPORT_BYTES_PER_S)} for each GB that this application has in {name}."
-    yield f"Export and download are assumed to add {FETCH_SHARE:.0%}, and checks and DNS {amount(SWITCH_S)}."
+            yield (
+                f"Allow {format_rough_duration(1e9 / IMPORT_BYTES_PER_S)} "
+                f"for each GB that this application has in {name}."
+            )
+    yield (
+        f"Export and download are assumed to add {FETCH_SHARE:.0%}, "
+        f"and checks and DNS {format_rough_duration(SWITCH_S)}."
+    )
     if (
         parts.keys() == {DATABASE, UPLOADS}
         and (dump_s := parts[DATABASE].import_s)
@@ -114,19 +131,21 @@ def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
     ):
         yield (
             "Import the uploads beforehand: a second import sends only changes. The outage then shrinks to about "
-            f"{amount(outage_s(parts[DATABASE]))}."
+            f"{format_rough_duration(estimate_outage_s(parts[DATABASE]))}."
         )
-    if DATABASE in parts and _too_long(parts[DATABASE]):
+    if DATABASE in parts and _exceeds_night(parts[DATABASE]):
         yield (
             "That is more than a night. A dump is always loaded in full; for a short outage, a database "
             "administrator must set up replication from the old system."
         )
 
 
-def _steps(design: Design, application: str, contents: str) -> Iterator[str]:
-    export, folders = _export(design, application), _folders(design, application)
-    options = f"{' old.dump' if export else ''}{' --files FOLDER' if folders else ''}{_option(design, application)}"
-    other_folders = f", and likewise for {joined(folders[1:])}" if folders[1:] else ""
+def _move_steps(design: Design, application: str, contents: str) -> Iterator[str]:
+    export, folders = _dump_command(design, application), _upload_folders(design, application)
+    options = (
+        f"{' old.dump' if export else ''}{' --files FOLDER' if folders else ''}{_app_option(design, application)}"
+    )
+    other_folders = f", and likewise for {join_names(folders[1:])}" if folders[1:] else ""
     into = f" --into {folders[0]}" if folders[1:] else ""
     dump = f" Make the dump with `{export} >old.dump`." if export else ""
     yield (
@@ -149,4 +168,4 @@ def _steps(design: Design, application: str, contents: str) -> Iterator[str]:
     target = "the load balancer" if design.spec.entry.balanced else "the cluster's public address"
     yield f"**Switch.** Test the new site, switch mail and payments on, and point DNS at {target}. The outage ends."
     backup = "Run `holdfast backup run`. " if design.spec.of_kind("backup") else ""
-    yield f"**Afterwards.** {backup}Keep the old system, closed, for two weeks. {NO_MORE}"
+    yield f"**Afterwards.** {backup}Keep the old system, closed, for two weeks. {REIMPORT_WARNING}"

@@ -7,7 +7,7 @@ from holdfast.model.probes import State
 from holdfast.views.description.subject import Subject
 from holdfast.views.picture_layout import Box
 from holdfast.views.picture_palette import LIGHT
-from holdfast.views.svg_elements import path, rect, short, tag, text, tip
+from holdfast.views.svg_elements import path, rect, tag, text, tooltip, truncate
 from holdfast.views.text import counted
 
 WIDTH, HEIGHT = 860, 250
@@ -36,19 +36,19 @@ class Card(NamedTuple):
 def overview_svg(subject: Subject) -> str:
     """Return the picture as SVG."""
     spec = subject.spec
-    inside = [column for column in _inside(subject) if column]
+    inside = [column for column in _cluster_columns(subject) if column]
     entry_text = (
         "via a load balancer" if spec.entry.balanced else "via one address" if spec.entry.vip else "connect directly"
     )
     columns = [
         [Card("Visitors", entry_text, spec.domains[0] if spec.domains else "")],
         *inside,
-        list(_outside(subject)),
+        list(_offsite_cards(subject)),
     ]
     site = Box(MARGIN + STEP - 12, MARGIN, (len(inside) - 1) * STEP + CARD_WIDTH + 24, HEIGHT - 2 * MARGIN)
     title = f"{f'Site {spec.site.name}' if spec.site else 'The cluster'}: {counted(len(spec.hosts), 'server')}"
     parts = [
-        tip("From visitors to their data and its backups"),
+        tooltip("From visitors to their data and its backups"),
         tag("style", _STYLE),
         rect(Box(0, 0, WIDTH, HEIGHT), "paper", 12),
         rect(site, "site", 12),
@@ -56,7 +56,7 @@ def overview_svg(subject: Subject) -> str:
     ]
     for number, column in enumerate(columns):
         x = MARGIN + number * STEP
-        parts += _column(column, x, site.right if column is columns[-1] else x - STEP + CARD_WIDTH)
+        parts += _draw_column(column, x, site.right if column is columns[-1] else x - STEP + CARD_WIDTH)
     size = f"0 0 {WIDTH} {HEIGHT}"
     return (
         tag("svg", "\n".join(parts), xmlns="http://www.w3.org/2000/svg", viewBox=size, class_="overview", role="img")
@@ -64,7 +64,7 @@ def overview_svg(subject: Subject) -> str:
     )
 
 
-def _inside(subject: Subject) -> Iterator[list[Card]]:
+def _cluster_columns(subject: Subject) -> Iterator[list[Card]]:
     for kind, name, task in (("edge", "Edge", "takes requests"), ("app", "Application", "answers them")):
         hosts = subject.spec.hosts_of(kind)
         yield [Card(name, task, f"on {counted(len(hosts), 'server')}")] if hosts else []
@@ -84,7 +84,7 @@ def _inside(subject: Subject) -> Iterator[list[Card]]:
     yield stores
 
 
-def _outside(subject: Subject) -> Iterator[Card]:
+def _offsite_cards(subject: Subject) -> Iterator[Card]:
     if other := subject.spec.other:
         yield Card(
             "Standby site", f"{other.sites[-1].name}: {counted(len(other.hosts), 'server')}", "switched by hand"
@@ -95,7 +95,7 @@ def _outside(subject: Subject) -> Iterator[Card]:
         yield Card("Off-site backup", "not set up", missing=True)
 
 
-def _column(cards: Sequence[Card], x: float, from_x: float) -> Iterator[str]:
+def _draw_column(cards: Sequence[Card], x: float, from_x: float) -> Iterator[str]:
     """Yield a vertical stack of boxes at ``x``, with arrows that start at ``from_x``."""
     for row, card in enumerate(cards):
         y, centre = MIDDLE + ROW * (row - (len(cards) - 1) / 2), x + CARD_WIDTH / 2
@@ -103,5 +103,5 @@ def _column(cards: Sequence[Card], x: float, from_x: float) -> Iterator[str]:
             yield path(f"M{from_x:g} {MIDDLE}H{x - 16:g}V{y:g}H{x - 2:g}m-5-4l5 4l-5 4", "arrow")
         yield rect(Box(x, y - CARD_HEIGHT / 2, CARD_WIDTH, CARD_HEIGHT), "missing" if card.missing else "there", 8)
         yield text(centre, y - 12, card.name, "name", "middle")
-        yield text(centre, y + 7, short(card.first, 20), "line", "middle")
-        yield text(centre, y + 23, short(card.second, 20), "line", "middle")
+        yield text(centre, y + 7, truncate(card.first, 20), "line", "middle")
+        yield text(centre, y + 23, truncate(card.second, 20), "line", "middle")

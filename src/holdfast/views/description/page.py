@@ -8,7 +8,7 @@ from holdfast.views.description.evidence import RESULTS
 from holdfast.views.description.markdown import anchor
 from holdfast.views.description.pictures import Picture
 from holdfast.views.description.summary import MISSED
-from holdfast.views.report.document import document, rendered
+from holdfast.views.report.document import html_document, markdown_to_html
 
 # Missed goals and failed tests are bold with a thick border, so that they stand out in black and white too.
 _STYLE = """
@@ -34,11 +34,11 @@ th,td{padding:5px 8px}hr{break-after:page;margin:0;border:0}
 """
 
 
-def page(title: str, markdown: str, pictures: Iterable[Picture] = ()) -> str:
+def render_description_html(title: str, markdown: str, pictures: Iterable[Picture] = ()) -> str:
     """Convert the document from Markdown to HTML, and embed its pictures."""
-    body = rendered([markdown]).replace("<blockquote>", '<blockquote class="broken">')
+    body = markdown_to_html([markdown]).replace("<blockquote>", '<blockquote class="broken">')
     body = re.sub("<h2>(.*)</h2>", lambda match: f'<h2 id="{anchor(match[1])}">{match[1]}</h2>', body)
     body = re.sub(f"<tr>(?=(\n<td>.*)*\n<td>({MISSED}|{RESULTS[Verdict.BROKEN]})</td>)", '<tr class="broken">', body)
     for picture in pictures:
-        body = body.replace(rendered([picture.markdown]), f'<div class="figure">{picture.svg}</div>')
-    return document(title, body, _STYLE)
+        body = body.replace(markdown_to_html([picture.markdown]), f'<div class="figure">{picture.svg}</div>')
+    return html_document(title, body, _STYLE)

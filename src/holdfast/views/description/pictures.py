@@ -28,7 +28,7 @@ class Pictures(NamedTuple):
     servers: Picture
 
 
-def pictures(subject: Subject, stem: str) -> Pictures:
+def draw_pictures(subject: Subject, stem: str) -> Pictures:
     """Return the document's pictures. ``stem`` is the document's file name without its suffix."""
     return Pictures(
         Picture("From visitors to their data and its backups", f"{stem}.svg", overview_svg(subject)),

@@ -8,15 +8,15 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from holdfast.design.design import Design
-from holdfast.model.grouping import grouped
+from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.spec import Host
 from holdfast.model.storage import repositories
-from holdfast.views.picture import layer_of, offered, rows
+from holdfast.views.picture import layer_of, offered_ports, row_components
 from holdfast.views.picture_layout import CARD_GAP, CARD_WIDTH, ZONE_HEAD, ZONE_PAD, Box
 from holdfast.views.picture_palette import HUES, css
-from holdfast.views.svg_elements import group, path, rect, short, tag, text, tip
-from holdfast.views.text import counted, listed
+from holdfast.views.svg_elements import group, path, rect, tag, text, tooltip, truncate
+from holdfast.views.text import counted, format_list
 
 COLUMNS = 3
 DOOR_HEIGHT = 44
@@ -40,12 +40,12 @@ class Card(NamedTuple):
 
 def servers_svg(design: Design) -> str:
     """Return the picture as SVG, with a frame for each site."""
-    parts, bottom = [tip("The servers and their main programs"), tag("style", css())], -float(CARD_GAP)
+    parts, bottom = [tooltip("The servers and their main programs"), tag("style", css())], -float(CARD_GAP)
     sites = zip(("Main site", "Standby site"), design.spec.sites, strict=False)
     frames = {f"{role} {site.name}": design.at(site.name) for role, site in sites} or {"The cluster": design}
-    order = sorted(rows(design), key=lambda name: not design.components[name].vital)
+    order = sorted(row_components(design), key=lambda name: not design.components[name].vital)
     for title, site in frames.items():
-        frame, bottom = _site(site, order, title, bottom + CARD_GAP)
+        frame, bottom = _draw_site(site, order, title, bottom + CARD_GAP)
         parts.append(frame)
     size = {"width": f"{WIDTH}", "viewBox": f"0 0 {WIDTH} {bottom:g}"}
     return (
@@ -53,9 +53,13 @@ def servers_svg(design: Design) -> str:
     )
 
 
-def _site(design: Design, order: Sequence[str], title: str, top: float) -> tuple[str, float]:
+def _draw_site(design: Design, order: Sequence[str], title: str, top: float) -> tuple[str, float]:
     """Return the SVG of a site's frame and cards, and the y coordinate of its bottom edge."""
-    cards, parts, y = _cards(design, order), list(_door(design, top)), top + DOOR_HEIGHT + ZONE_HEAD
+    cards, parts, y = (
+        _group_servers(design, order),
+        list(_draw_entry_point(design, top)),
+        top + DOOR_HEIGHT + ZONE_HEAD,
+    )
     top += DOOR_HEIGHT
     for first in range(0, len(cards), COLUMNS):
         band = cards[first : first + COLUMNS]
@@ -63,13 +67,13 @@ def _site(design: Design, order: Sequence[str], title: str, top: float) -> tuple
         left = (WIDTH + CARD_GAP - len(band) * (CARD_WIDTH + CARD_GAP)) / 2
         for column, card in enumerate(band):
             box = Box(left + column * (CARD_WIDTH + CARD_GAP), y, CARD_WIDTH, height)
-            parts.append(group(*_card(card, box, order), title=", ".join(host.name for host in card.hosts)))
+            parts.append(group(*_draw_card(card, box, order), title=", ".join(host.name for host in card.hosts)))
         y += height + ZONE_PAD
     heading = text(ZONE_PAD, top + 22, f"{title}: {counted(len(design.spec.hosts), 'server')}", "name")
     return group(rect(Box(0, top, WIDTH, y - top), "zone", 12), heading, *parts), y
 
 
-def _door(design: Design, top: float) -> Iterator[str]:
+def _draw_entry_point(design: Design, top: float) -> Iterator[str]:
     if not design.spec.of_kind("edge"):
         return
     entry, box = design.spec.entry, Box(WIDTH / 2 - 170, top, 340, 26)
@@ -81,18 +85,18 @@ def _door(design: Design, top: float) -> Iterator[str]:
     yield path(f"M{box.middle - 1:g} {box.bottom:g}v9h-4l5 8l5-8h-4v-9z", "arrow")
 
 
-def _cards(design: Design, order: Sequence[str]) -> list[Card]:
+def _group_servers(design: Design, order: Sequence[str]) -> list[Card]:
     members = (member for name in order for member in design.of(name))
-    main = grouped(
-        (member.host, Program(member.component, task)) for member in members if (task := _task(design, member))
+    main = group_by_key(
+        (member.host, Program(member.component, task)) for member in members if (task := _member_role(design, member))
     )
     host_programs = [(tuple(main.get(host.name, ())), host) for host in design.spec.hosts]
     if len(host_programs) <= COLUMNS:
         return [Card(programs, [host]) for programs, host in host_programs]
-    return [Card(programs, hosts) for programs, hosts in grouped(host_programs).items()]
+    return [Card(programs, hosts) for programs, hosts in group_by_key(host_programs).items()]
 
 
-def _task(design: Design, member: Member) -> str:
+def _member_role(design: Design, member: Member) -> str:
     """Return a member's role in one word, or "" for agents that only collect or forward data."""
     component, kind = design.components[member.component], layer_of(design, member.component)
     offers = {offer.kind for offer in design.declarations[member].offers}
@@ -102,22 +106,22 @@ def _task(design: Design, member: Member) -> str:
     if kind == "files" and not any(member.host in layer.hosts for layer in design.spec.of_kind(kind)):
         return ""
     if not component.vital:
-        return component.kind if offers == set(offered(design, member.component)) else ""
+        return component.kind if offers == set(offered_ports(design, member.component)) else ""
     if kind == "dcs" or (kind in ("database", "cache") and offers.isdisjoint({"sql", "cache", "cache-shard"})):
         return "quorum"
     return kind or "balancer"
 
 
-def _card(card: Card, box: Box, order: Sequence[str]) -> Iterator[str]:
+def _draw_card(card: Card, box: Box, order: Sequence[str]) -> Iterator[str]:
     first, *others = card.hosts
     name = counted(len(card.hosts), "server") if others else first.name
-    subtitle = listed([host.name for host in card.hosts], 3) if others else first.address
+    subtitle = format_list([host.name for host in card.hosts], 3) if others else first.address
     yield rect(box, "card", 12)
-    yield text(box.x + 12, box.y + 24, short(name, 17), "host")
-    yield text(box.x + 12, box.y + 42, short(subtitle, 27), "address")
+    yield text(box.x + 12, box.y + 24, truncate(name, 17), "host")
+    yield text(box.x + 12, box.y + 42, truncate(subtitle, 27), "address")
     for row, program in enumerate(card.programs):
         cell = Box(box.x + GUTTER, box.y + HEAD + row * PITCH, box.width - 2 * GUTTER, BOX_HEIGHT)
         yield rect(cell, "box", 6)
         yield rect(Box(cell.x + 4, cell.y + 5, 4, cell.height - 10), f"stripe h{order.index(program.name) % HUES}", 2)
-        yield text(cell.x + 14, cell.y + 16.5, short(program.name, 19 - len(program.task)), "name")
+        yield text(cell.x + 14, cell.y + 16.5, truncate(program.name, 19 - len(program.task)), "name")
         yield text(cell.right - 6, cell.y + 16.5, program.task, "detail", "end")

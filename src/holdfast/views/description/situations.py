@@ -4,15 +4,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from holdfast.design.failures import Cost, Failure
-from holdfast.design.planning.alternatives import BY_HAND_S
-from holdfast.design.planning.units import amount
-from holdfast.model.grouping import grouped
+from holdfast.design.planning.alternatives import MANUAL_RESPONSE_S
+from holdfast.design.planning.units import format_rough_duration
+from holdfast.model.grouping import group_by_key
 from holdfast.model.note import Topic
-from holdfast.model.outage import LASTING, Impact, Outage
+from holdfast.model.outage import UNTIL_REPAIRED, Impact, Outage
 from holdfast.views.description.subject import Subject
-from holdfast.views.failures import alike, noticed_words, worse
-from holdfast.views.report.markdown import bullets, plain, table
-from holdfast.views.text import capital, counted, joined, unique
+from holdfast.views.failures import additional_costs, describe_visitor_impact, group_by_outages
+from holdfast.views.report.markdown import bullets, escape_markdown, table
+from holdfast.views.text import capitalize_first, counted, join_names, unique
 
 AUTOMATIC = "Automatic"
 
@@ -26,27 +26,29 @@ class Situation(NamedTuple):
     recovery: str
 
 
-def situations(subject: Subject) -> Iterator[Situation]:
+def list_situations(subject: Subject) -> Iterator[Situation]:
     """Yield the events that matter to an owner, from the most likely to the rarest."""
     at_site = " at the main site" if subject.spec.site else ""
-    for costs in _by_recovery(subject.servers):
-        names = joined([cost.failure.name for cost in costs], "or")
-        yield _situation(
+    for costs in _group_by_recovery(subject.servers):
+        names = join_names([cost.failure.name for cost in costs], "or")
+        yield _make_situation(
             subject,
             f"Any one server fails{at_site}" if len(costs) == len(subject.servers) > 1 else f"Server {names} fails",
             costs,
         )
-    for costs in _by_recovery(subject.zones):
-        yield _situation(subject, f"All of {joined([cost.failure.name for cost in costs], 'or')} fails", costs)
-    for costs in _by_recovery(subject.pairs):
+    for costs in _group_by_recovery(subject.zones):
+        yield _make_situation(
+            subject, f"All of {join_names([cost.failure.name for cost in costs], 'or')} fails", costs
+        )
+    for costs in _group_by_recovery(subject.pairs):
         some_pairs = f"Two servers fail at once{at_site} ({len(costs)} of the {len(subject.pairs)} possible pairs)"
-        yield _situation(
+        yield _make_situation(
             subject,
             f"Any two servers fail at once{at_site}" if len(costs) == len(subject.pairs) else some_pairs,
             costs,
         )
     if subject.databases or subject.folders:
-        yield _mistake(subject)
+        yield _accidental_deletion(subject)
     if subject.has_bucket:
         yield Situation(
             "Uploads in object storage are deleted or lost",
@@ -54,16 +56,16 @@ def situations(subject: Subject) -> Iterator[Situation]:
             "Those files, unless you keep versions or a copy of the bucket",
             "Somebody restores them from there; Holdfast has no backup of them",
         )
-    yield from _site(subject)
+    yield from _site_situations(subject)
 
 
-def worst(costs: Sequence[Cost]) -> Cost:
+def combine_costs(costs: Sequence[Cost]) -> Cost:
     """Return a worst-case cost that has the outages of all ``costs``."""
     outages = {f"{cost.failure.name}: {name}": outage for cost in costs for name, outage in cost.outages.items()}
     return Cost(Failure("any"), outages)
 
 
-def lost_words(cost: Cost) -> str:
+def describe_data_loss(cost: Cost) -> str:
     """Describe the confirmed data that a failure may lose. Cached data does not count."""
     outages = [
         outage
@@ -71,41 +73,43 @@ def lost_words(cost: Cost) -> str:
         if outage.impact in (Impact.DATABASE, Impact.UPLOADS, Impact.EVERYBODY)
     ]
     if lost := unique(outage.lost for outage in outages if outage.lost):
-        return f"Possibly {joined(lost)}"
+        return f"Possibly {join_names(lost)}"
     return "None, if the disks survive" if any(outage.lasts for outage in outages) else "None"
 
 
-def _by_recovery(costs: Sequence[Cost]) -> Iterator[list[Cost]]:
+def _group_by_recovery(costs: Sequence[Cost]) -> Iterator[list[Cost]]:
     """Group failures: first those that the cluster recovers from automatically, then those that need a repair."""
-    return filter(None, ([cost for cost in costs if (cost.noticed_s == LASTING) is lasts] for lasts in (False, True)))
+    return filter(
+        None, ([cost for cost in costs if (cost.noticed_s == UNTIL_REPAIRED) is lasts] for lasts in (False, True))
+    )
 
 
-def _situation(subject: Subject, event: str, costs: Sequence[Cost]) -> Situation:
-    cost = worst(costs)
-    recovery = _repair(subject) if cost.noticed_s == LASTING else AUTOMATIC
-    lost = lost_words(cost)
+def _make_situation(subject: Subject, event: str, costs: Sequence[Cost]) -> Situation:
+    cost = combine_costs(costs)
+    recovery = _describe_repair(subject) if cost.noticed_s == UNTIL_REPAIRED else AUTOMATIC
+    lost = describe_data_loss(cost)
     if lost == "None" and subject.proposal and subject.proposal.answers.has_uploads and not subject.folders:
         lost = f"The {subject.files} stored there"
-    return Situation(event, capital(_noticed(subject, cost)), lost, recovery)
+    return Situation(event, capitalize_first(_describe_impact(subject, cost)), lost, recovery)
 
 
-def _noticed(subject: Subject, cost: Cost) -> str:
-    return _reworded(subject, noticed_words(cost))
+def _describe_impact(subject: Subject, cost: Cost) -> str:
+    return _rename_uploads(subject, describe_visitor_impact(cost))
 
 
-def _reworded(subject: Subject, text: str) -> str:
+def _rename_uploads(subject: Subject, text: str) -> str:
     """Correct the wording of the failure model, which assumes that every shared folder holds uploads."""
     return text.replace("uploaded files", subject.files) if subject.has_bucket else text
 
 
-def _repair(subject: Subject) -> str:
+def _describe_repair(subject: Subject) -> str:
     repair = f"Somebody brings {'the' if subject.alone else 'a'} server back"
     if subject.spec.sites:
         return f"{repair}, or switches to the standby site, which may lose the latest changes"
     return f"{repair}, or restores the off-site backup to a new one" if subject.alone and subject.offsite else repair
 
 
-def _mistake(subject: Subject) -> Situation:
+def _accidental_deletion(subject: Subject) -> Situation:
     event, noticed = "Somebody deletes data by mistake", "The data is missing"
     if not subject.databases:
         event, noticed = f"Somebody deletes {subject.files} by mistake", "The files are missing"
@@ -118,15 +122,17 @@ def _mistake(subject: Subject) -> Situation:
     return Situation(event, noticed, lost, "Somebody restores it from a backup")
 
 
-def _site(subject: Subject) -> Iterator[Situation]:
+def _site_situations(subject: Subject) -> Iterator[Situation]:
     if subject.spec.sites:
         switch_time = (
-            f" (about {amount(BY_HAND_S[subject.proposal.answers.staff])} in all)" if subject.proposal else ""
+            f" (about {format_rough_duration(MANUAL_RESPONSE_S[subject.proposal.answers.staff])} in all)"
+            if subject.proposal
+            else ""
         )
         yield Situation(
             "The main site is cut off or destroyed",
             "Nothing works until the standby site has taken over",
-            capital(joined(list(_lost_with_a_site(subject))) or "none"),
+            capitalize_first(join_names(list(_site_losses(subject))) or "none"),
             "Somebody decides to switch, and gives one command"
             + ("" if subject.spec.entry.announce else "; then DNS must change")
             + switch_time,
@@ -141,7 +147,7 @@ def _site(subject: Subject) -> Iterator[Situation]:
     yield total_loss(subject)
 
 
-def _lost_with_a_site(subject: Subject) -> Iterator[str]:
+def _site_losses(subject: Subject) -> Iterator[str]:
     kinds = {
         "database": "the latest changes (usually the last seconds)",
         "files": f"{subject.files} not yet copied",
@@ -162,13 +168,15 @@ def total_loss(subject: Subject) -> Situation:
         lost = "Everything but the uploads in object storage" if subject.has_bucket else "Everything"
         return Situation(event, noticed, lost, "None: there is no off-site backup")
     recent = {"the database's last minute": subject.databases, f"the last hour of {subject.files}": subject.folders}
-    lost = joined([loss for loss, present in recent.items() if present])
+    lost = join_names([loss for loss, present in recent.items() if present])
     if subject.spec.sites:
         lost += ", if the main site was in charge"
-    return Situation(event, noticed, capital(lost), f"Somebody restores the off-site backup to {replacement}")
+    return Situation(
+        event, noticed, capitalize_first(lost), f"Somebody restores the off-site backup to {replacement}"
+    )
 
 
-def failures(subject: Subject) -> Iterator[str]:
+def failures_chapter(subject: Subject) -> Iterator[str]:
     """Yield the chapter on failures: first of servers, then of programs."""
     if subject.alone:
         yield "One server cannot fail over: while it is down or reboots, the service is unreachable."
@@ -177,17 +185,17 @@ def failures(subject: Subject) -> Iterator[str]:
     yield f"A bug or a wrong setting can stop a program{'' if subject.alone else ' on all servers at once'}:"
     apps = subject.spec.of_kind("app")
     app_components = {subject.main.serving(app.name) for app in apps} if apps[1:] else set()
-    programs = grouped(
+    programs = group_by_key(
         (
             "that application is unreachable until it is repaired"
             if name in app_components
-            else _noticed(subject, cost),
+            else _describe_impact(subject, cost),
             name,
         )
         for cost in subject.costs
         for name in cost.failure.components
     )
-    rows = ((", ".join(names), capital(noticed)) for noticed, names in programs.items())
+    rows = ((", ".join(names), capitalize_first(noticed)) for noticed, names in programs.items())
     yield table(("Program", "What visitors notice"), rows)
 
 
@@ -198,52 +206,56 @@ def _server_failures(subject: Subject) -> Iterator[str]:
         + " While a database has no leader, reads fail too, unless the application sends them to a replica."
         * bool(subject.databases)
     )
-    costs = (*subject.servers, *subject.zones, *worse(subject.servers, subject.pairs))
+    costs = (*subject.servers, *subject.zones, *additional_costs(subject.servers, subject.pairs))
     rows = (
-        (names, capital(_noticed(subject, Cost(Failure(names), dict(outages)))), " ".join(_reasons(subject, outages)))
-        for outages, names in alike(costs).items()
+        (
+            names,
+            capitalize_first(_describe_impact(subject, Cost(Failure(names), dict(outages)))),
+            " ".join(_outage_reasons(subject, outages)),
+        )
+        for outages, names in group_by_outages(costs).items()
     )
     yield table(("Failed servers", "What visitors notice", "Why"), rows)
     yield (
         "For two servers at once, the table shows only what gets worse; `holdfast check --failures` lists every "
         "combination. A returning server rejoins by itself. If a server is still down after a day, replace it."
         + " With two servers down, the rest may be too slow for peak traffic."
-        * any(cost.noticed_s < LASTING for cost in subject.pairs)
+        * any(cost.noticed_s < UNTIL_REPAIRED for cost in subject.pairs)
     )
 
 
-def _reasons(subject: Subject, outages: Iterable[tuple[str, Outage]]) -> tuple[str, ...]:
+def _outage_reasons(subject: Subject, outages: Iterable[tuple[str, Outage]]) -> tuple[str, ...]:
     ordered = sorted((outage for _, outage in outages), key=lambda outage: -outage.impact)
     reasons = (f"{outage.what}{outage.lost and f'; {outage.lost} may be lost'}." for outage in ordered)
-    return unique(capital(_reworded(subject, reason)) for reason in reasons)
+    return unique(capitalize_first(_rename_uploads(subject, reason)) for reason in reasons)
 
 
-def uploads_words(subject: Subject) -> Iterator[str]:
+def describe_uploads(subject: Subject) -> Iterator[str]:
     """Yield sentences on where uploaded files are stored and whether they are backed up."""
     if subject.has_bucket:
         yield "Uploads are in object storage, and Holdfast does not back them up."
     files = "Working files" if subject.has_bucket else "Uploaded files"
     saved = "are backed up every hour" if subject.backup else "are not backed up"
-    folders = grouped((len(layer.hosts) if layer else 0, name) for name, layer in subject.folders)
+    folders = group_by_key((len(layer.hosts) if layer else 0, name) for name, layer in subject.folders)
     for copies, names in folders.items():
         storage = f"are kept on {counted(copies, 'server')}" if copies else "stay on the server that received them"
-        yield f"{files} (folder {joined(unique(names))}) {saved if subject.alone else f'{storage} and {saved}'}."
+        yield f"{files} (folder {join_names(unique(names))}) {saved if subject.alone else f'{storage} and {saved}'}."
     if not (subject.folders or subject.has_bucket) and subject.spec.of_kind("app"):
         yield "There is no folder for uploads: files written to disk are neither shared nor backed up."
 
 
-def backups(subject: Subject) -> Iterator[str]:
+def backups_chapter(subject: Subject) -> Iterator[str]:
     """Yield the chapter on backups and disaster recovery."""
     if not (subject.backup or subject.databases or subject.folders):
         yield "There are no backups, and neither a database nor a folder for uploads that would need them."
-        yield from uploads_words(subject) if subject.has_bucket else ()
+        yield from describe_uploads(subject) if subject.has_bucket else ()
         return
     if not subject.backup:
         yield "There are no backups." + " Replicas are no substitute: they repeat every deletion." * (
             not subject.alone
         )
         return
-    places = joined([repo.place if repo.elsewhere else f"server {repo.host}" for repo in subject.repositories])
+    places = join_names([repo.place if repo.elsewhere else f"server {repo.host}" for repo in subject.repositories])
     lines = [f"A complete, encrypted set of backups is kept on {places}."]
     if subject.databases:
         lines.append(
@@ -261,7 +273,7 @@ def backups(subject: Subject) -> Iterator[str]:
             "The standby site has no copy of these backups. It makes its own only while it is in charge, and keeps "
             f"them on its own servers{ending}"
         )
-    yield bullets(map(plain, (*lines, *uploads_words(subject), *subject.notes(Topic.BACKUPS))))
+    yield bullets(map(escape_markdown, (*lines, *describe_uploads(subject), *subject.notes(Topic.BACKUPS))))
     several = len(subject.design.spec.hosts) > 1
     lost, replacement = (
         ("all servers are", "new ones at the same addresses")
@@ -275,6 +287,6 @@ def backups(subject: Subject) -> Iterator[str]:
     key = "the recovery key" if subject.design.state_copies() else "the folder `.holdfast` beside it"
     yield (
         f"**If {lost} lost,** you need {replacement}, the cluster file, {key}, and access "
-        f"to {plain(joined(subject.offsite, 'or'))}. The outage lasts as long as it takes to get servers and to "
-        "download the data, at best 40 GB an hour on a line of 100 Mbit/s."
+        f"to {escape_markdown(join_names(subject.offsite, 'or'))}. The outage lasts as long as it takes "
+        "to get servers and to download the data, at best 40 GB an hour on a line of 100 Mbit/s."
     )

@@ -14,7 +14,7 @@ from holdfast.model.spec import Finding, Layer, SiteOptions, Spec
 from holdfast.model.storage import BackupOptions, Repository, repositories
 from holdfast.moving.plan import Move
 from holdfast.runner.runs import RunSummary
-from holdfast.views.picture import rows, system_components
+from holdfast.views.picture import row_components, system_components
 from holdfast.views.text import unique
 
 
@@ -129,6 +129,6 @@ class Subject:
     def notes(self, topic: Topic) -> tuple[str, ...]:
         """Return the engines' notes on a topic, ordered from the edge down."""
         layers = {member.component: context.layer for member, context in self.main.contexts.items()}
-        names = (*rows(self.main), *system_components(self.main))
+        names = (*row_components(self.main), *system_components(self.main))
         all_notes = (self.main.components[name].rules.notes(self.spec, layers[name]) for name in names)
         return unique(note.text for notes in all_notes for note in notes if note.topic is topic)

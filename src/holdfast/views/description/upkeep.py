@@ -7,7 +7,7 @@ from holdfast.views.description.subject import Subject
 CLUSTER, YOU = "automatic", "you"
 
 
-def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
+def maintenance_calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
     """Yield the schedule, description and responsible party of each recurring task."""
     spec = subject.spec
     if subject.backup and subject.folders:
@@ -33,7 +33,7 @@ def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
     yield "Yearly", "Compare traffic and disk use with the plan, and write this document again", YOU
 
 
-def symptoms(subject: Subject) -> Iterator[tuple[str, str]]:
+def troubleshooting_rows(subject: Subject) -> Iterator[tuple[str, str]]:
     """Yield pairs of symptom and remedy."""
     spec = subject.spec
     yield "Requests fail", "holdfast status names the cause and a remedy"

@@ -6,18 +6,18 @@ from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord
 from holdfast.views.picture_layout import Box
-from holdfast.views.report.outcomes import at
+from holdfast.views.report.outcomes import format_offset
 from holdfast.views.svg_elements import group, rect, tag, text
 
 WIDTH = 1000.0
 LEFT, RIGHT = 118.0, 984.0
 # Keeps an instantaneous fault, such as a kill, visible.
-_THINNEST = 2.0
-_TICKS = 12
+_MIN_BOX_WIDTH = 2.0
+_MAX_TICKS = 12
 
 
 @dataclass(frozen=True, slots=True)
-class Time:
+class TimeScale:
     """The horizontal scale, which maps a drill's time in seconds to x coordinates."""
 
     length_s: float
@@ -30,15 +30,15 @@ class Time:
     def box(self, from_s: float, to_s: float, y: float, height: float) -> Box:
         """Return the rectangle that covers a time span."""
         left = self.x(from_s)
-        return Box(left, y, max(self.x(to_s) - left, _THINNEST), height)
+        return Box(left, y, max(self.x(to_s) - left, _MIN_BOX_WIDTH), height)
 
     def ticks(self) -> Sequence[float]:
         """Return round times for the ticks, which divide the axis into at most twelve steps."""
-        step = nice(self.length_s / _TICKS)
+        step = nice_step(self.length_s / _MAX_TICKS)
         return [index * step for index in range(int(self.length_s / step + 1e-9) + 1)]
 
 
-def nice(minimum: float) -> float:
+def nice_step(minimum: float) -> float:
     """Round ``minimum`` up to 1, 2 or 5 times a power of ten."""
     if minimum <= 0:
         return 1.0
@@ -46,26 +46,26 @@ def nice(minimum: float) -> float:
     return next(factor * scale for factor in (1, 2, 5, 10) if factor * scale >= minimum * (1 - 1e-9))
 
 
-def time_axis(time: Time, top: float, bottom: float) -> str:
+def time_axis(time: TimeScale, top: float, bottom: float) -> str:
     """Return the vertical grid lines, with their times in seconds below them."""
     lines = (tag("path", d=f"M{time.x(tick):g} {top:g}V{bottom:g}", class_="grid") for tick in time.ticks())
     labels = (text(time.x(tick), bottom + 16, f"{tick:g} s", "tick", "middle") for tick in time.ticks())
     return "".join((*lines, *labels))
 
 
-def fault_bands(drill: DrillRecord, time: Time, top: float, bottom: float) -> str:
+def fault_bands(drill: DrillRecord, time: TimeScale, top: float, bottom: float) -> str:
     """Return a background band for each fault."""
     bands = (
         group(
             rect(time.box(fault.from_s, fault.to_s, top, bottom - top), "band", 0),
-            title=f"{fault.title}, {at(fault.from_s)} to {at(fault.to_s)}",
+            title=f"{fault.title}, {format_offset(fault.from_s)} to {format_offset(fault.to_s)}",
         )
         for fault in drill.faults
     )
     return "".join(bands)
 
 
-def picture(name: str, title: str, description: str, height: float, parts: Iterable[str]) -> str:
+def plot_svg(name: str, title: str, description: str, height: float, parts: Iterable[str]) -> str:
     """Return an SVG plot with a title and a description for screen readers. ``name`` is the prefix of its ids."""
     size = f"0 0 {WIDTH:g} {height:g}"
     metadata = tag("title", title, id=f"{name}-title") + tag("desc", description, id=f"{name}-desc")

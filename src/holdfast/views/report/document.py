@@ -15,7 +15,7 @@ from holdfast.views.svg_elements import tag, xml
 _PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")
 
 
-def document(title: str, body: str, style: str = "", script: str = "") -> str:
+def html_document(title: str, body: str, style: str = "", script: str = "") -> str:
     """Return an HTML page without external resources. ``body`` is HTML; ``style`` extends the common CSS."""
     return (
         '<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
@@ -25,13 +25,13 @@ def document(title: str, body: str, style: str = "", script: str = "") -> str:
     )
 
 
-def rendered(blocks: Iterable[str], verdicts: Mapping[str, Verdict] | None = None) -> str:
+def markdown_to_html(blocks: Iterable[str], verdicts: Mapping[str, Verdict] | None = None) -> str:
     """Convert Markdown blocks to HTML. A table cell that is a key of ``verdicts`` gets its icon and colour."""
     tokens = _PARSER.parse("\n\n".join(blocks))
     for cell, content in pairwise(tokens):
         if cell.type == "td_open" and verdicts and (verdict := verdicts.get(content.content)):
             cell.attrSet("class", f"verdict {verdict.value}")
-            content.children = [Token("html_inline", "", 0, content=sign(verdict)), *(content.children or ())]
+            content.children = [Token("html_inline", "", 0, content=verdict_icon(verdict)), *(content.children or ())]
     text: str = _PARSER.renderer.render(tokens, _PARSER.options, {})
     # On a phone, scroll a wide table instead of the whole page.
     return text.replace("<table>", '<div class="wide"><table>').replace("</table>", "</table></div>")
@@ -39,10 +39,13 @@ def rendered(blocks: Iterable[str], verdicts: Mapping[str, Verdict] | None = Non
 
 def banner(verdict: Verdict, blocks: Iterable[str]) -> str:
     """Return a report's header, in the colour of its verdict."""
-    return f'<header class="glance {verdict.value}">{sign(verdict)}<div>{rendered(blocks)}</div></header>\n'
+    return (
+        f'<header class="glance {verdict.value}">{verdict_icon(verdict)}'
+        f"<div>{markdown_to_html(blocks)}</div></header>\n"
+    )
 
 
-def sign(verdict: Verdict) -> str:
+def verdict_icon(verdict: Verdict) -> str:
     """Return the SVG icon of a verdict, which is recognizable by its shape alone."""
     shape = tag("path", d=SIGNS[STATES[verdict]], fill_rule="evenodd")
     return tag("svg", shape, viewBox="-6 -6 12 12", aria_hidden="true", class_="sign")

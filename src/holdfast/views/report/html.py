@@ -5,15 +5,23 @@ from collections.abc import Iterable, Iterator
 
 from holdfast.drills.record import DrillRecord, Proof, Verdict, worst
 from holdfast.views.report import latency, timeline
-from holdfast.views.report.document import banner, document, rendered, sign
-from holdfast.views.report.markdown import closing, drill_details, drill_summary, events, overview, table, title
-from holdfast.views.report.outcomes import at, duration, headline, number
+from holdfast.views.report.document import banner, html_document, markdown_to_html, verdict_icon
+from holdfast.views.report.markdown import (
+    closing_blocks,
+    drill_details,
+    drill_summary,
+    events_table,
+    overview_blocks,
+    table,
+    title_blocks,
+)
+from holdfast.views.report.outcomes import format_count, format_duration, format_offset, headline
 from holdfast.views.svg_elements import xml
 
 # The limit for all plots of a page together: a page of one megabyte still opens on a phone.
-_POINTS_OF_PAGE = 40_000
+_MAX_PAGE_POINTS = 40_000
 # With more drills than this, the drills that kept their promises are collapsed.
-_FEW = 3
+_MAX_EXPANDED_DRILLS = 3
 _VERDICTS = {verdict.value: verdict for verdict in Verdict}
 _SWATCHES = {"band": "fault active", "served": "answering", "hole": "gap"}
 # Expands all drills for printing. Everything else works without JavaScript.
@@ -26,18 +34,18 @@ addEventListener('afterprint',()=>drills.forEach(d=>{d.open=d.dataset.was==='tru
 
 def html(proof: Proof) -> str:
     """Return the HTML report of a proof."""
-    max_points = min(latency.MOST_POINTS, _POINTS_OF_PAGE // max(len(proof.drills), 1))
+    max_points = min(latency.MAX_POINTS, _MAX_PAGE_POINTS // max(len(proof.drills), 1))
     body = (
-        banner(worst(drill.verdict for drill in proof.drills), title(proof)),
-        rendered(overview(proof), _VERDICTS),
-        _topology(proof),
-        *(_drill(index, drill, len(proof.drills), max_points) for index, drill in enumerate(proof.drills, 1)),
-        rendered(closing(proof)),
+        banner(worst(drill.verdict for drill in proof.drills), title_blocks(proof)),
+        markdown_to_html(overview_blocks(proof), _VERDICTS),
+        _topology_section(proof),
+        *(_drill_section(index, drill, len(proof.drills), max_points) for index, drill in enumerate(proof.drills, 1)),
+        markdown_to_html(closing_blocks(proof)),
     )
-    return document(f"{proof.cluster}: {headline(proof)}", "".join(body), script=_SCRIPT)
+    return html_document(f"{proof.cluster}: {headline(proof)}", "".join(body), script=_SCRIPT)
 
 
-def _topology(proof: Proof) -> str:
+def _topology_section(proof: Proof) -> str:
     if not proof.topology_svg:
         return ""
     # Embedded as an image, even an untrusted SVG cannot run scripts or fetch anything.
@@ -46,14 +54,14 @@ def _topology(proof: Proof) -> str:
     return f'<h2>Topology</h2><div class="figure" tabindex="0">{picture}</div>\n'
 
 
-def _drill(index: int, drill: DrillRecord, drill_count: int, max_points: int) -> str:
+def _drill_section(index: int, drill: DrillRecord, drill_count: int, max_points: int) -> str:
     name = f"drill-{index}"
-    is_open = drill.verdict is not Verdict.KEPT or drill_count <= _FEW or index == 1
+    is_open = drill.verdict is not Verdict.KEPT or drill_count <= _MAX_EXPANDED_DRILLS or index == 1
     heading, *summary = drill_summary(index, drill)
     return (
         f'<details class="drill {drill.verdict.value}" id="{name}"{" open" if is_open else ""}>\n'
-        f"<summary>{sign(drill.verdict)}{rendered([heading])}</summary>\n{rendered(summary)}"
-        f"{''.join(_figures(drill, name, max_points))}{rendered(drill_details(drill), _VERDICTS)}</details>\n"
+        f"<summary>{verdict_icon(drill.verdict)}{markdown_to_html([heading])}</summary>\n{markdown_to_html(summary)}"
+        f"{''.join(_figures(drill, name, max_points))}{markdown_to_html(drill_details(drill), _VERDICTS)}</details>\n"
     )
 
 
@@ -61,25 +69,29 @@ def _figures(drill: DrillRecord, name: str, max_points: int) -> Iterator[str]:
     moment_kinds = {moment.kind for moment in drill.moments}
     keys = [(f'<span class="swatch {kind}"></span>', label) for kind, label in _SWATCHES.items()]
     keys += [(mark, label) for kind, mark, label in timeline.legend() if kind in moment_kinds]
-    yield _figure("Timeline", timeline.timeline(drill, name), keys, events(drill))
+    yield _figure("Timeline", timeline.timeline(drill, name), keys, events_table(drill))
     if plot := latency.latency_plot(drill, name, max_points):
-        yield _figure("Latency of every operation", plot, latency.legend(), _latencies(drill))
+        yield _figure("Latency of every operation", plot, latency.legend(), _latency_table(drill))
 
 
 def _figure(heading: str, svg: str, keys: Iterable[tuple[str, str]], data_table: str) -> str:
     """Return a picture with its legend. ``data_table`` has the same data in Markdown, for screen readers."""
     legend = "".join(f"<li>{mark}{label}</li>" for mark, label in keys)
     details = (
-        f'<details class="twin"><summary>The same as a table</summary>{rendered([data_table])}</details>'
+        f'<details class="twin"><summary>The same as a table</summary>{markdown_to_html([data_table])}</details>'
         if data_table
         else ""
     )
     return f'<h3>{heading}</h3><div class="figure" tabindex="0">{svg}</div><ul class="keys">{legend}</ul>{details}\n'
 
 
-def _latencies(drill: DrillRecord) -> str:
+def _latency_table(drill: DrillRecord) -> str:
     rows = (
-        (f"{at(span.from_s)} to {at(span.to_s)}", *map(number, span.counts.values()), duration(span.slowest_s))
-        for span in latency.slices(drill)
+        (
+            f"{format_offset(span.from_s)} to {format_offset(span.to_s)}",
+            *map(format_count, span.counts.values()),
+            format_duration(span.slowest_s),
+        )
+        for span in latency.time_slices(drill)
     )
     return table(("when", *latency.OUTCOMES.values(), "slowest"), rows, 1)

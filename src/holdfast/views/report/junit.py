@@ -7,13 +7,20 @@ inconclusive drill must not look like a pass. A fault that cannot be injected he
 from collections.abc import Iterable, Mapping
 
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
-from holdfast.views.report.outcomes import claim, duration, healed, loss, tally, whom
+from holdfast.views.report.outcomes import (
+    count_verdicts,
+    describe_loss,
+    describe_recovery,
+    describe_target,
+    format_duration,
+    summarize_proof,
+)
 from holdfast.views.svg_elements import tag, xml
 
 
 def junit(proof: Proof) -> str:
     """Return the JUnit document of a proof."""
-    counts = tally(proof)
+    counts = count_verdicts(proof)
     totals: dict[str, str | float] = {
         "tests": str(len(proof.drills) + len(proof.unsupported)),
         "failures": str(counts[Verdict.BROKEN]),
@@ -21,15 +28,17 @@ def junit(proof: Proof) -> str:
         "skipped": str(len(proof.unsupported)),
         "time": f"{proof.length_s:.3f}",
     }
-    cases = [_case(proof, entry) for entry in proof.drills] + [_skipped(proof, entry) for entry in proof.unsupported]
-    properties = _properties(_facts(proof))
+    cases = [_test_case(proof, entry) for entry in proof.drills] + [
+        _skipped_case(proof, entry) for entry in proof.unsupported
+    ]
+    properties = _properties_element(_suite_properties(proof))
     name = xml(f"holdfast {proof.suite}")
-    suite = tag("testsuite", _lines([properties, *cases]), name_=name, timestamp=xml(proof.begun), **totals)
-    root = tag("testsuites", _lines([suite]), name_=xml(f"drills of {proof.cluster}"), **totals)
+    suite = tag("testsuite", _join_lines([properties, *cases]), name_=name, timestamp=xml(proof.begun), **totals)
+    root = tag("testsuites", _join_lines([suite]), name_=xml(f"drills of {proof.cluster}"), **totals)
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{root}\n'
 
 
-def _facts(proof: Proof) -> Mapping[str, str]:
+def _suite_properties(proof: Proof) -> Mapping[str, str]:
     return {
         "cluster": proof.cluster,
         "design": proof.digest,
@@ -37,41 +46,47 @@ def _facts(proof: Proof) -> Mapping[str, str]:
         "suite": proof.suite,
         "seed": str(proof.seed),
         "machine": proof.machine,
-        "claim": claim(proof),
+        "claim": summarize_proof(proof),
         "repeat": proof.repeat,
         **{f"engine.{name}": version for name, version in proof.engines.items()},
     }
 
 
-def _properties(facts: Mapping[str, str]) -> str:
+def _properties_element(facts: Mapping[str, str]) -> str:
     return tag(
-        "properties", _lines(tag("property", name_=xml(key), value=xml(value)) for key, value in facts.items())
+        "properties", _join_lines(tag("property", name_=xml(key), value=xml(value)) for key, value in facts.items())
     )
 
 
-def _lines(parts: Iterable[str]) -> str:
+def _join_lines(parts: Iterable[str]) -> str:
     return "\n" + "".join(f"{part}\n" for part in parts if part)
 
 
-def _case(proof: Proof, drill: DrillRecord) -> str:
-    output = tag("system-out", _lines(map(xml, _said(drill))))
-    body = _lines([_properties({"seed": str(drill.seed), "verdict": drill.verdict.value}), _outcome(drill), output])
-    return tag("testcase", body, name_=xml(drill.name), classname=_class(proof), time=f"{drill.length_s:.3f}")
+def _test_case(proof: Proof, drill: DrillRecord) -> str:
+    output = tag("system-out", _join_lines(map(xml, _output_lines(drill))))
+    body = _join_lines(
+        [
+            _properties_element({"seed": str(drill.seed), "verdict": drill.verdict.value}),
+            _failure_element(drill),
+            output,
+        ]
+    )
+    return tag("testcase", body, name_=xml(drill.name), classname=_class_name(proof), time=f"{drill.length_s:.3f}")
 
 
-def _class(proof: Proof) -> str:
+def _class_name(proof: Proof) -> str:
     return xml(f"holdfast.{proof.cluster}.{proof.suite}")
 
 
-def _outcome(drill: DrillRecord) -> str:
+def _failure_element(drill: DrillRecord) -> str:
     if drill.verdict is Verdict.KEPT:
         return ""
     element = "failure" if drill.verdict is Verdict.BROKEN else "error"
-    details = _lines(map(xml, _reasons(drill)))
+    details = _join_lines(map(xml, _failure_reasons(drill)))
     return tag(element, details, message=xml(drill.reason), type=drill.verdict.value)
 
 
-def _reasons(drill: DrillRecord) -> Iterable[str]:
+def _failure_reasons(drill: DrillRecord) -> Iterable[str]:
     for promise in drill.promises:
         if promise.verdict is drill.verdict:
             yield f"{promise.sentence}: {promise.target} was promised, {promise.measured} was measured"
@@ -81,16 +96,16 @@ def _reasons(drill: DrillRecord) -> Iterable[str]:
             yield f"{result.rule}: {result.text}{examples}"
 
 
-def _said(drill: DrillRecord) -> Iterable[str]:
+def _output_lines(drill: DrillRecord) -> Iterable[str]:
     yield f"{drill.title}: {drill.reason}"
     for injected in drill.faults:
-        yield f"{injected.title} ({whom(injected)}): {'; '.join(injected.evidence) or 'no evidence'}"
+        yield f"{injected.title} ({describe_target(injected)}): {'; '.join(injected.evidence) or 'no evidence'}"
     for path in drill.paths:
-        yield f"{path.name}: {path.acknowledged} acknowledged, longest gap {duration(path.longest_gap_s)}"
-    yield f"lost: {loss(drill.paths)}; healed {healed(drill)}"
+        yield f"{path.name}: {path.acknowledged} acknowledged, longest gap {format_duration(path.longest_gap_s)}"
+    yield f"lost: {describe_loss(drill.paths)}; healed {describe_recovery(drill)}"
     yield f"repeat: {drill.repeat}"
 
 
-def _skipped(proof: Proof, fault: Unsupported) -> str:
-    body = _lines([tag("skipped", message=xml(f"not supported here: {fault.reason}"))])
-    return tag("testcase", body, name_=xml(fault.name), classname=_class(proof), time="0.000")
+def _skipped_case(proof: Proof, fault: Unsupported) -> str:
+    body = _join_lines([tag("skipped", message=xml(f"not supported here: {fault.reason}"))])
+    return tag("testcase", body, name_=xml(fault.name), classname=_class_name(proof), time="0.000")

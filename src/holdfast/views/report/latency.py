@@ -5,14 +5,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord, LatencyPoint
-from holdfast.model.grouping import grouped
-from holdfast.views.report.axes import LEFT, RIGHT, Time, fault_bands, picture, time_axis
-from holdfast.views.report.outcomes import number
+from holdfast.model.grouping import group_by_key
+from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, fault_bands, plot_svg, time_axis
+from holdfast.views.report.outcomes import format_count
 from holdfast.views.svg_elements import tag, text, xml
 
 TOP, BOTTOM = 10.0, 250.0
-MOST_POINTS = 3000
-_LEAST_S = 0.001
+MAX_POINTS = 3000
+_MIN_LATENCY_S = 0.001
 _SLICES = 12
 # In drawing order, so that unsuccessful operations cover successful ones.
 OUTCOMES: Mapping[str, str] = {"ok": "acknowledged", "indeterminate": "indeterminate", "fail": "failed"}
@@ -31,7 +31,7 @@ class Slice:
 
 
 @dataclass(frozen=True, slots=True)
-class Scale:
+class LatencyScale:
     """The logarithmic vertical scale, from ``10**low`` seconds at the bottom to ``10**high`` at the top."""
 
     low: int
@@ -43,32 +43,34 @@ class Scale:
         return BOTTOM - (BOTTOM - TOP) * min(share, 1.0)
 
 
-def latency_plot(drill: DrillRecord, name: str, max_points: int = MOST_POINTS) -> str:
+def latency_plot(drill: DrillRecord, name: str, max_points: int = MAX_POINTS) -> str:
     """Return the plot with at most ``max_points`` points, or "" if there are none. ``name`` makes its ids unique."""
     if not drill.points:
         return ""
-    time, scale = Time(drill.length_s), scale_for(drill.points)
-    points = thinned(drill.points, drill.length_s, max_points)
+    time, scale = TimeScale(drill.length_s), scale_for(drill.points)
+    points = downsample(drill.points, drill.length_s, max_points)
     body = (
         fault_bands(drill, time, TOP, BOTTOM),
-        *_grid(scale),
+        *_draw_grid(scale),
         time_axis(time, TOP, BOTTOM),
-        *(_dots(outcome, points, time, scale) for outcome in OUTCOMES),
+        *(_draw_points(outcome, points, time, scale) for outcome in OUTCOMES),
     )
-    shown = "" if len(points) == len(drill.points) else f", {number(len(points))} of them drawn, the extremes kept"
-    description = f"{number(len(drill.points))} operations{shown}. The table below says the same."
-    return picture(f"{name}-latency", xml(f"Latency during {drill.title}"), xml(description), BOTTOM + 24, body)
+    shown = (
+        "" if len(points) == len(drill.points) else f", {format_count(len(points))} of them drawn, the extremes kept"
+    )
+    description = f"{format_count(len(drill.points))} operations{shown}. The table below says the same."
+    return plot_svg(f"{name}-latency", xml(f"Latency during {drill.title}"), xml(description), BOTTOM + 24, body)
 
 
-def scale_for(points: Iterable[LatencyPoint]) -> Scale:
+def scale_for(points: Iterable[LatencyPoint]) -> LatencyScale:
     """Return a scale of whole powers of ten that covers all latencies, starting no lower than one millisecond."""
     slowest_s = max((point.took_s for point in points), default=1.0)
-    fastest_s = min((point.took_s for point in points), default=_LEAST_S)
-    low = math.floor(math.log10(max(fastest_s, _LEAST_S)))
-    return Scale(low, max(math.ceil(math.log10(max(slowest_s, _LEAST_S))), low + 1))
+    fastest_s = min((point.took_s for point in points), default=_MIN_LATENCY_S)
+    low = math.floor(math.log10(max(fastest_s, _MIN_LATENCY_S)))
+    return LatencyScale(low, max(math.ceil(math.log10(max(slowest_s, _MIN_LATENCY_S))), low + 1))
 
 
-def _grid(scale: Scale) -> Iterator[str]:
+def _draw_grid(scale: LatencyScale) -> Iterator[str]:
     for power in range(scale.low, scale.high + 1):
         y = scale.y(10.0**power)
         label = f"{10**power:g} s" if power >= 0 else f"{10 ** (power + 3):g} ms"
@@ -77,18 +79,20 @@ def _grid(scale: Scale) -> Iterator[str]:
         )
 
 
-def _dots(outcome: str, points: Iterable[LatencyPoint], time: Time, scale: Scale) -> str:
+def _draw_points(outcome: str, points: Iterable[LatencyPoint], time: TimeScale, scale: LatencyScale) -> str:
     # Round to pixels, and draw each position only once.
-    pixels = {(round(time.x(point.at_s)), round(scale.y(point.took_s))) for point in points if _is(point, outcome)}
+    pixels = {
+        (round(time.x(point.at_s)), round(scale.y(point.took_s))) for point in points if _has_outcome(point, outcome)
+    }
     shapes = "".join(f"M{x} {y}{_SHAPES[outcome]}" for x, y in sorted(pixels))
     return tag("path", d=shapes, class_=f"dot {outcome}") if shapes else ""
 
 
-def _is(point: LatencyPoint, outcome: str) -> bool:
+def _has_outcome(point: LatencyPoint, outcome: str) -> bool:
     return (point.outcome if point.outcome in OUTCOMES else "indeterminate") == outcome
 
 
-def thinned(points: Sequence[LatencyPoint], length_s: float, max_points: int) -> tuple[LatencyPoint, ...]:
+def downsample(points: Sequence[LatencyPoint], length_s: float, max_points: int) -> tuple[LatencyPoint, ...]:
     """Reduce the points to at most ``max_points``, sorted by time.
 
     Outages show in the extremes, so the fastest and slowest point of each outcome in each time span are kept.
@@ -100,27 +104,27 @@ def thinned(points: Sequence[LatencyPoint], length_s: float, max_points: int) ->
     for point in points:
         part = int(min(max(point.at_s / length_s, 0), 1) * (parts - 1)) if length_s > 0 else 0
         groups.setdefault((part, point.outcome if point.outcome in OUTCOMES else ""), []).append(point)
-    extremes = {end for group in groups.values() for end in (min(group, key=_took), max(group, key=_took))}
+    extremes = {end for group in groups.values() for end in (min(group, key=_latency_s), max(group, key=_latency_s))}
     others = [point for point in points if point not in extremes]
     remaining = max(max_points - len(extremes), 0)
     step = math.ceil(len(others) / remaining) if remaining else len(others) + 1
     return tuple(sorted([*extremes, *others[::step]], key=lambda point: point.at_s)[:max_points])
 
 
-def _took(point: LatencyPoint) -> float:
+def _latency_s(point: LatencyPoint) -> float:
     return point.took_s
 
 
-def slices(drill: DrillRecord) -> tuple[Slice, ...]:
+def time_slices(drill: DrillRecord) -> tuple[Slice, ...]:
     """Summarize the operations in twelve equal time spans, as a numeric version of the plot."""
     width_s = drill.length_s / _SLICES if drill.length_s > 0 else 1.0
-    groups = grouped((min(max(int(point.at_s / width_s), 0), _SLICES - 1), point) for point in drill.points)
-    return tuple(_slice(index, width_s, groups[index]) for index in sorted(groups))
+    groups = group_by_key((min(max(int(point.at_s / width_s), 0), _SLICES - 1), point) for point in drill.points)
+    return tuple(_make_slice(index, width_s, groups[index]) for index in sorted(groups))
 
 
-def _slice(index: int, width_s: float, points: Sequence[LatencyPoint]) -> Slice:
-    counts = {outcome: sum(_is(point, outcome) for point in points) for outcome in OUTCOMES}
-    return Slice(index * width_s, (index + 1) * width_s, counts, max(map(_took, points)))
+def _make_slice(index: int, width_s: float, points: Sequence[LatencyPoint]) -> Slice:
+    counts = {outcome: sum(_has_outcome(point, outcome) for point in points) for outcome in OUTCOMES}
+    return Slice(index * width_s, (index + 1) * width_s, counts, max(map(_latency_s, points)))
 
 
 def legend() -> Iterator[tuple[str, str]]:

@@ -6,26 +6,26 @@ from textwrap import wrap
 
 from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathNumbers, Proof
 from holdfast.views.report.outcomes import (
-    at,
-    claim,
-    day,
-    duration,
-    gap,
-    happened,
+    describe_loss,
+    describe_moment,
+    describe_old_side,
+    describe_period,
+    describe_recovery,
+    describe_setup,
+    describe_target,
+    failover_phases,
+    format_count,
+    format_duration,
+    format_offset,
+    format_timestamp,
+    generic_fault_title,
     headline,
-    healed,
-    loss,
-    number,
-    old_side,
+    path_gap_s,
     path_names,
-    phases,
-    setting,
-    unaimed,
-    when,
-    whom,
+    summarize_proof,
     worst_promises,
 )
-from holdfast.views.text import capital, clean, counted
+from holdfast.views.text import capitalize_first, clean, counted
 
 WIDTH = 120
 # Characters that start a link, emphasis, tag or entity, or end a cell. An underscore inside a name is harmless.
@@ -42,23 +42,23 @@ _TERMS = (
 
 def markdown(proof: Proof) -> str:
     """Return the whole report. `html.py` renders the same parts, with pictures between them."""
-    blocks = [*title(proof), *overview(proof)]
+    blocks = [*title_blocks(proof), *overview_blocks(proof)]
     for index, drill in enumerate(proof.drills, 1):
-        blocks += [*drill_summary(index, drill), events(drill), *drill_details(drill)]
-    return "\n\n".join(filter(None, [*blocks, *closing(proof)])) + "\n"
+        blocks += [*drill_summary(index, drill), events_table(drill), *drill_details(drill)]
+    return "\n\n".join(filter(None, [*blocks, *closing_blocks(proof)])) + "\n"
 
 
-def plain(text: str) -> str:
+def escape_markdown(text: str) -> str:
     """Escape Markdown's special characters in a text, and collapse the text to one line."""
     return _SPECIAL.sub(r"\\\1", clean(text))
 
 
-def prose(text: str) -> str:
-    """Escape a text as `plain` does, but keep code spans in backticks."""
+def escape_prose(text: str) -> str:
+    """Escape a text as `escape_markdown` does, but keep code spans in backticks."""
     return re.sub(rf"`[^`]+`|{_SPECIAL.pattern}", lambda match: "\\" * bool(match[1]) + match[0], clean(text))
 
 
-def code(text: str) -> str:
+def code_block(text: str) -> str:
     """Return one line as a code block, with a fence longer than any run of backticks in the line."""
     line = clean(text) or "not told"
     longest = max((len(run) for run in re.findall("`+", line)), default=0)
@@ -68,15 +68,15 @@ def code(text: str) -> str:
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]], numeric: int = 99) -> str:
     """Return an aligned table, or "" if there are no rows. Columns from index ``numeric`` on are right-aligned."""
-    lines = [[plain(cell) for cell in row] for row in rows]
+    lines = [[escape_markdown(cell) for cell in row] for row in rows]
     if not lines:
         return ""
     widths = [max(3, *map(len, column)) for column in zip(head, *lines, strict=True)]
     rule = ["-" * (width - 1) + ":" if index >= numeric else "-" * width for index, width in enumerate(widths)]
-    return "\n".join(_row(line, widths, numeric) for line in (head, rule, *lines))
+    return "\n".join(_table_row(line, widths, numeric) for line in (head, rule, *lines))
 
 
-def _row(cells: Sequence[str], widths: Sequence[int], numeric: int) -> str:
+def _table_row(cells: Sequence[str], widths: Sequence[int], numeric: int) -> str:
     padded = (
         cell.rjust(width) if index >= numeric else cell.ljust(width)
         for index, (cell, width) in enumerate(zip(cells, widths, strict=True))
@@ -89,12 +89,12 @@ def bullets(items: Iterable[str]) -> str:
     return "\n".join(f"- {item}" for item in items)
 
 
-def folded(blocks: Iterable[str]) -> str:
+def wrap_blocks(blocks: Iterable[str]) -> str:
     """Join blocks into one text and wrap its prose. Tables, headings, pictures and code spans are not broken."""
-    return "\n\n".join("\n".join(map(_fold, block.split("\n"))) for block in blocks if block) + "\n"
+    return "\n\n".join("\n".join(map(_wrap_line, block.split("\n"))) for block in blocks if block) + "\n"
 
 
-def _fold(line: str) -> str:
+def _wrap_line(line: str) -> str:
     if line.startswith(("|", "#", "!")):
         return line
     item = re.match(r"- |\d+\. ", line)
@@ -110,21 +110,21 @@ def _fold(line: str) -> str:
     return "\n".join(lines).replace("\0", " ")
 
 
-def title(proof: Proof) -> Iterator[str]:
+def title_blocks(proof: Proof) -> Iterator[str]:
     """Yield the blocks that give the outcome of all drills."""
-    yield f"# {plain(proof.cluster)}: {headline(proof)}"
-    yield f"**{capital(claim(proof))}.**"
+    yield f"# {escape_markdown(proof.cluster)}: {headline(proof)}"
+    yield f"**{capitalize_first(summarize_proof(proof))}.**"
 
 
-def overview(proof: Proof) -> Iterator[str]:
+def overview_blocks(proof: Proof) -> Iterator[str]:
     """Yield the blocks that compare all drills."""
     yield "## Promises, and the worst result of each"
-    yield _promises(proof)
+    yield _promises_table(proof)
     yield "## All drills"
-    yield _matrix(proof)
+    yield _drills_table(proof)
 
 
-def _promises(proof: Proof) -> str:
+def _promises_table(proof: Proof) -> str:
     rows = (
         (
             worst.promise.sentence,
@@ -139,16 +139,16 @@ def _promises(proof: Proof) -> str:
     return table(("promise", "target", "worst measured", "verdict", "in the drill", "drills"), rows, 5)
 
 
-def _matrix(proof: Proof) -> str:
+def _drills_table(proof: Proof) -> str:
     names = path_names(proof.drills)
-    head = ("drill", "verdict", *(f"gap: {plain(name)}" for name in names), "lost", "healthy after")
+    head = ("drill", "verdict", *(f"gap: {escape_markdown(name)}" for name in names), "lost", "healthy after")
     rows = (
         (
             drill.title,
             drill.verdict.value,
-            *(duration(gap(drill, name)) for name in names),
-            loss(drill.paths),
-            "by hand" if drill.by_hand else duration(drill.whole_after_s),
+            *(format_duration(path_gap_s(drill, name)) for name in names),
+            describe_loss(drill.paths),
+            "by hand" if drill.by_hand else format_duration(drill.whole_after_s),
         )
         for drill in proof.drills
     )
@@ -157,10 +157,10 @@ def _matrix(proof: Proof) -> str:
 
 def drill_summary(index: int, drill: DrillRecord) -> Iterator[str]:
     """Yield a drill's heading, the reason for its verdict, and the injected faults."""
-    yield f"## {index}. {plain(drill.title)}: {drill.verdict.value}"
-    yield f"{plain(capital(drill.reason))}."
-    yield f"Diagnosis: {plain(drill.diagnosis)}" if drill.diagnosis else ""
-    yield bullets(map(_injected, drill.faults))
+    yield f"## {index}. {escape_markdown(drill.title)}: {drill.verdict.value}"
+    yield f"{escape_markdown(capitalize_first(drill.reason))}."
+    yield f"Diagnosis: {escape_markdown(drill.diagnosis)}" if drill.diagnosis else ""
+    yield bullets(map(_describe_fault, drill.faults))
 
 
 def drill_details(drill: DrillRecord) -> Iterator[str]:
@@ -169,18 +169,21 @@ def drill_details(drill: DrillRecord) -> Iterator[str]:
         ("promise", "target", "measured", "verdict"),
         ((promise.sentence, promise.target, promise.measured, promise.verdict.value) for promise in drill.promises),
     )
-    yield _paths(drill.paths)
-    yield bullets(_after(drill))
-    yield _checks(drill.checks)
-    yield code(drill.repeat)
+    yield _paths_table(drill.paths)
+    yield bullets(_recovery_points(drill))
+    yield _checks_table(drill.checks)
+    yield code_block(drill.repeat)
 
 
-def _injected(fault: InjectedFault) -> str:
+def _describe_fault(fault: InjectedFault) -> str:
     evidence = "; ".join(fault.evidence) or "none"
-    return f"**{plain(fault.title)}** ({plain(whom(fault))}), {when(fault)}. Evidence: {plain(evidence)}."
+    return (
+        f"**{escape_markdown(fault.title)}** ({escape_markdown(describe_target(fault))}), "
+        f"{describe_period(fault)}. Evidence: {escape_markdown(evidence)}."
+    )
 
 
-def _paths(paths: Sequence[PathNumbers]) -> str:
+def _paths_table(paths: Sequence[PathNumbers]) -> str:
     head = (
         "client path",
         "acknowledged",
@@ -196,54 +199,67 @@ def _paths(paths: Sequence[PathNumbers]) -> str:
     rows = (
         (
             path.name,
-            *map(number, (path.acknowledged, path.indeterminate, path.took_effect, path.failed, path.lost)),
-            f"{duration(path.longest_gap_s)} from {at(path.gap_from_s)}",
-            *map(duration, (path.p50_s, path.p99_s, path.p999_s)),
+            *map(format_count, (path.acknowledged, path.indeterminate, path.took_effect, path.failed, path.lost)),
+            f"{format_duration(path.longest_gap_s)} from {format_offset(path.gap_from_s)}",
+            *map(format_duration, (path.p50_s, path.p99_s, path.p999_s)),
         )
         for path in paths
     )
     return table(head, rows, 1)
 
 
-def _after(drill: DrillRecord) -> Iterable[str]:
-    steps = ", ".join(f"{plain(name)} {duration(value_s)}" for name, value_s in phases(drill))
+def _recovery_points(drill: DrillRecord) -> Iterable[str]:
+    steps = ", ".join(
+        f"{escape_markdown(name)} {format_duration(value_s)}" for name, value_s in failover_phases(drill)
+    )
     if steps:
         yield f"After the fault: {steps} (from the engines' journals)."
-    yield f"Old side: {old_side(drill)}."
-    yield f"Healed {plain(healed(drill))}."
-    yield f"Begun {plain(day(drill.begun))}, {duration(drill.length_s)} long, seed {drill.seed}."
+    yield f"Old side: {describe_old_side(drill)}."
+    yield f"Healed {escape_markdown(describe_recovery(drill))}."
+    yield (
+        f"Begun {escape_markdown(format_timestamp(drill.begun))}, "
+        f"{format_duration(drill.length_s)} long, seed {drill.seed}."
+    )
 
 
-def events(drill: DrillRecord) -> str:
+def events_table(drill: DrillRecord) -> str:
     """Return a chronological table of a drill's events."""
     rows = (
-        (at(moment.at_s), moment.kind, happened(moment), "" if moment.until_s is None else at(moment.until_s))
+        (
+            format_offset(moment.at_s),
+            moment.kind,
+            describe_moment(moment),
+            "" if moment.until_s is None else format_offset(moment.until_s),
+        )
         for moment in sorted(drill.moments, key=lambda moment: moment.at_s)
     )
     return table(("when", "kind", "what", "until"), rows)
 
 
-def _checks(checks: Sequence[CheckResult]) -> str:
-    rows = ((check.rule, check.verdict.value, _found(check)) for check in checks)
+def _checks_table(checks: Sequence[CheckResult]) -> str:
+    rows = ((check.rule, check.verdict.value, _describe_check(check)) for check in checks)
     return table(("rule", "verdict", "found"), rows)
 
 
-def _found(check: CheckResult) -> str:
+def _describe_check(check: CheckResult) -> str:
     return f"{check.text} (for example {', '.join(check.examples)})" if check.examples else check.text
 
 
-def closing(proof: Proof) -> Iterator[str]:
+def closing_blocks(proof: Proof) -> Iterator[str]:
     """Yield the final sections: untried faults, limits, how to repeat the drills, and how to read the report."""
     if proof.unsupported:
         yield f"## Not tried: {counted(len(proof.unsupported), 'fault')} unsupported here"
-        rows = ((fault.name, " ".join(fault.codes), unaimed(fault), fault.reason) for fault in proof.unsupported)
+        rows = (
+            (fault.name, " ".join(fault.codes), generic_fault_title(fault), fault.reason)
+            for fault in proof.unsupported
+        )
         yield table(("fault", "catalogue", "what it does", "why not"), rows)
     if proof.limits:
         yield "## Limits"
-        yield bullets(map(plain, proof.limits))
+        yield bullets(map(escape_markdown, proof.limits))
     yield "## What was tested, and how to repeat it"
-    yield table(("setting", "value"), (row for row in setting(proof).items() if row[1]))
-    yield code(proof.repeat)
+    yield table(("setting", "value"), (row for row in describe_setup(proof).items() if row[1]))
+    yield code_block(proof.repeat)
     yield "## How to read this"
     yield table(("term", "meaning"), _TERMS)
     yield "Drills can show that a cluster has faults, never that it has none."

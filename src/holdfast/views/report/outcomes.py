@@ -18,9 +18,9 @@ from holdfast.drills.record import (
     Unsupported,
     Verdict,
 )
-from holdfast.drills.statistics import rounded_up, seconds
-from holdfast.model.grouping import grouped
-from holdfast.views.text import counted, listed, unique
+from holdfast.drills.statistics import format_seconds, round_up
+from holdfast.model.grouping import group_by_key
+from holdfast.views.text import counted, format_list, unique
 
 _UNITS_S: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
 _AMOUNT = re.compile(r"(\d[\d,]*(?:\.\d+)?)\s*(ms|min|h)?\b")
@@ -28,7 +28,7 @@ PHASES = ("detect", "elect", "promote", "route")
 
 
 @dataclass(frozen=True, slots=True)
-class Worst:
+class WorstResult:
     """The worst result of a promise. ``drill`` produced it; ``drills`` counts the drills that tested the promise."""
 
     promise: Promise
@@ -36,20 +36,20 @@ class Worst:
     drills: int
 
 
-def duration(value_s: float | None) -> str:
+def format_duration(value_s: float | None) -> str:
     """Format a duration, rounded up: ``830 ms``, ``21.4 s``, ``12 min 5 s``; ``–`` for None."""
     if value_s is None or value_s < 120:
-        return seconds(value_s)
-    minutes, rest = divmod(int(rounded_up(value_s, 0)), 60)
+        return format_seconds(value_s)
+    minutes, rest = divmod(int(round_up(value_s, 0)), 60)
     return f"{minutes} min {rest} s" if rest else f"{minutes} min"
 
 
-def at(moment_s: float) -> str:
+def format_offset(moment_s: float) -> str:
     """Format a time on the drill's clock."""
     return f"{moment_s:.1f} s"
 
 
-def day(iso: str) -> str:
+def format_timestamp(iso: str) -> str:
     """Format an ISO timestamp as ``2026-11-21 05:11:02 UTC``. Any other text is returned unchanged."""
     try:
         return f"{datetime.fromisoformat(iso).astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
@@ -57,7 +57,7 @@ def day(iso: str) -> str:
         return iso
 
 
-def setting(proof: Proof) -> dict[str, str]:
+def describe_setup(proof: Proof) -> dict[str, str]:
     """Return the facts about a proof's setup, keyed by label. Unknown values are empty."""
     return {
         "cluster": proof.cluster,
@@ -66,24 +66,24 @@ def setting(proof: Proof) -> dict[str, str]:
         "holdfast": proof.holdfast,
         "engines": ", ".join(f"{name} {version}" for name, version in proof.engines.items()),
         "suite": f"{proof.suite}, seed {proof.seed}",
-        "begun": f"{day(proof.begun)}, {duration(proof.length_s)} long",
+        "begun": f"{format_timestamp(proof.begun)}, {format_duration(proof.length_s)} long",
         "machine": proof.machine,
     }
 
 
-def number(value: int | None) -> str:
+def format_count(value: int | None) -> str:
     """Format a count with thousands separators; ``–`` for None."""
     return "–" if value is None else f"{value:,}"
 
 
-def tally(proof: Proof) -> Counter[Verdict]:
+def count_verdicts(proof: Proof) -> Counter[Verdict]:
     """Return how many drills ended with each verdict."""
     return Counter(drill.verdict for drill in proof.drills)
 
 
 def headline(proof: Proof) -> str:
     """Return the outcome of all drills in one short sentence."""
-    counts, total = tally(proof), len(proof.drills)
+    counts, total = count_verdicts(proof), len(proof.drills)
     if not total:
         return "No drill was run"
     if counts[Verdict.KEPT] == total:
@@ -99,41 +99,41 @@ def is_write(path: PathNumbers) -> bool:
     return "write" in without_application(path.name).lower().split()
 
 
-def writes(proof: Proof) -> int:
+def count_writes(proof: Proof) -> int:
     """Return how many writes were acknowledged in all drills."""
     return sum(path.acknowledged for drill in proof.drills for path in drill.paths if is_write(path))
 
 
-def faults(proof: Proof) -> tuple[InjectedFault, ...]:
+def injected_faults(proof: Proof) -> tuple[InjectedFault, ...]:
     """Return every fault that was injected."""
     return tuple(injected for drill in proof.drills for injected in drill.faults)
 
 
-def violations(drills: Iterable[DrillRecord]) -> int:
+def count_violations(drills: Iterable[DrillRecord]) -> int:
     """Count the broken rules, broken promises and observed violations of invariants."""
     records = tuple(drills)
     verdicts = [check.verdict for drill in records for check in drill.checks]
     verdicts += [promise.verdict for drill in records for promise in drill.promises]
-    return verdicts.count(Verdict.BROKEN) + sum(len(moments(drill, "violation")) for drill in records)
+    return verdicts.count(Verdict.BROKEN) + sum(len(moments_of_kind(drill, "violation")) for drill in records)
 
 
-def claim(proof: Proof) -> str:
+def summarize_proof(proof: Proof) -> str:
     """Summarize a proof as counts of violations, drills, writes and faults, plus its seed. It proves no more."""
-    injected = [fault for fault in faults(proof) if fault.confirmed]
-    totals = f"{counted(len(proof.drills), 'drill')}, {_many(writes(proof), 'acknowledged write')}"
-    return f"{_seen_broken(proof)} in {totals}, {counted(len(injected), 'fault')}, seed {proof.seed}"
+    injected = [fault for fault in injected_faults(proof) if fault.confirmed]
+    totals = f"{counted(len(proof.drills), 'drill')}, {_format_plural(count_writes(proof), 'acknowledged write')}"
+    return f"{_describe_violations(proof)} in {totals}, {counted(len(injected), 'fault')}, seed {proof.seed}"
 
 
-def _seen_broken(proof: Proof) -> str:
-    violation_count, broken = violations(proof.drills), tally(proof)[Verdict.BROKEN]
+def _describe_violations(proof: Proof) -> str:
+    violation_count, broken = count_violations(proof.drills), count_verdicts(proof)[Verdict.BROKEN]
     if violation_count:
         return counted(violation_count, "violation")
     # A drill can be broken without violating a rule or promise, for example if the cluster stays unhealthy.
     return f"{counted(broken, 'broken drill')}" if broken else "no violation"
 
 
-def _many(value: int, noun: str) -> str:
-    return f"{number(value)} {noun}{'' if value == 1 else 's'}"
+def _format_plural(value: int, noun: str) -> str:
+    return f"{format_count(value)} {noun}{'' if value == 1 else 's'}"
 
 
 def path_names(drills: Iterable[DrillRecord]) -> tuple[str, ...]:
@@ -141,99 +141,103 @@ def path_names(drills: Iterable[DrillRecord]) -> tuple[str, ...]:
     return unique(path.name for drill in drills for path in drill.paths)
 
 
-def gap(drill: DrillRecord, name: str) -> float | None:
+def path_gap_s(drill: DrillRecord, name: str) -> float | None:
     """Return the longest gap of a path in seconds, or None if the drill did not monitor the path."""
     return next((path.longest_gap_s for path in drill.paths if path.name == name), None)
 
 
-def lost(paths: Sequence[PathNumbers]) -> int | None:
+def count_lost_writes(paths: Sequence[PathNumbers]) -> int | None:
     """Return how many acknowledged writes were lost; None when nothing was read back."""
     known = [path.lost for path in paths if path.lost is not None]
     return sum(known) if known else None
 
 
-def where_lost(paths: Sequence[PathNumbers]) -> str:
+def describe_lossy_paths(paths: Sequence[PathNumbers]) -> str:
     """List the paths that lost writes or could not be read back. Returns "" if there are none."""
     with_loss = unique(path.name for path in paths if path.lost)
     unverified = unique(path.name for path in paths if is_write(path) and path.lost is None and path.acknowledged)
     return "; ".join((*with_loss, *(f"{name} not read back" for name in unverified)))
 
 
-def loss(paths: Sequence[PathNumbers]) -> str:
+def describe_loss(paths: Sequence[PathNumbers]) -> str:
     """Describe how many acknowledged writes were lost, and on which paths: ``3 (write order)``."""
-    details = where_lost(paths)
-    return f"{number(lost(paths))} ({details})" if details else number(lost(paths))
+    details = describe_lossy_paths(paths)
+    return (
+        f"{format_count(count_lost_writes(paths))} ({details})" if details else format_count(count_lost_writes(paths))
+    )
 
 
-def worst_promises(drills: Iterable[DrillRecord]) -> tuple[Worst, ...]:
+def worst_promises(drills: Iterable[DrillRecord]) -> tuple[WorstResult, ...]:
     """Return the worst result of each promise."""
-    groups = grouped(
+    groups = group_by_key(
         ((promise.sentence, promise.target), (promise, run.title)) for run in drills for promise in run.promises
     )
-    return tuple(_worst(results) for results in groups.values())
+    return tuple(_pick_worst(results) for results in groups.values())
 
 
-def _worst(results: Sequence[tuple[Promise, str]]) -> Worst:
-    promise, drill = max(results, key=lambda pair: (-WORST_FIRST.index(pair[0].verdict), amount(pair[0].measured)))
-    return Worst(promise, drill, len(results))
+def _pick_worst(results: Sequence[tuple[Promise, str]]) -> WorstResult:
+    promise, drill = max(
+        results, key=lambda pair: (-WORST_FIRST.index(pair[0].verdict), parse_amount(pair[0].measured))
+    )
+    return WorstResult(promise, drill, len(results))
 
 
-def amount(text: str) -> float:
+def parse_amount(text: str) -> float:
     """Parse the first number in a text, converting times to seconds (``830 ms`` is 0.83); -1 if there is none."""
     match = _AMOUNT.search(text)
     return float(match[1].replace(",", "")) * _UNITS_S.get(match[2] or "", 1.0) if match else -1.0
 
 
-def phases(drill: DrillRecord) -> tuple[tuple[str, float], ...]:
+def failover_phases(drill: DrillRecord) -> tuple[tuple[str, float], ...]:
     """Return the phases of the failover, the known ones in their order, then any others by time."""
     known = [(name, drill.phases_s[name]) for name in PHASES if name in drill.phases_s]
     others = sorted((item for item in drill.phases_s.items() if item[0] not in PHASES), key=lambda item: item[1])
     return (*known, *others)
 
 
-def healed(drill: DrillRecord) -> str:
+def describe_recovery(drill: DrillRecord) -> str:
     """Describe how the cluster recovered."""
     if drill.by_hand:
         return f"by hand: {drill.by_hand}"
     if drill.whole_after_s is None:
         return "not healthy in the end"
-    return f"by itself, {duration(drill.whole_after_s)} after the fault was over"
+    return f"by itself, {format_duration(drill.whole_after_s)} after the fault was over"
 
 
-def old_side(drill: DrillRecord) -> str:
+def describe_old_side(drill: DrillRecord) -> str:
     """Describe how long the isolated side kept acknowledging writes."""
     if drill.old_side_acked_s is None:
         return "not watched"
     if drill.old_side_acked_s <= 0:
         return "acknowledged nothing after the fault"
-    return f"acknowledged writes for {duration(drill.old_side_acked_s)} after the fault"
+    return f"acknowledged writes for {format_duration(drill.old_side_acked_s)} after the fault"
 
 
-def happened(moment: Moment) -> str:
+def describe_moment(moment: Moment) -> str:
     """Return an event's text, prefixed with its host unless the text already names the host."""
     names_host = set(re.findall(r"[\w.-]+", moment.text)) >= set(re.findall(r"[\w.-]+", moment.host))
     return moment.text if names_host else f"{moment.host}: {moment.text}"
 
 
-def whom(injected: InjectedFault) -> str:
+def describe_target(injected: InjectedFault) -> str:
     """Describe where a fault was injected: its target, and the hosts that the target resolved to."""
-    hosts = listed(injected.hosts, 9)
+    hosts = format_list(injected.hosts, 9)
     return f"{injected.target} = {hosts}" if injected.target and injected.target != hosts else hosts or "nobody"
 
 
-def when(injected: InjectedFault) -> str:
+def describe_period(injected: InjectedFault) -> str:
     """Describe when a fault was active."""
     if injected.to_s <= injected.from_s:
-        return f"at {at(injected.from_s)}"
+        return f"at {format_offset(injected.from_s)}"
     switch = ", ended by its dead man's switch" if injected.by_switch else ""
-    return f"{at(injected.from_s)} to {at(injected.to_s)}{switch}"
+    return f"{format_offset(injected.from_s)} to {format_offset(injected.to_s)}{switch}"
 
 
-def unaimed(fault: Unsupported) -> str:
+def generic_fault_title(fault: Unsupported) -> str:
     """Return the title of an unsupported fault, with "a host" in place of the ``{hosts}`` placeholder."""
     return fault.title.replace("{hosts}", "a host")
 
 
-def moments(drill: DrillRecord, *kinds: str) -> tuple[Moment, ...]:
+def moments_of_kind(drill: DrillRecord, *kinds: str) -> tuple[Moment, ...]:
     """Return a drill's events of the given kinds, sorted by time."""
     return tuple(sorted((moment for moment in drill.moments if moment.kind in kinds), key=lambda moment: moment.at_s))

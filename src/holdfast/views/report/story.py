@@ -7,7 +7,7 @@ from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.drill import PAUSE_MAX_S, DrillError, DrillRun
 from holdfast.drills.history import History, Kind, of_kind
 from holdfast.drills.record import CheckResult, PathNumbers, Verdict
-from holdfast.drills.statistics import longest_gap, path_numbers, seconds, steady, successes
+from holdfast.drills.statistics import format_seconds, is_steady, longest_gap, path_numbers, success_times
 
 # Ordering has recovered if orders succeed without a pause for this long, before power is restored.
 STEADY_S = 3.0
@@ -46,12 +46,12 @@ class DemoResult:
     def gap_s(self, kind: Kind, phase: Phase | None = None) -> float:
         """Return the longest time without a success in ``phase``, by default in the whole demo."""
         span = phase or Phase(self.calm.from_s, self.recovery.to_s)
-        return longest_gap(successes(self.history, kind), span.from_s, span.to_s).length_s
+        return longest_gap(success_times(self.history, kind), span.from_s, span.to_s).length_s
 
     @property
     def kept(self) -> bool | None:
         """Whether the promises were kept; None (inconclusive) if no write succeeded before the cut."""
-        if not [at_s for at_s in successes(self.history, Kind.WRITE) if at_s < self.outage.from_s]:
+        if not [at_s for at_s in success_times(self.history, Kind.WRITE) if at_s < self.outage.from_s]:
             return None
         in_time = self.writes_came_back and self.gap_s(Kind.WRITE) <= self.promised_rto_s
         return in_time and not self.broken and self.healthy_after_s is not None
@@ -81,7 +81,7 @@ class DemoResult:
         }
 
 
-def result_of(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoResult:
+def measure_demo(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoResult:
     """Measure how a drill that cuts one machine's power affected the customers.
 
     Raises DrillError if the orders could not be read back, because they cannot be verified then.
@@ -103,7 +103,7 @@ def result_of(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoResult
         outage=Phase(fault.from_s, power_on_s),
         recovery=Phase(power_on_s, drill.loads.ended_s),
         healthy_after_s=None if drill.whole_after_s is None else drill.healed_s + drill.whole_after_s - power_on_s,
-        writes_came_back=steady(successes(writes, Kind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
+        writes_came_back=is_steady(success_times(writes, Kind.WRITE), power_on_s, STEADY_S, PAUSE_MAX_S),
         history=history,
         reads=path_numbers("reads", reads, *span_s),
         writes=path_numbers("orders", writes, *span_s, *shop.present.values()),
@@ -111,57 +111,57 @@ def result_of(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoResult
     )
 
 
-def story(result: DemoResult) -> tuple[str, ...]:
+def describe_demo(result: DemoResult) -> tuple[str, ...]:
     """Return the result in plain words, one sentence a line."""
     return (
         f"{result.host}, the machine that led the database, lost its power; {result.leader or 'nobody'} leads now.",
-        f"Reading: the longest gap between two successful reads was {seconds(result.gap_s(Kind.READ))}; "
-        f"{_failed(result, Kind.READ)} ({_latency(result.reads)}).",
-        *_writes(result),
-        *_orders(result),
-        _recovery(result),
-        verdict(result),
+        f"Reading: the longest gap between two successful reads was {format_seconds(result.gap_s(Kind.READ))}; "
+        f"{_describe_failures(result, Kind.READ)} ({_describe_latency(result.reads)}).",
+        *_describe_writes(result),
+        *_describe_order_loss(result),
+        _describe_recovery(result),
+        describe_verdict(result),
     )
 
 
-def _writes(result: DemoResult) -> tuple[str, ...]:
+def _describe_writes(result: DemoResult) -> tuple[str, ...]:
     writes, gap_s = result.writes, result.gap_s(Kind.WRITE)
     total = writes.acknowledged + writes.failed + writes.indeterminate
     return (
-        f"Ordering: the longest gap between two acknowledged orders was {seconds(gap_s)} "
-        f"(promised: at most {seconds(result.promised_rto_s)}); {_failed(result, Kind.WRITE)} and were repeated by "
-        f"their customers ({_latency(writes)}).",
+        f"Ordering: the longest gap between two acknowledged orders was {format_seconds(gap_s)} "
+        f"(promised: at most {format_seconds(result.promised_rto_s)}); {_describe_failures(result, Kind.WRITE)} "
+        f"and were repeated by their customers ({_describe_latency(writes)}).",
         f"In the end {writes.acknowledged} of {total} orders were acknowledged, {writes.failed} were certainly not "
         f"placed, and {writes.indeterminate} stayed in doubt ({writes.took_effect} of these took effect).",
     )
 
 
-def _failed(result: DemoResult, kind: Kind) -> str:
+def _describe_failures(result: DemoResult, kind: Kind) -> str:
     operations = of_kind(result.history, kind)
     return f"{sum(op.failed_tries for op in operations)} of {sum(op.tries for op in operations)} requests failed"
 
 
-def _latency(numbers: PathNumbers) -> str:
-    return f"half took at most {seconds(numbers.p50_s)}, 99 % at most {seconds(numbers.p99_s)}"
+def _describe_latency(numbers: PathNumbers) -> str:
+    return f"half took at most {format_seconds(numbers.p50_s)}, 99 % at most {format_seconds(numbers.p99_s)}"
 
 
-def _orders(result: DemoResult) -> tuple[str, ...]:
+def _describe_order_loss(result: DemoResult) -> tuple[str, ...]:
     writes = result.writes
     main = f"Loss: {writes.lost} of {writes.acknowledged} acknowledged orders lost (all were read back)."
     return (main, *(f"  {check.rule}: {check.text} {', '.join(check.examples)}" for check in result.broken))
 
 
-def _recovery(result: DemoResult) -> str:
+def _describe_recovery(result: DemoResult) -> str:
     if result.healthy_after_s is None:
         return f"{result.host} did not become a healthy member again in time: holdfast status says why."
     return (
-        f"{result.host} was a healthy replica {seconds(result.healthy_after_s)} after its power came back; meanwhile "
-        f"the longest gap was {seconds(result.gap_s(Kind.READ, result.recovery))} between reads and "
-        f"{seconds(result.gap_s(Kind.WRITE, result.recovery))} between orders."
+        f"{result.host} was a healthy replica {format_seconds(result.healthy_after_s)} after its power came back; "
+        f"meanwhile the longest gap was {format_seconds(result.gap_s(Kind.READ, result.recovery))} between reads and "
+        f"{format_seconds(result.gap_s(Kind.WRITE, result.recovery))} between orders."
     )
 
 
-def verdict(result: DemoResult) -> str:
+def describe_verdict(result: DemoResult) -> str:
     """Return the verdict with its sample size, because one power cut proves nothing about the next."""
     if result.kept is None:
         return "Verdict: unknown, for no order was acknowledged before the power was cut."

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from holdfast.drills.record import Verdict
 from holdfast.model.probes import State
-from holdfast.views.picture_palette import DARK, LIGHT, Shade
+from holdfast.views.picture_palette import DARK, LIGHT, Theme
 
 STATES: Mapping[Verdict, State] = {
     Verdict.KEPT: State.OK,
@@ -127,12 +127,12 @@ th{font-size:7.5pt}
 
 def css() -> str:
     """Return the whole style sheet. Printing always uses the light theme."""
-    dark = f"@media screen and (prefers-color-scheme:dark){{{_colours(DARK)}}}"
+    dark = f"@media screen and (prefers-color-scheme:dark){{{_theme_css(DARK)}}}"
     scheme = ":root{color-scheme:light dark}@media print{:root{color-scheme:light}}"
-    return "\n".join((scheme, _colours(LIGHT), dark, _PAGE, _TABLES, _DRILLS, _PLOTS, _NARROW))
+    return "\n".join((scheme, _theme_css(LIGHT), dark, _PAGE, _TABLES, _DRILLS, _PLOTS, _NARROW))
 
 
-def _colours(theme: Shade) -> str:
+def _theme_css(theme: Theme) -> str:
     inks, signs = _INKS[theme.page], {verdict: theme.states[state][0] for verdict, state in STATES.items()}
     light = theme is LIGHT
     root = {
@@ -152,12 +152,12 @@ def _colours(theme: Shade) -> str:
         "served": "#b9cbe6" if light else "#3b5273",
         "hole": "#fdeaea" if light else "#421c1f",
     }
-    rules = [_rule(":root", root)]
+    rules = [_variables_rule(":root", root)]
     for verdict in Verdict:
         colours = {"sign": signs[verdict], "ink": inks[verdict], "tint": _TINTS[theme.page][verdict]}
-        rules.append(_rule(f".{verdict.value}", colours))
+        rules.append(_variables_rule(f".{verdict.value}", colours))
     return "".join(rules)
 
 
-def _rule(selector: str, variables: Mapping[str, str]) -> str:
+def _variables_rule(selector: str, variables: Mapping[str, str]) -> str:
     return f"{selector}{{{';'.join(f'--{name}:{value}' for name, value in variables.items())}}}"

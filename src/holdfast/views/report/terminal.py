@@ -16,22 +16,22 @@ from holdfast.drills.record import (
     Verdict,
     worst,
 )
-from holdfast.views.page import BLANK, Line, Page, columns, say, titles
+from holdfast.views.page import BLANK, Line, Page, columns, heading_row, make_line
 from holdfast.views.report.outcomes import (
-    claim,
-    duration,
-    gap,
+    count_lost_writes,
+    describe_loss,
+    describe_lossy_paths,
+    describe_recovery,
+    describe_target,
+    failover_phases,
+    format_count,
+    format_duration,
     headline,
-    healed,
-    loss,
-    lost,
-    number,
+    path_gap_s,
     path_names,
-    phases,
-    where_lost,
-    whom,
+    summarize_proof,
 )
-from holdfast.views.svg_elements import short
+from holdfast.views.svg_elements import truncate
 from holdfast.views.symbols import Look
 from holdfast.views.text import clean, counted
 
@@ -40,58 +40,60 @@ VERDICTS: Mapping[Verdict, Look] = {
     Verdict.BROKEN: Look("✖", "bold red"),
     Verdict.UNKNOWN: Look("?", "bold magenta"),
 }
-_MOST_PATHS, _MOST_FAULTS = 4, 2
+_MAX_PATHS, _MAX_FAULTS = 4, 2
 # Titles in the table are cut to this many characters, so that the table fits the terminal.
-_TITLE = 44
+_MAX_TITLE_LENGTH = 44
 
 
 def summary(drill: DrillRecord) -> RenderableType:
     """Summarize a drill in at most 15 lines: its verdict, faults, measurements, and the command to repeat it."""
     look = VERDICTS[drill.verdict]
-    first = say(
+    first = make_line(
         (f"{look.symbol} {drill.verdict.value.upper()}", look.style), "  ", (clean(drill.title), "bold"), hang=2
     )
-    reason = say(clean(drill.reason), indent=2)
+    reason = make_line(clean(drill.reason), indent=2)
     lines = (
         first,
         reason,
-        *_faults(drill.faults),
-        *_paths(drill.paths),
-        *_worst_promise(drill.promises),
-        _loss(drill),
-        *_allowed(drill),
-        _after(drill),
-        *_broken(drill.checks),
-        say(("repeat: ", "dim"), (clean(drill.repeat), "cyan"), indent=2, hang=8),
+        *_fault_lines(drill.faults),
+        *_path_lines(drill.paths),
+        *_promise_lines(drill.promises),
+        _loss_line(drill),
+        *_allowed_loss_lines(drill),
+        _recovery_line(drill),
+        *_broken_rule_lines(drill.checks),
+        make_line(("repeat: ", "dim"), (clean(drill.repeat), "cyan"), indent=2, hang=8),
     )
     return Page(lines)
 
 
-def _faults(injected: Sequence[InjectedFault]) -> Iterable[Line]:
-    for fault in injected[:_MOST_FAULTS]:
+def _fault_lines(injected: Sequence[InjectedFault]) -> Iterable[Line]:
+    for fault in injected[:_MAX_FAULTS]:
         evidence = "; ".join(fault.evidence) or "no evidence"
-        yield say(("done: ", "dim"), clean(f"{fault.title} ({whom(fault)}); {evidence}"), indent=2, hang=6)
-    if len(injected) > _MOST_FAULTS:
-        yield say(("done: ", "dim"), f"and {counted(len(injected) - _MOST_FAULTS, 'more fault')}", indent=2)
+        yield make_line(
+            ("done: ", "dim"), clean(f"{fault.title} ({describe_target(fault)}); {evidence}"), indent=2, hang=6
+        )
+    if len(injected) > _MAX_FAULTS:
+        yield make_line(("done: ", "dim"), f"and {counted(len(injected) - _MAX_FAULTS, 'more fault')}", indent=2)
 
 
-def _paths(paths: Sequence[PathNumbers]) -> Iterable[Line]:
+def _path_lines(paths: Sequence[PathNumbers]) -> Iterable[Line]:
     # If there are too many paths, show those with the longest gaps.
-    longest = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MOST_PATHS]
-    return columns((_path(paths[index]) for index in sorted(longest)), indent=2)
+    longest = sorted(range(len(paths)), key=lambda index: -paths[index].longest_gap_s)[:_MAX_PATHS]
+    return columns((_path_row(paths[index]) for index in sorted(longest)), indent=2)
 
 
-def _path(path: PathNumbers) -> tuple[Text, ...]:
-    doubt = f", {number(path.indeterminate)} in doubt" if path.indeterminate else ""
+def _path_row(path: PathNumbers) -> tuple[Text, ...]:
+    doubt = f", {format_count(path.indeterminate)} in doubt" if path.indeterminate else ""
     return (
         Text(clean(path.name)),
-        Text.assemble("longest gap ", (duration(path.longest_gap_s), "bold")),
-        Text(f"{number(path.acknowledged)} acknowledged, {number(path.failed)} failed{doubt}"),
-        Text(f"p50 {duration(path.p50_s)}, p99 {duration(path.p99_s)}", "dim"),
+        Text.assemble("longest gap ", (format_duration(path.longest_gap_s), "bold")),
+        Text(f"{format_count(path.acknowledged)} acknowledged, {format_count(path.failed)} failed{doubt}"),
+        Text(f"p50 {format_duration(path.p50_s)}, p99 {format_duration(path.p99_s)}", "dim"),
     )
 
 
-def _worst_promise(promises: Sequence[Promise]) -> Iterable[Line]:
+def _promise_lines(promises: Sequence[Promise]) -> Iterable[Line]:
     kept = sum(promise.verdict is Verdict.KEPT for promise in promises)
     worst_verdict = worst(promise.verdict for promise in promises)
     if not promises:
@@ -102,55 +104,63 @@ def _worst_promise(promises: Sequence[Promise]) -> Iterable[Line]:
     )
     detail = f": {unmet.sentence}: promised {unmet.target}, measured {unmet.measured}" if unmet else ""
     count = f"{kept} of {counted(len(promises), 'promise')} kept"
-    yield say(("promises: ", "dim"), (count, VERDICTS[worst_verdict].style), clean(detail), indent=2, hang=10)
+    yield make_line(("promises: ", "dim"), (count, VERDICTS[worst_verdict].style), clean(detail), indent=2, hang=10)
 
 
-def _loss(drill: DrillRecord) -> Line:
-    lost_count, lossy_paths = lost(drill.paths), where_lost(drill.paths)
+def _loss_line(drill: DrillRecord) -> Line:
+    lost_count, lossy_paths = count_lost_writes(drill.paths), describe_lossy_paths(drill.paths)
     style = "bold red" if lost_count else "magenta" if lost_count is None or lossy_paths else "green"
-    return say(("acknowledged writes lost: ", "dim"), (clean(loss(drill.paths)), style), indent=2, hang=4)
+    return make_line(
+        ("acknowledged writes lost: ", "dim"), (clean(describe_loss(drill.paths)), style), indent=2, hang=4
+    )
 
 
-def _allowed(drill: DrillRecord) -> Iterable[Line]:
+def _allowed_loss_lines(drill: DrillRecord) -> Iterable[Line]:
     """Yield the size of a permitted loss, and how close to the fault it occurred."""
-    if lost(drill.paths):
+    if count_lost_writes(drill.paths):
         for check in drill.checks:
             if check.rule.endswith(CACHE_LOST) and check.verdict is Verdict.KEPT:
-                yield say(("allowed: ", "dim"), clean(check.text), indent=2, hang=9)
+                yield make_line(("allowed: ", "dim"), clean(check.text), indent=2, hang=9)
 
 
-def _after(drill: DrillRecord) -> Line:
-    steps = ", ".join(f"{name} {duration(value_s)}" for name, value_s in phases(drill))
+def _recovery_line(drill: DrillRecord) -> Line:
+    steps = ", ".join(f"{name} {format_duration(value_s)}" for name, value_s in failover_phases(drill))
     prefix = f"{steps}; " if steps else ""
-    return say(("after the fault: ", "dim"), clean(f"{prefix}healed {healed(drill)}"), indent=2, hang=4)
+    return make_line(
+        ("after the fault: ", "dim"), clean(f"{prefix}healed {describe_recovery(drill)}"), indent=2, hang=4
+    )
 
 
-def _broken(checks: Sequence[CheckResult]) -> Iterable[Line]:
+def _broken_rule_lines(checks: Sequence[CheckResult]) -> Iterable[Line]:
     failed = [check for check in checks if check.verdict is Verdict.BROKEN]
     if failed:
         others = f" (and {counted(len(failed) - 1, 'more rule')} broken)" if len(failed) > 1 else ""
         message = clean(f"{failed[0].rule}: {failed[0].text}{others}")
-        yield say((f"✖ {message}", "bold red"), indent=2, hang=2)
+        yield make_line((f"✖ {message}", "bold red"), indent=2, hang=2)
 
 
 def matrix(proof: Proof) -> RenderableType:
     """Render a proof as a table of its drills, followed by the totals and the number of unsupported faults."""
     names = path_names(proof.drills)
-    head = titles("drill", "verdict", *map(clean, names), "lost")
-    rows = columns([head, *(_row(drill, names) for drill in proof.drills)])
+    head = heading_row("drill", "verdict", *map(clean, names), "lost")
+    rows = columns([head, *(_matrix_row(drill, names) for drill in proof.drills)])
     skipped = counted(len(proof.unsupported), "fault")
-    lines = [*rows, BLANK, say((headline(proof), VERDICTS[worst(drill.verdict for drill in proof.drills)].style))]
-    lines += [say(claim(proof))]
-    lines += [say((f"{skipped} unsupported here: the report says why", "dim"))] if proof.unsupported else []
-    return Page((*lines, say(("repeat: ", "dim"), (clean(proof.repeat), "cyan"))))
+    lines = [
+        *rows,
+        BLANK,
+        make_line((headline(proof), VERDICTS[worst(drill.verdict for drill in proof.drills)].style)),
+    ]
+    lines += [make_line(summarize_proof(proof))]
+    lines += [make_line((f"{skipped} unsupported here: the report says why", "dim"))] if proof.unsupported else []
+    return Page((*lines, make_line(("repeat: ", "dim"), (clean(proof.repeat), "cyan"))))
 
 
-def _row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:
+def _matrix_row(drill: DrillRecord, names: Iterable[str]) -> tuple[Text, ...]:
     look = VERDICTS[drill.verdict]
-    gaps = (Text(duration(gap(drill, name))) for name in names)
-    loss_cell = Text(clean(loss(drill.paths)), "bold red" if lost(drill.paths) else "")
+    gaps = (Text(format_duration(path_gap_s(drill, name))) for name in names)
+    loss_cell = Text(clean(describe_loss(drill.paths)), "bold red" if count_lost_writes(drill.paths) else "")
     return (
-        Text(short(clean(drill.title), _TITLE)),
+        Text(truncate(clean(drill.title), _MAX_TITLE_LENGTH)),
         Text(f"{look.symbol} {drill.verdict.value}", look.style),
         *gaps,
         loss_cell,

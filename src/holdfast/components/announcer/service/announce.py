@@ -14,8 +14,8 @@ from holdfast.host.hooks import last_words
 from holdfast.host.waiting import holds_within, retried, wait_until
 
 from .hook import Hook
-from .providers import PROVIDERS, DigitalOcean, Hetzner, Refused
-from .settings import Settings
+from .providers import PROVIDERS, ApiError, DigitalOcean, Hetzner
+from .settings import AnnouncerSettings
 
 # A busy holder may lose the floating address for a moment. That should not cause a move at the provider.
 SETTLE_S = 1.0
@@ -25,30 +25,30 @@ POLL_S = 2.0
 LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 300.0
 # An isolated host waits this long before it takes back an address that another host took from it. Not for ever: the
 # others may have died since.
-LEFT_S = 90.0
+RECLAIM_DELAY_S = 90.0
 # Every API refuses a call now and then. Only this many failures in a row are reported.
-REPORTED_FROM = 5
+REPORT_AFTER_FAILURES = 5
 # All but Failed result from a response that differs from the provider's documentation.
-TROUBLE = (Failed, LookupError, TypeError, ValueError)
+ANNOUNCE_ERRORS = (Failed, LookupError, TypeError, ValueError)
 
 
-def claim(settings: Settings) -> str | None:
+def current_claim(settings: AnnouncerSettings) -> str | None:
     """Return the current term ("" without sites) if traffic belongs on this host, else None."""
     try:
-        if settings.holder and not holds(settings):
+        if settings.holder and not holds_address(settings):
             return None
         return Path(settings.in_charge).read_text().strip() if settings.in_charge else ""
     except FileNotFoundError:
         return None
 
 
-def holds(settings: Settings) -> bool:
+def holds_address(settings: AnnouncerSettings) -> bool:
     """Return whether this host was elected and has the address. A network manager may add the address by itself."""
     argv = ("ip", "address", "show", "to", settings.addresses[0])
     return Path(settings.holder).read_text().strip() == "1" and bool(commands.output(argv, settings.timeout_s))
 
 
-def api_of(settings: Settings) -> Hetzner | DigitalOcean:
+def provider_api(settings: AnnouncerSettings) -> Hetzner | DigitalOcean:
     """Return a client for the configured provider's API. Raises Failed if the key file holds no plain token."""
     token = Path(settings.key).read_text().strip()
     if not re.fullmatch(r"[!-~]+", token):
@@ -56,31 +56,31 @@ def api_of(settings: Settings) -> Hetzner | DigitalOcean:
     return PROVIDERS[settings.provider](settings.endpoint, token, settings.addresses[0])
 
 
-def must_leave(settings: Settings, done_file: Path) -> bool:
+def must_not_reclaim(settings: AnnouncerSettings, done_file: Path) -> bool:
     """Return whether this host is isolated and recently had the address. If that is gone, another host is alive."""
     alone_file = Path(settings.alone)
     is_alone = alone_file.exists() and alone_file.read_text().strip() == "1"
-    return settings.can_ask and is_alone and time.time() - done_file.stat().st_mtime < LEFT_S
+    return settings.can_ask and is_alone and time.time() - done_file.stat().st_mtime < RECLAIM_DELAY_S
 
 
-def way_of(settings: Settings, term: str) -> Hetzner | DigitalOcean | Hook:
+def make_mover(settings: AnnouncerSettings, term: str) -> Hetzner | DigitalOcean | Hook:
     """Return the object that directs traffic here: a provider's API or the user's hook."""
-    return api_of(settings) if settings.provider else Hook(settings, term)
+    return provider_api(settings) if settings.provider else Hook(settings, term)
 
 
-def stays(settings: Settings, term: str) -> bool:
+def address_stays(settings: AnnouncerSettings, term: str) -> bool:
     """Return whether the address stays here for as long as a move takes: the former holder may have ordered one."""
 
     def is_gone() -> bool:
-        return claim(settings) != term or not way_of(settings, term).is_here()
+        return current_claim(settings) != term or not make_mover(settings, term).is_here()
 
     return not holds_within(is_gone, settings.takes_s, interval_s=POLL_S)
 
 
-def lead(settings: Settings, term: str, is_news: bool, may_move: bool) -> None:
-    """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `TROUBLE`."""
-    mover = way_of(settings, term)
-    if mover.is_here() and (not (is_news and settings.holder) or stays(settings, term)):
+def bring_address_here(settings: AnnouncerSettings, term: str, is_news: bool, may_move: bool) -> None:
+    """Move the address here if it is elsewhere, and wait until it has arrived. Raises one of `ANNOUNCE_ERRORS`."""
+    mover = make_mover(settings, term)
+    if mover.is_here() and (not (is_news and settings.holder) or address_stays(settings, term)):
         return
     if not may_move:
         raise Failed(
@@ -90,29 +90,31 @@ def lead(settings: Settings, term: str, is_news: bool, may_move: bool) -> None:
         # The query above has used up part of the settling time.
         held_s = time.time() - Path(settings.holder).stat().st_mtime
         time.sleep(min(SETTLE_S, max(0.0, SETTLE_S - held_s)))
-    if claim(settings) != term:
+    if current_claim(settings) != term:
         return
     mover.move()
     if settings.can_ask:
         print(f"the provider is moving {settings.addresses[0]} here", flush=True)
     wait_until(
         "the provider to move the address",
-        lambda: claim(settings) != term or mover.has_arrived(),
+        lambda: current_claim(settings) != term or mover.has_arrived(),
         settings.timeout_s,
         max(POLL_S, settings.takes_s / 10),
     )
 
 
-def announce(settings: Settings, term: str | None) -> None:
-    """Direct traffic here if it belongs here. Raises one of `TROUBLE`.
+def announce(settings: AnnouncerSettings, term: str | None) -> None:
+    """Direct traffic here if it belongs here. Raises one of `ANNOUNCE_ERRORS`.
 
     An address that other hosts could hold is verified on every run, because an isolated host may have claimed it.
     """
     done_file, fingerprint = Path(settings.state, "done"), f"{term} {settings}"
     is_new_claim = not done_file.exists() or done_file.read_text() != fingerprint
     if term is not None and (is_new_claim or settings.holder or settings.can_ask):
-        lead(settings, term, is_new_claim, may_move=is_new_claim or not must_leave(settings, done_file))
-    if term is None or claim(settings) != term:
+        bring_address_here(
+            settings, term, is_new_claim, may_move=is_new_claim or not must_not_reclaim(settings, done_file)
+        )
+    if term is None or current_claim(settings) != term:
         done_file.unlink(missing_ok=True)
         return
     done_file.write_text(fingerprint)
@@ -120,64 +122,66 @@ def announce(settings: Settings, term: str | None) -> None:
         print(f"customers are led to {', '.join(settings.addresses)}")
 
 
-def pause_s(settings: Settings, failures: int, error: Exception) -> float:
+def backoff_s(settings: AnnouncerSettings, failures: int, error: Exception) -> float:
     """Return the delay before the next attempt, after ``failures`` in a row of which ``error`` was the last.
 
     The first failure is retried at once, because visitors are waiting.
     """
     longest_s = LONGEST_PAUSE_S if settings.provider else LONGEST_PAUSE_OF_HOOK_S
-    retry_after_s = min(error.retry_s, LONGEST_RETRY_AFTER_S) if isinstance(error, Refused) else 0.0
+    retry_after_s = min(error.retry_s, LONGEST_RETRY_AFTER_S) if isinstance(error, ApiError) else 0.0
     return max(retry_after_s, min(longest_s, 1.5 ** min(failures - 1, 20) - 1))
 
 
-def explained(settings: Settings, error: Exception) -> str:
+def format_error(settings: AnnouncerSettings, error: Exception) -> str:
     """Format an error as one readable line."""
     text = str(error) if isinstance(error, Failed) else f"the answer makes no sense: {error!r}"
     return last_words(text, Path(settings.key).read_text())
 
 
-def attempt(settings: Settings) -> bool:
+def try_announce(settings: AnnouncerSettings) -> bool:
     """Announce once, and back off if that fails. Return whether it succeeded.
 
     The backoff is not left to systemd, which would keep waiting after the address came back or a new key arrived.
     """
-    term, key_file = claim(settings), Path(settings.key)
+    term, key_file = current_claim(settings), Path(settings.key)
     count_file, report_file = Path(settings.state, "failures"), Path(settings.state, "announce")
     key_used = key_file.read_text()
     try:
         announce(settings, term)
-    except TROUBLE as error:
-        failures, reason = records.read_or(int, count_file, 0) + 1, explained(settings, error)
+    except ANNOUNCE_ERRORS as error:
+        failures, reason = records.read_or(int, count_file, 0) + 1, format_error(settings, error)
         count_file.write_text(str(failures))
-        report_file.write_text(reason if failures >= REPORTED_FROM else "")
+        report_file.write_text(reason if failures >= REPORT_AFTER_FAILURES else "")
         print(f"announce failed: {reason}", flush=True)
-        wait_s = pause_s(settings, failures, error)
-        holds_within(lambda: (claim(settings), key_file.read_text()) != (term, key_used), wait_s, interval_s=0.5)
+        wait_s = backoff_s(settings, failures, error)
+        holds_within(
+            lambda: (current_claim(settings), key_file.read_text()) != (term, key_used), wait_s, interval_s=0.5
+        )
         return False
     count_file.unlink(missing_ok=True)
     report_file.write_text("")
     return True
 
 
-def dry_run(settings: Settings) -> str:
+def dry_run(settings: AnnouncerSettings) -> str:
     """Return the reason why traffic could not be directed here, or "" if it could."""
     try:
         if settings.provider:
             # A single refusal must not cause a warning for a whole day.
-            retried(lambda: api_of(settings).is_here(), TROUBLE, 3 * POLL_S, POLL_S)
+            retried(lambda: provider_api(settings).is_here(), ANNOUNCE_ERRORS, 3 * POLL_S, POLL_S)
         else:
             Hook(settings, "").dry_run()
-    except TROUBLE as error:
-        return explained(settings, error)
+    except ANNOUNCE_ERRORS as error:
+        return format_error(settings, error)
     return ""
 
 
 def main(verb: str, settings_file: str) -> int:
     """Run the command ``verb``. Return 1 if systemd must start it again."""
-    settings = records.read(Settings, Path(settings_file))
+    settings = records.read(AnnouncerSettings, Path(settings_file))
     Path(settings.state).mkdir(mode=0o700, exist_ok=True)
     if verb == "announce":
-        return int(not attempt(settings))
+        return int(not try_announce(settings))
     failure = dry_run(settings)
     Path(settings.state, verb).write_text(failure)
     if failure:

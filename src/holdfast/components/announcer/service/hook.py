@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from holdfast.host import commands
 from holdfast.host.errors import Failed
 
-from .settings import Settings
+from .settings import AnnouncerSettings
 
 TTL_S = 30
 
@@ -15,7 +15,7 @@ TTL_S = 30
 class Hook:
     """Directs traffic here during one term, without a built-in provider API. Every method may raise Failed."""
 
-    settings: Settings
+    settings: AnnouncerSettings
     term: str
 
     def is_here(self) -> bool:
@@ -36,7 +36,7 @@ class Hook:
 
     def _change(self, command: str, dry: bool) -> None:
         if self.settings.dns:
-            self._run(("nsupdate", "-v", "-k", self.settings.key), updates(self.settings, dry))
+            self._run(("nsupdate", "-v", "-k", self.settings.key), nsupdate_script(self.settings, dry))
         else:
             self._run(("sh", "-ec", command))
 
@@ -55,7 +55,7 @@ class Hook:
         return result.exit_code
 
 
-def updates(settings: Settings, dry: bool) -> str:
+def nsupdate_script(settings: AnnouncerSettings, dry: bool) -> str:
     """Return the input of nsupdate: one atomic update for each name, as they may be in different zones."""
     lines = [f"server {settings.dns}"]
     for name in settings.names:

@@ -17,7 +17,7 @@ METADATA = "http://169.254.169.254"
 TIMEOUT_S = 10.0
 
 
-class Refused(Failed):
+class ApiError(Failed):
     """An API returned an error. ``retry_s`` is its Retry-After header, or 0 without one."""
 
     def __init__(self, message: str, retry_s: float) -> None:
@@ -46,7 +46,7 @@ def request(endpoint: str, path: str, token: str = "", body: object = None) -> A
         raise Failed(f"no usable answer from {url.netloc}: {error}") from None
     retry_after = response.getheader("Retry-After", "")
     detail = " ".join(data.decode(errors="replace").split())
-    raise Refused(
+    raise ApiError(
         f"{url.netloc} answers {response.status}: {detail}", float(retry_after) if retry_after.isdecimal() else 0.0
     )
 

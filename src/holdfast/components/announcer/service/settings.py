@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class AnnouncerSettings:
     """The options of ``announce``, and facts about this host.
 
     ``in_charge``: the file that holds the term while this site is in charge; "" if that does not matter. ``holder``:

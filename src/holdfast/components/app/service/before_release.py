@@ -29,11 +29,11 @@ PAUSES_S = (5, 10, 20, 30, 45, 60, 60, 60, 60)
 # Exit codes of the database's watcher: nothing happened, the migration gave way, it kept customers waiting.
 QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
 # How long a query may take, and how long recording a release is retried.
-QUERY_TIMEOUT_S, NOTE_TIMEOUT_S = 120.0, 60.0
+QUERY_TIMEOUT_S, RECORD_TIMEOUT_S = 120.0, 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class BeforeReleaseSettings:
     """``runner`` starts a command as the application, with the variables in the file ``environment``.
 
     ``database`` is the program that records releases in the database. If it is "", they are recorded in ``file``.
@@ -50,8 +50,8 @@ class Settings:
 
 def main(path: str, verb: str, *arguments: str) -> None:
     """Run the subcommand ``verb`` with the settings in ``path``."""
-    settings = records.parse(Settings, Path(path).read_text())
-    history = Notes(settings) if settings.database else File(Path(settings.file))
+    settings = records.parse(BeforeReleaseSettings, Path(path).read_text())
+    history = DatabaseHistory(settings) if settings.database else FileHistory(Path(settings.file))
     try:
         if verb == "known":
             sys.exit(0 if arguments[0] in history.read() else "not done yet")
@@ -69,7 +69,7 @@ def main(path: str, verb: str, *arguments: str) -> None:
         sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)
 
 
-class File:
+class FileHistory:
     """The record of releases in a file, among the application's data or beside its releases."""
 
     def __init__(self, path: Path) -> None:
@@ -115,10 +115,10 @@ def as_owner(folder: Path) -> Iterator[None]:
         os.setegid(os.getgid())
 
 
-class Notes:
+class DatabaseHistory:
     """The record of releases in the application's database, accessed through a program of its engine."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: BeforeReleaseSettings) -> None:
         self.argv = (settings.database, settings.environment, settings.user)
         self.name = settings.application
 
@@ -138,13 +138,15 @@ class Notes:
         return commands.run((*self.argv, *arguments), QUERY_TIMEOUT_S, stretch=True).checked()
 
 
-def run(settings: Settings, history: Notes | File, release: str, folder: str, command: str) -> None:
+def run(
+    settings: BeforeReleaseSettings, history: DatabaseHistory | FileHistory, release: str, folder: str, command: str
+) -> None:
     """Run the command unless it already ran, retry it if it gave way, and record its success. Raises Failed."""
     if release in history.read():
         print("it was done already")
         return
     for pause_s in (*PAUSES_S, 0):
-        exit_code, watcher_code = once(settings, history, folder, command)
+        exit_code, watcher_code = run_once(settings, history, folder, command)
         if watcher_code == HELD_UP:
             raise Failed("it kept customers waiting, so it was ended: take smaller steps, or raise longest_lock")
         # The exit code is not enough: a program may skip the cancelled step and still succeed.
@@ -158,16 +160,18 @@ def run(settings: Settings, history: Notes | File, release: str, folder: str, co
         raise Failed(
             f"it failed: exit code {exit_code}. What it has changed stays, and the next attempt starts it again"
         )
-    retried(lambda: history.add(release), (Failed,), NOTE_TIMEOUT_S, interval_s=1)
+    retried(lambda: history.add(release), (Failed,), RECORD_TIMEOUT_S, interval_s=1)
 
 
-def once(settings: Settings, history: Notes | File, folder: str, command: str) -> tuple[int, int]:
+def run_once(
+    settings: BeforeReleaseSettings, history: DatabaseHistory | FileHistory, folder: str, command: str
+) -> tuple[int, int]:
     """Run the command once. Return its exit code and that of the database's watcher."""
-    environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings.environment, "HOLDFAST_UNIT": own_unit()}
+    environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings.environment, "HOLDFAST_UNIT": current_unit()}
     argv = [settings.runner, folder, "sh", "-ec", command]
     # The enclosing unit has the timeout.
     migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)
-    if isinstance(history, File):
+    if isinstance(history, FileHistory):
         return migrate().exit_code, QUIET
     # Use the database's own clock: anything that starts there from now on may belong to the command.
     watch = [*history.argv, "watch", history.now(), str(settings.longest_lock_s)]
@@ -178,7 +182,7 @@ def once(settings: Settings, history: Notes | File, folder: str, command: str) -
         return exit_code, watcher.wait()
 
 
-def own_unit() -> str:
+def current_unit() -> str:
     """Return the service that this process runs in, or "". The command ends when that service does."""
     name = Path("/proc/self/cgroup").read_text().strip().rpartition("/")[2]
     return name if name.endswith(".service") else ""

@@ -25,33 +25,35 @@ from holdfast.host.errors import Failed
 from holdfast.model.htaccess import HTTPS, OURS, Setting, lines, settings
 
 APACHE, TIMEOUT_S = "/usr/sbin/apache2", 60.0
-VISITOR = "SetEnvIf Request_URI ^ VISITOR_HTTPS=off\nSetEnvIf X-Forwarded-Proto ^https$ VISITOR_HTTPS=on\n"
+VISITOR_HTTPS_RULES = (
+    "SetEnvIf Request_URI ^ VISITOR_HTTPS=off\nSetEnvIf X-Forwarded-Proto ^https$ VISITOR_HTTPS=on\n"
+)
 # Names that need no quoting in either file.
 _PLAIN = re.compile(r"[\w.+@-]+")
 _READS_VARIABLE = re.compile(r"""(?i)(?:\$\{|env:|env\(\s*['"])(\w+)""")
 _SETS_VARIABLE = re.compile(r"""(?im)^\s*SetEnv\s+['"]?([\w.:-]+)""")
 # Prints the settings that a directory may change. Some removed settings would keep PHP from starting.
-CHANGEABLE = 'foreach (ini_get_all() as $name => $each) if ($each["access"] & INI_PERDIR) echo $name, "\\n";'
+LIST_CHANGEABLE = 'foreach (ini_get_all() as $name => $each) if ($each["access"] & INI_PERDIR) echo $name, "\\n";'
 
 
 def ini(folder: Path, root: Path, text: str, changeable: Collection[str]) -> str:
     """Return a file's PHP settings in ini syntax. The document root's must come first: they have no section."""
-    applicable = (setting for setting in settings(text) if setting.name in changeable and _is_obeyed(setting))
-    directives = "".join(f"{setting.name} = {_quoted(setting.value)}\n" for setting in applicable)
+    applicable = (setting for setting in settings(text) if setting.name in changeable and _should_apply(setting))
+    directives = "".join(f"{setting.name} = {_quote(setting.value)}\n" for setting in applicable)
     return f"[PATH={folder}]\n{directives}" if directives and folder != root else directives
 
 
-def _is_obeyed(setting: Setting) -> bool:
+def _should_apply(setting: Setting) -> bool:
     # A path of the old server would break every page.
     is_gone = setting.value.startswith("/") and not os.path.lexists(setting.value)
     return not (setting.partial or setting.name in OURS or (is_gone and setting.name != "session.cookie_path"))
 
 
-def _quoted(value: str) -> str:
+def _quote(value: str) -> str:
     return '"' + re.sub(r'(["\\$])', r"\\\1", value) + '"'
 
 
-def section(folder: Path, text: str, known: Collection[str]) -> str:
+def to_directory_section(folder: Path, text: str, known: Collection[str]) -> str:
     """Return a `<Directory>` section that replaces a file. Unknown directives are skipped, as in `.htaccess`."""
 
     def is_known(line: str) -> bool:
@@ -65,7 +67,7 @@ def section(folder: Path, text: str, known: Collection[str]) -> str:
     return f'{block}<Directory "{folder}/*">\nAllowOverride All Nonfatal=Unknown\n</Directory>\n'
 
 
-def found_in(folder: Path, writable: Collection[str]) -> Iterator[tuple[Path, str]]:
+def find_htaccess_files(folder: Path, writable: Collection[str]) -> Iterator[tuple[Path, str]]:
     """Yield each folder that has a `.htaccess` file, with the file's text, parents first."""
     with os.scandir(folder) as entries:
         sorted_entries = sorted(entries, key=lambda entry: (entry.name != ".htaccess", entry.name))
@@ -74,7 +76,7 @@ def found_in(folder: Path, writable: Collection[str]) -> Iterator[tuple[Path, st
             yield folder, Path(entry).read_text(encoding="utf-8", errors="surrogateescape")
         elif entry.is_dir(follow_symlinks=False) and entry.path not in writable and _PLAIN.fullmatch(entry.name):
             with suppress(PermissionError):
-                yield from found_in(Path(entry), writable)
+                yield from find_htaccess_files(Path(entry), writable)
 
 
 def hide_variables(rules: str, output: Path, writable: Collection[str]) -> None:
@@ -86,18 +88,18 @@ def hide_variables(rules: str, output: Path, writable: Collection[str]) -> None:
 
 def main(root: Path, conf: str, output: Path, writable: Collection[str]) -> None:
     """Write all files. A section that Apache refuses is left out, and its file stays in force. Raises Failed."""
-    texts = dict(found_in(root, writable))
+    texts = dict(find_htaccess_files(root, writable))
     hide_variables("\n".join(texts.values()), output, writable)
     if selected := {folder: text for folder, text in texts.items() if any(settings(text))}:
-        changeable = commands.output(("php", "-r", CHANGEABLE), TIMEOUT_S).split()
+        changeable = commands.output(("php", "-r", LIST_CHANGEABLE), TIMEOUT_S).split()
         _write(
             output / "htaccess.ini", "".join(ini(folder, root, text, changeable) for folder, text in selected.items())
         )
     if selected := {folder: text for folder, text in texts.items() if HTTPS.search(text)}:
         directive_list = commands.output((APACHE, "-e", "error", "-f", conf, "-L"), TIMEOUT_S)
-        known, accepted = set(re.findall(r"(?m)^[^\s>]+", directive_list.lower())), VISITOR
+        known, accepted = set(re.findall(r"(?m)^[^\s>]+", directive_list.lower())), VISITOR_HTTPS_RULES
         for folder, text in selected.items():
-            candidate = accepted + section(folder, text, known)
+            candidate = accepted + to_directory_section(folder, text, known)
             _write(output / "htaccess.conf", candidate)
             if (result := commands.run((APACHE, "-e", "error", "-f", conf, "-t"), TIMEOUT_S)).ok:
                 accepted = candidate

@@ -19,10 +19,10 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.host.errors import Failed
 
-SQLITE, SMALLEST_PAGE = b"SQLite format 3\0", 512
+SQLITE_MAGIC, SMALLEST_PAGE = b"SQLite format 3\0", 512
 # Holdfast's own record of the releases that ran here.
 NOT_SHARED = ".released"
-NOTE_LENGTH = 2000
+REPORT_LENGTH_MAX = 2000
 
 
 def check(local_folder: Path, shared: Path) -> None:
@@ -42,7 +42,7 @@ def check(local_folder: Path, shared: Path) -> None:
         raise Failed(
             f"{local_folder} cannot become a link: give {local_folder.parent} to the application's user (chown)"
         )
-    for path in entries(local_folder):
+    for path in walk(local_folder):
         if is_sqlite(path):
             raise Failed(
                 f"{path} is an SQLite database, which a shared folder would damage. Name its folder under "
@@ -56,17 +56,17 @@ def is_sqlite(path: Path) -> bool:
         file_stat = path.lstat()
         if stat.S_ISREG(file_stat.st_mode) and file_stat.st_size % SMALLEST_PAGE == 0:
             with path.open("rb") as file:
-                return file.read(len(SQLITE)) == SQLITE
+                return file.read(len(SQLITE_MAGIC)) == SQLITE_MAGIC
     return False
 
 
-def entries(folder: Path) -> Iterator[Path]:
+def walk(folder: Path) -> Iterator[Path]:
     """Yield all paths below a folder, each directory before its contents. Raises OSError."""
     for path in sorted(folder.iterdir()) if folder.is_dir() else ():
         if path.name != NOT_SHARED:
             yield path
             if not path.is_symlink():
-                yield from entries(path)
+                yield from walk(path)
 
 
 def merge(local_folder: Path, shared: Path) -> None:
@@ -74,12 +74,12 @@ def merge(local_folder: Path, shared: Path) -> None:
     if not local_folder.is_symlink():
         files.remove_empty(local_folder)
         if local_folder.is_dir():
-            hand_over(local_folder, shared)
+            copy_and_set_aside(local_folder, shared)
     if not local_folder.is_symlink() or local_folder.readlink() != shared:
         files.link(local_folder, str(shared))
 
 
-def hand_over(local_folder: Path, shared: Path) -> None:
+def copy_and_set_aside(local_folder: Path, shared: Path) -> None:
     """Copy a local folder's files into the shared one, then rename it. Safe to repeat after an interruption."""
     check(local_folder, shared)
     names = (local_folder.with_name(f"{local_folder.name}.before-sharing{number or ''}") for number in count())
@@ -90,18 +90,18 @@ def hand_over(local_folder: Path, shared: Path) -> None:
         # A standby site's folder is closed, and its mirror would delete what was copied there.
         report = f"{local_folder} is shared now, but this site stands by: what this host had is only in {old_copy}."
     else:
-        report = bring_all(local_folder, shared, old_copy)
+        report = copy_tree(local_folder, shared, old_copy)
     with suppress(Failed, OSError):
-        files.replace(note_file(local_folder), f"{report}\n".encode(errors="replace"))
+        files.replace(report_file(local_folder), f"{report}\n".encode(errors="replace"))
     files.move(local_folder, old_copy)
 
 
-def bring_all(local_folder: Path, shared: Path, old_copy: Path) -> str:
+def copy_tree(local_folder: Path, shared: Path, old_copy: Path) -> str:
     """Copy a local folder's files into the shared one, and return a report for the operator."""
     differing = [
         path.relative_to(local_folder)
-        for path in entries(local_folder)
-        if not bring(path, shared / path.relative_to(local_folder))
+        for path in walk(local_folder)
+        if not copy_entry(path, shared / path.relative_to(local_folder))
     ]
     report = f"{local_folder} is shared now. What this host had is also in {old_copy}: delete that when all is well."
     if differing:
@@ -111,7 +111,7 @@ def bring_all(local_folder: Path, shared: Path, old_copy: Path) -> str:
     return report
 
 
-def bring(path: Path, target: Path) -> bool:
+def copy_entry(path: Path, target: Path) -> bool:
     """Copy a file, folder or link, unless the target is newer. Return False if an existing target differed."""
     source_stat = path.lstat()
     try:
@@ -140,7 +140,7 @@ def bring(path: Path, target: Path) -> bool:
     return True
 
 
-def note_file(local_folder: Path) -> Path:
+def report_file(local_folder: Path) -> Path:
     """Return the file in which `merge` leaves its report for the operator."""
     return local_folder.with_name(f"{local_folder.name}.untold")
 
@@ -150,7 +150,7 @@ def tell(report_path: Path) -> None:
     with suppress(OSError):
         if report_path.is_file():
             with report_path.open(errors="replace") as file:
-                print("".join(filter(str.isprintable, file.read(NOTE_LENGTH))))
+                print("".join(filter(str.isprintable, file.read(REPORT_LENGTH_MAX))))
             report_path.unlink()
 
 
@@ -159,7 +159,7 @@ def main(verb: str, *arguments: str) -> None:
     paths = [Path(argument) for argument in arguments]
     if verb == "tell":
         for local_folder in paths:
-            tell(note_file(local_folder))
+            tell(report_file(local_folder))
         return
     for local_folder, shared in zip(paths[::2], paths[1::2], strict=True):
         {"check": check, "merge": merge}[verb](local_folder, shared)

@@ -33,7 +33,7 @@ REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
 # Taking the lock costs two disk writes in the dcs, and if the response is lost it stays taken until the lease ends.
 TAKE_TIMEOUT_S = 2.0
 # The unit properties that `status` reports.
-ASKED = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
+UNIT_PROPERTIES = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
 # The result of a job that a release or another restart stopped waiting for.
 STOPPED = "stopped"
 
@@ -46,7 +46,7 @@ class Job(NamedTuple):
     stop_within_s: int
 
 
-class Settings(NamedTuple):
+class GuardSettings(NamedTuple):
     """The ``lock`` and how to reach its brokers, and the ``target`` with the ``units`` that run on one host only."""
 
     lock: str
@@ -61,7 +61,7 @@ class Settings(NamedTuple):
 class Store:
     """The application's lock and job records in the dcs, accessed through the brokers: see `LockTerms`."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: GuardSettings) -> None:
         # Certificates are read again for each connection.
         self._brokers = Gateway(
             settings.endpoints, "", lambda: credentials(settings.tls), timeout_s=REQUEST_TIMEOUT_S
@@ -103,12 +103,12 @@ def systemctl(*arguments: str) -> str:
     return result.checked() if result.exit_code == commands.NOT_FOUND else result.stdout
 
 
-def say(text: str) -> None:
+def log(text: str) -> None:
     """Write a line to the journal."""
     print(text, flush=True)
 
 
-def watch(settings: Settings) -> None:
+def watch(settings: GuardSettings) -> None:
     """Take the lock whenever it is free, until this service stops."""
     store, stopping = Store(settings), threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
@@ -120,20 +120,20 @@ def watch(settings: Settings) -> None:
         notify("WATCHDOG=1")
         with suppress(DcsError):
             if lease := store.take():
-                hold(store, settings, lease, stopping)
+                hold_lease(store, settings, lease, stopping)
         stopping.wait(POLL_S)
 
 
-def hold(store: Store, settings: Settings, lease: str, stopping: threading.Event) -> None:
+def hold_lease(store: Store, settings: GuardSettings, lease: str, stopping: threading.Event) -> None:
     """Run the single workers and jobs for as long as the lease is held. Raises DcsError only before they start."""
-    overdue_units = overdue(store, settings)
+    overdue_units = find_overdue_jobs(store, settings)
     # Taking the lock and reading the job records may have used up the lease, or the margin for fencing.
     notify("WATCHDOG=1")
     renewed_at = time.monotonic()
     if not store.renew(lease) or time.monotonic() - renewed_at > FENCE_AFTER_S:
-        say("cannot renew the lease in time: starting nothing")
+        log("cannot renew the lease in time: starting nothing")
         return
-    say("this host runs the single workers and jobs now")
+    log("this host runs the single workers and jobs now")
     systemctl("start", "--no-block", settings.target, *overdue_units)
     while not stopping.wait(RENEW_S):
         notify("WATCHDOG=1")
@@ -141,9 +141,9 @@ def hold(store: Store, settings: Settings, lease: str, stopping: threading.Event
         try:
             renewed_at = requested_at if store.renew(lease) else 0.0
         except DcsError as error:
-            say(str(error))
+            log(str(error))
         if time.monotonic() - renewed_at > FENCE_AFTER_S:
-            say("cannot renew the lease: killing the single workers and jobs before another host takes over")
+            log("cannot renew the lease: killing the single workers and jobs before another host takes over")
             systemctl("stop", "--no-block", settings.target)
             systemctl("kill", "--signal=KILL", *settings.units)
             systemctl("stop", settings.target, *settings.units)
@@ -153,7 +153,7 @@ def hold(store: Store, settings: Settings, lease: str, stopping: threading.Event
         store.release(lease)
 
 
-def overdue(store: Store, settings: Settings) -> list[str]:
+def find_overdue_jobs(store: Store, settings: GuardSettings) -> list[str]:
     """Return the units of the jobs that are due now, and log the jobs that died with their host.
 
     A job is due if its time came while no host held the lease, or if a release interrupted it.
@@ -163,11 +163,11 @@ def overdue(store: Store, settings: Settings) -> list[str]:
         last_run = json.loads(store.read(f"jobs/{name}") or "{}")
         if last_run.get("began") and not last_run.get("ended"):
             last_run |= {"ended": now.isoformat(), "result": "cut off"}
-            say(f"job {name} was cut off on {last_run['host']}")
+            log(f"job {name} was cut off on {last_run['host']}")
         if last_run.get("result") == STOPPED:
-            say(f"job {name} was cut off on {last_run['host']} by a restart: it runs again")
+            log(f"job {name} was cut off on {last_run['host']} by a restart: it runs again")
             due_units.append(job.unit)
-        elif last_run and following(job.at, datetime.fromisoformat(last_run["due"])) < now:
+        elif last_run and next_due(job.at, datetime.fromisoformat(last_run["due"])) < now:
             due_units.append(job.unit)
         else:
             last_run["due"] = now.isoformat()
@@ -175,7 +175,7 @@ def overdue(store: Store, settings: Settings) -> list[str]:
     return due_units
 
 
-def following(calendar: str, after: datetime) -> datetime:
+def next_due(calendar: str, after: datetime) -> datetime:
     """Return the first time after ``after`` at which a schedule is due, or ``datetime.max`` if it never is."""
     argv = ("systemd-analyze", "calendar", f"--base-time={after:%Y-%m-%d %H:%M:%S} UTC", calendar)
     stdout = commands.run(argv, CALENDAR_TIMEOUT_S, env=os.environ | {"TZ": "UTC"}).stdout
@@ -186,13 +186,13 @@ def following(calendar: str, after: datetime) -> datetime:
     return datetime.max.replace(tzinfo=UTC)
 
 
-def note(settings: Settings, event: str, name: str) -> None:
+def record_job_event(settings: GuardSettings, event: str, name: str) -> None:
     """Record in the dcs that a job began, or that it ended and with which result."""
     store, now, calendar = Store(settings), datetime.now(UTC), settings.jobs[name].at
     with suppress(DcsError):
         job_state: Data = json.loads(store.read(f"jobs/{name}") or "{}")
         if event == "began":
-            job_state = begun(job_state, calendar, now) | {"host": settings.host}
+            job_state = start_record(job_state, calendar, now) | {"host": settings.host}
         else:
             outcome = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
             if is_stopping(settings.target):
@@ -206,24 +206,24 @@ def is_stopping(target: str) -> bool:
     return bool(systemctl("show", "--property=Job", "--value", target).strip().strip("0"))
 
 
-def begun(last_run: Data, calendar: str, now: datetime) -> Data:
+def start_record(last_run: Data, calendar: str, now: datetime) -> Data:
     """Return the record of a job that starts now, including its delay."""
-    due = following(calendar, datetime.fromisoformat(last_run["due"])) if "due" in last_run else now
+    due = next_due(calendar, datetime.fromisoformat(last_run["due"])) if "due" in last_run else now
     return {"began": now.isoformat(), "due": now.isoformat(), "late_s": max(int((now - due).total_seconds()), 0)}
 
 
 def ended(last_run: Data, calendar: str, now: datetime) -> Data:
     """Return the fields to add when a job ends. ``left_out`` is a due time that it missed by still running."""
-    due = following(calendar, datetime.fromisoformat(last_run["began"])) if "began" in last_run else now
+    due = next_due(calendar, datetime.fromisoformat(last_run["began"])) if "began" in last_run else now
     return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
 
 
-def status(settings: Settings) -> Data:
+def status(settings: GuardSettings) -> Data:
     """Return the lock's holder, the states of the units if that is this host, and each job's last run."""
     store = Store(settings)
     host = store.read("host")
     units = settings.units if host == settings.host else []
-    blocks = systemctl("show", f"--property={ASKED}", *units).split("\n\n") if units else []
+    blocks = systemctl("show", f"--property={UNIT_PROPERTIES}", *units).split("\n\n") if units else []
     unit_states = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
     jobs = {name: json.loads(store.read(f"jobs/{name}") or "{}") for name in settings.jobs}
     active = {unit_state["Id"] for unit_state in unit_states if unit_state["ActiveState"] in ("activating", "active")}
@@ -233,14 +233,14 @@ def status(settings: Settings) -> Data:
 
 def main() -> None:
     """Run the subcommand given on the command line."""
-    settings = records.parse(Settings, Path(sys.argv[1]).read_text())
+    settings = records.parse(GuardSettings, Path(sys.argv[1]).read_text())
     if sys.argv[2:3] == ["status"]:
         try:
-            say(json.dumps(status(settings)))
+            log(json.dumps(status(settings)))
         except DcsError as error:
             sys.exit(str(error))
     elif len(sys.argv) > 2:
-        note(settings, sys.argv[2], sys.argv[3])
+        record_job_event(settings, sys.argv[2], sys.argv[3])
     else:
         watch(settings)
 

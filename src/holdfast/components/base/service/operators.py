@@ -13,43 +13,46 @@ from pathlib import Path
 from holdfast.host import files
 
 # Debian's sshd reads both.
-KEYS, MORE_KEYS = "authorized_keys", "authorized_keys2"
+KEYS, LEGACY_KEYS = "authorized_keys", "authorized_keys2"
 # sshd does not read this one.
 REMOVED = "removed_keys"
 
 
-def keys_in(path: Path) -> list[str]:
+def read_keys(path: Path) -> list[str]:
     """Return the key lines of a file, without comments and blank lines."""
     lines = path.read_text(errors="replace").splitlines() if path.exists() else []
     return [line for line in map(str.strip, lines) if line and not line.startswith("#")]
 
 
-def unlisted(folder: Path, allowed: list[str]) -> list[str]:
+def find_unlisted_keys(folder: Path, allowed: list[str]) -> list[str]:
     """Return the authorized key lines whose key is not in ``allowed``."""
     key_blobs = {line.split()[1] for line in allowed}
     return [
-        line for name in (KEYS, MORE_KEYS) for line in keys_in(folder / name) if key_blobs.isdisjoint(line.split())
+        line
+        for name in (KEYS, LEGACY_KEYS)
+        for line in read_keys(folder / name)
+        if key_blobs.isdisjoint(line.split())
     ]
 
 
 def is_settled(folder: Path, allowed: list[str]) -> bool:
     """Return whether exactly the allowed keys may log in."""
-    return keys_in(folder / KEYS) == allowed and not keys_in(folder / MORE_KEYS)
+    return read_keys(folder / KEYS) == allowed and not read_keys(folder / LEGACY_KEYS)
 
 
 def settle(folder: Path, allowed: list[str]) -> None:
     """Authorize exactly the allowed keys. A full disk or a power cut leaves either the old file or the new one."""
     folder.mkdir(mode=0o700, exist_ok=True)
-    removed = [*keys_in(folder / REMOVED), *unlisted(folder, allowed)]
+    removed = [*read_keys(folder / REMOVED), *find_unlisted_keys(folder, allowed)]
     files.replace(folder / REMOVED, "".join(f"{line}\n" for line in removed), 0o600)
     header = "# Written by Holdfast from ssh.operators. The next apply removes all other keys."
     files.replace(folder / KEYS, "".join(f"{line}\n" for line in (header, *allowed)), 0o600)
-    files.remove(folder / MORE_KEYS)
+    files.remove(folder / LEGACY_KEYS)
 
 
 def main(verb: str, user_name: str, list_file: str) -> None:
     """Run ``check`` or ``settle``. Exit with 0 if exactly the listed keys are authorized."""
-    allowed, user = keys_in(Path(list_file)), pwd.getpwnam(user_name)
+    allowed, user = read_keys(Path(list_file)), pwd.getpwnam(user_name)
     if not allowed:
         sys.exit(f"{list_file} has no key")
     # Root must not follow a link in a user's home.
@@ -58,7 +61,7 @@ def main(verb: str, user_name: str, list_file: str) -> None:
     os.setuid(user.pw_uid)
     os.umask(0o077)
     folder = Path(user.pw_dir, ".ssh").resolve()
-    if unlisted_keys := unlisted(folder, allowed):
+    if unlisted_keys := find_unlisted_keys(folder, allowed):
         print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in unlisted_keys)}")
     if verb == "settle":
         settle(folder, allowed)

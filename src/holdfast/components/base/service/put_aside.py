@@ -21,23 +21,23 @@ from holdfast.host.activity import DATA_STALL
 NOT_DAMAGED = re.compile("no space left|permission denied|temporarily unavailable|too many open files", re.IGNORECASE)
 
 
-def complaints(lines: list[str], pattern: str) -> list[str]:
+def find_damage_reports(lines: list[str], pattern: str) -> list[str]:
     """Return the lines in which the engine reports damage."""
     return [text for text in lines if re.search(pattern, text) and not NOT_DAMAGED.search(text)]
 
 
-def named(lines: list[str], entries: list[str]) -> list[str]:
+def find_mentioned(lines: list[str], entries: list[str]) -> list[str]:
     """Return the ``entries`` that are mentioned in ``lines``."""
     return [name for name in entries if any(re.search(rf"(?<![\w-]){re.escape(name)}\b", line) for line in lines)]
 
 
-def fails(test: str, path: Path) -> bool:
+def fails_test(test: str, path: Path) -> bool:
     """Return whether a path fails the test. Raises TimedOut, or OSError if it cannot start: neither means damage."""
     with commands.started((test, path), DATA_STALL, stdout=commands.DEVNULL, stderr=commands.DEVNULL) as process:
         return process.wait() != 0
 
 
-def become(user: str, quarantine_folder: Path) -> None:
+def drop_privileges(user: str, quarantine_folder: Path) -> None:
     """Create the quarantine folder, then switch to the engine's user, who owns these folders."""
     account = pwd.getpwnam(user)
     if not quarantine_folder.exists():
@@ -51,12 +51,12 @@ def become(user: str, quarantine_folder: Path) -> None:
 def main(unit: str, user: str, path: str, pattern: str, test: str, *names: str) -> None:
     """Move damaged entries to the quarantine, if there are any."""
     folder, quarantine_folder = Path(path), Path(f"{path}.damaged")
-    lines = complaints(crashes.read_fatal_output(unit), pattern)
+    lines = find_damage_reports(crashes.read_fatal_output(unit), pattern)
     if not lines or not folder.is_dir():
         return
-    become(user, quarantine_folder)
+    drop_privileges(user, quarantine_folder)
     entries = sorted(child.name for child in folder.iterdir())
-    damaged = named(lines, entries) or [name for name in entries if test and fails(test, folder / name)]
+    damaged = find_mentioned(lines, entries) or [name for name in entries if test and fails_test(test, folder / name)]
     damaged = damaged or [name for name in names if name in entries]
     if not damaged:
         return

@@ -18,24 +18,24 @@ from holdfast.host.mounts import DISKS, file_systems
 
 MOUNTS = Path("/proc/self/mounts")
 # On the disk of the ledger, which an apply has to write.
-HOME = Path("/var/lib/holdfast/reserve")
+MAIN_RESERVE = Path("/var/lib/holdfast/reserve")
 DATA = "/var/lib/"
 # Podman's mounts here are temporary, and their contents are on another disk anyway.
 CONTAINERS = "/var/lib/containers"
 MIB = 2**20
-MOST_MIB = 1024
+RESERVE_MAX_MIB = 1024
 # The reserve is 1/20 of its disk. The disk counts as full when its free space is below 1/4 of the reserve.
-SHARE, LEFT = 20, 4
+DISK_DIVISOR, FULL_DIVISOR = 20, 4
 # A reserve is created only if this many times its size is free, so that it does not fill the disk itself.
-ROOMY = 3
+MIN_FREE_RESERVES = 3
 DU_TIMEOUT_S = 12.0
 DELETED = " (deleted)"
 # These hold nine in ten files, so they take longest to scan, and they never fill a disk.
 PROGRAMS = ("/usr/lib", "/usr/share")
 
 
-def reserves(mounts: str) -> list[Path]:
-    """Return the path of each reserve: `HOME`, and one on every disk that is mounted where engines keep data."""
+def reserve_paths(mounts: str) -> list[Path]:
+    """Return the path of each reserve: `MAIN_RESERVE`, and one on every disk mounted where engines keep data."""
     data_mounts = [
         mount_point
         for mount_point, kind in file_systems(mounts).items()
@@ -43,22 +43,26 @@ def reserves(mounts: str) -> list[Path]:
     ]
     others = sorted({Path(mount_point) for mount_point in data_mounts if not mount_point.startswith(CONTAINERS)})
     return [
-        HOME,
-        *(mount_point / ".holdfast-reserve" for mount_point in others if not HOME.is_relative_to(mount_point)),
+        MAIN_RESERVE,
+        *(
+            mount_point / ".holdfast-reserve"
+            for mount_point in others
+            if not MAIN_RESERVE.is_relative_to(mount_point)
+        ),
     ]
 
 
 def size_mib(total_mib: int) -> int:
     """Return how large the reserve of a disk is."""
-    return min(MOST_MIB, total_mib // SHARE)
+    return min(RESERVE_MAX_MIB, total_mib // DISK_DIVISOR)
 
 
-def due(total_mib: int, free_mib: int, there: bool) -> str:
+def due_action(total_mib: int, free_mib: int, there: bool) -> str:
     """Return the action that is due on a disk: ``release``, ``make`` or "". ``there``: the reserve exists now."""
     size = size_mib(total_mib)
     if there:
-        return "release" if free_mib < size // LEFT else ""
-    return "make" if free_mib >= ROOMY * size else ""
+        return "release" if free_mib < size // FULL_DIVISOR else ""
+    return "make" if free_mib >= MIN_FREE_RESERVES * size else ""
 
 
 def mounted_below(folder: Path, mounts: str) -> list[str]:
@@ -66,7 +70,7 @@ def mounted_below(folder: Path, mounts: str) -> list[str]:
     return [mount_point for mount_point in file_systems(mounts) if folder in Path(mount_point).parents]
 
 
-def heaviest(sizes: Iterable[tuple[int, str]], limit: int = 3) -> list[tuple[int, str]]:
+def largest_leaves(sizes: Iterable[tuple[int, str]], limit: int = 3) -> list[tuple[int, str]]:
     """Return the largest of the (MiB, path) pairs, leaving out folders that contain another listed path."""
     largest_first = sorted(sizes, reverse=True)
     deepest = [
@@ -91,7 +95,7 @@ def deleted_files(folder: Path, skipped: Sequence[str], min_mib: int) -> list[tu
     return [entry for entry in by_inode.values() if entry[0] >= min_mib]
 
 
-def what_fills(folder: Path, total_mib: int) -> str:
+def describe_usage(folder: Path, total_mib: int) -> str:
     """Describe the paths that take at least a tenth of ``total_mib``. Return "" if du timed out without any."""
     # Not `-x`: on an overlay each file seems to be on another disk than its folder.
     skipped, min_mib = (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
@@ -100,11 +104,11 @@ def what_fills(folder: Path, total_mib: int) -> str:
     result = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", *argv], 2 * DU_TIMEOUT_S)
     sizes = [(int(size), path) for size, _, path in (line.partition("\t") for line in result.stdout.splitlines())]
     sizes += deleted_files(folder, skipped, min_mib)
-    summary = ", ".join(f"{path} ({size} MB)" for size, path in heaviest(sizes) if path != str(folder))
+    summary = ", ".join(f"{path} ({size} MB)" for size, path in largest_leaves(sizes) if path != str(folder))
     return summary or ("" if result.timed_out else "many small files")
 
 
-def disk_of(path: Path) -> tuple[Path, int, int]:
+def measure_disk(path: Path) -> tuple[Path, int, int]:
     """Return the mount point of a file's disk, its size, and the space available to any user (MiB)."""
     mount_point = next(parent for parent in path.parents if parent.is_mount())
     stats = os.statvfs(path.parent)
@@ -115,10 +119,10 @@ def check(paths: Sequence[Path]) -> str:
     """Describe the actions that are due on all disks, or return "" if there are none."""
     messages = []
     for path in paths:
-        mount_point, total_mib, free_mib = disk_of(path)
-        match due(total_mib, free_mib, path.exists()):
+        mount_point, total_mib, free_mib = measure_disk(path)
+        match due_action(total_mib, free_mib, path.exists()):
             case "release":
-                largest = what_fills(mount_point, total_mib)
+                largest = describe_usage(mount_point, total_mib)
                 messages.append(
                     f"the disk of {mount_point} is full: {free_mib} of {total_mib} MB left; "
                     f"{largest and f'most is in {largest}; '}remove something"
@@ -134,16 +138,16 @@ def usage(paths: Sequence[Path]) -> str:
     """Return a line for each disk: how much is left, and what takes most of it."""
     return "\n".join(
         f"{mount_point}: {free_mib} of {total_mib} MB left; "
-        f"most is in {what_fills(mount_point, total_mib - free_mib) or 'an unknown place'}"
-        for mount_point, total_mib, free_mib in map(disk_of, paths)
+        f"most is in {describe_usage(mount_point, total_mib - free_mib) or 'an unknown place'}"
+        for mount_point, total_mib, free_mib in map(measure_disk, paths)
     )
 
 
 def settle(paths: Sequence[Path]) -> None:
     """Release or create each reserve as needed."""
     for path in paths:
-        _, total_mib, free_mib = disk_of(path)
-        match due(total_mib, free_mib, os.path.lexists(path)):
+        _, total_mib, free_mib = measure_disk(path)
+        match due_action(total_mib, free_mib, os.path.lexists(path)):
             case "release":
                 path.unlink()
             case "make":
@@ -153,10 +157,10 @@ def settle(paths: Sequence[Path]) -> None:
 
 
 if __name__ == "__main__":
-    PATHS = reserves(MOUNTS.read_text())
+    PATHS = reserve_paths(MOUNTS.read_text())
     if sys.argv[1:] == ["settle"]:
         settle(PATHS)
     elif sys.argv[1:] == ["usage"]:
         print(usage(PATHS))
-    elif WORDS := check(PATHS):
-        sys.exit(WORDS)
+    elif MESSAGE := check(PATHS):
+        sys.exit(MESSAGE)

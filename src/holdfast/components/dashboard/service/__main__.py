@@ -14,7 +14,7 @@ from holdfast.host.waiting import FOREVER, holds_within
 
 from .login import Login
 from .sources import Sources
-from .web import Page, Server
+from .web import ConsoleHandler, Server
 
 IDLE_S = 600.0
 FIRST_SOCKET = 3
@@ -24,20 +24,20 @@ def main() -> None:
     """Serve until `IDLE_S` have passed without a request."""
     folder = Path(sys.argv[1])
     settings = json.loads((folder / "settings.json").read_text())
-    Page.login = Login(settings["users"], settings["sessions"])
-    Page.sources = Sources(settings, folder)
+    ConsoleHandler.login = Login(settings["users"], settings["sessions"])
+    ConsoleHandler.sources = Sources(settings, folder)
     for descriptor in range(FIRST_SOCKET, FIRST_SOCKET + int(os.environ["LISTEN_FDS"])):
         listener = socket.socket(fileno=descriptor)
         # Connections to localhost come through an SSH tunnel, and need no TLS.
         is_local = listener.getsockname()[0] == "127.0.0.1"
-        server = Server(listener, None if is_local else certificate(folder))
+        server = Server(listener, None if is_local else make_tls_context(folder))
         threading.Thread(target=server.serve_forever, daemon=True).start()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     # Keep serving while requests arrive.
-    holds_within(lambda: time.monotonic() - Page.asked_s >= IDLE_S, FOREVER, interval_s=5)
+    holds_within(lambda: time.monotonic() - ConsoleHandler.asked_s >= IDLE_S, FOREVER, interval_s=5)
 
 
-def certificate(folder: Path) -> ssl.SSLContext:
+def make_tls_context(folder: Path) -> ssl.SSLContext:
     """Return a TLS server context with the page's certificate."""
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(folder / "page.pem")

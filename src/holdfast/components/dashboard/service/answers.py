@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from .forecast import FAR_DAYS, forecast
-from .history import absences, acts, leads
+from .forecast import HORIZON_DAYS, forecast_exhaustion
+from .history import deduplicate_actions, find_host_outages, find_leader_changes
 from .sources import Sources
 
 Data = dict[str, Any]
@@ -90,7 +90,10 @@ def changes(sources: Sources, _parameters: Words) -> list[Data]:
     availability = sources.curves('avg_over_time(up{job="host"}[5m])', *week)
     lines = sources.lines("_time:7d program:=holdfast", 500)
     commands = ((moment(line["_time"]), line["_msg"]) for line in lines)
-    events = sorted((*leads(roles), *absences(availability, step_s), *acts(commands)), reverse=True)
+    events = sorted(
+        (*find_leader_changes(roles), *find_host_outages(availability, step_s), *deduplicate_actions(commands)),
+        reverse=True,
+    )
     return [{"at": timestamp, "what": description} for timestamp, description in events[:MOST_CHANGES]]
 
 
@@ -99,19 +102,19 @@ def forecasts(sources: Sources, _parameters: Words) -> list[Data]:
 
     Exhaustion is forecast from the last two weeks. An expiry has a fixed date, and only people can renew it.
     """
-    end_s, predictions = time.time(), list(_ends(sources))
+    end_s, predictions = time.time(), list(_expiries(sources))
     for title, used in sources.settings["limits"]:
         for labels, points in sources.curves(used, end_s - 14 * DAY_S, end_s, HOUR_S):
-            if fit := forecast(points):
+            if fit := forecast_exhaustion(points):
                 days = {"days": fit.days, "earliest": fit.earliest, "latest": fit.latest}
                 predictions.append({"what": title.format(**labels), "used": points[-1][1], **days})
     return sorted(predictions, key=lambda prediction: float(prediction["days"]))
 
 
-def _ends(sources: Sources) -> Iterator[Data]:
+def _expiries(sources: Sources) -> Iterator[Data]:
     """Yield the items that expire on a known date, each once for all hosts."""
     for labels, days in sources.samples('min by (fact) (holdfast_member_fact{fact=~"days until .+ ends"})'):
-        if days < FAR_DAYS:
+        if days < HORIZON_DAYS:
             yield {"what": labels["fact"].removeprefix("days until ").removesuffix(" ends"), "days": days}
 
 
@@ -125,10 +128,10 @@ def charts(sources: Sources, parameters: Words) -> list[Data]:
         curves = sources.curves(ranged, end_s - length_s, end_s, step_s)
         host_curves = [(labels.get("host", ""), points) for labels, points in curves]
         metric_charts.append({"title": title, "unit": unit, "curves": host_curves})
-    return [*_requests(sources, length_s, step_s), *metric_charts]
+    return [*_request_charts(sources, length_s, step_s), *metric_charts]
 
 
-def _requests(sources: Sources, length_s: float, step_s: float) -> Iterator[Data]:
+def _request_charts(sources: Sources, length_s: float, step_s: float) -> Iterator[Data]:
     """Yield the charts of visitors' requests, computed from the edge's log."""
     if not sources.settings["logs"]:
         return

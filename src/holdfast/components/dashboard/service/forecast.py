@@ -5,10 +5,10 @@ from dataclasses import dataclass
 
 DAY_S = 86400.0
 # A fit to fewer points, or over a shorter time, is meaningless.
-POINTS, SPAN_S = 24, 2 * DAY_S
+MIN_POINTS, MIN_SPAN_S = 24, 2 * DAY_S
 # Two standard errors either way give a 95 % confidence interval for the slope, if the trend continues.
-SURE = 2.0
-FAR_DAYS = 365.0
+STANDARD_ERRORS = 2.0
+HORIZON_DAYS = 365.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,23 +20,23 @@ class Forecast:
     latest: float
 
 
-def forecast(points: Sequence[tuple[float, float]]) -> Forecast | None:
+def forecast_exhaustion(points: Sequence[tuple[float, float]]) -> Forecast | None:
     """Fit a line to (time in seconds, used share) points and return when it reaches 1.
 
     Returns None if the data is too sparse, the growth is not significant, or the resource lasts over a year.
     The fit is by least squares; the standard error of its slope is
     sqrt(sum of squared residuals / (n - 2) / sum of squared distances in time).
     """
-    if len(points) < POINTS or points[-1][0] - points[0][0] < SPAN_S:
+    if len(points) < MIN_POINTS or points[-1][0] - points[0][0] < MIN_SPAN_S:
         return None
     count = len(points)
     mean_time_s, mean_share = sum(time_s for time_s, _ in points) / count, sum(share for _, share in points) / count
     spread = sum((time_s - mean_time_s) ** 2 for time_s, _ in points)
     slope = sum((time_s - mean_time_s) * (share - mean_share) for time_s, share in points) / spread
     residuals = sum((share - mean_share - slope * (time_s - mean_time_s)) ** 2 for time_s, share in points)
-    slope_margin = SURE * (residuals / (count - 2) / spread) ** 0.5
+    slope_margin = STANDARD_ERRORS * (residuals / (count - 2) / spread) ** 0.5
     free_share = 1.0 - (mean_share + slope * (points[-1][0] - mean_time_s))
-    if slope <= slope_margin or free_share / slope > FAR_DAYS * DAY_S:
+    if slope <= slope_margin or free_share / slope > HORIZON_DAYS * DAY_S:
         return None
     return Forecast(
         free_share / slope / DAY_S,

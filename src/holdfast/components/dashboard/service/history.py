@@ -4,16 +4,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 Curve = tuple[Mapping[str, str], Sequence[tuple[float, float]]]
 Change = tuple[float, str]
-SAME_S = 30.0
+DUPLICATE_WINDOW_S = 30.0
 # Roles that only one member holds at a time.
-LEADING = ("leader", "primary", "writer", "holder")
+LEADER_ROLES = ("leader", "primary", "writer", "holder")
 
 
-def leads(curves: Iterable[Curve]) -> Iterator[Change]:
+def find_leader_changes(curves: Iterable[Curve]) -> Iterator[Change]:
     """Yield an event whenever a leader role moved to another host."""
     holders: dict[tuple[str, str], dict[float, str]] = {}
     for labels, points in curves:
-        if labels["role"] in LEADING:
+        if labels["role"] in LEADER_ROLES:
             host_by_time = holders.setdefault((labels["member"], labels["role"]), {})
             host_by_time |= {time_s: labels["host"] for time_s, _ in points}
     for (member, role), timeline in holders.items():
@@ -24,7 +24,7 @@ def leads(curves: Iterable[Curve]) -> Iterator[Change]:
             previous_host = host
 
 
-def absences(curves: Iterable[Curve], step_s: float) -> Iterator[Change]:
+def find_host_outages(curves: Iterable[Curve], step_s: float) -> Iterator[Change]:
     """Yield an event for each outage of a host. A point is the share of one step in which the host answered."""
     for labels, points in curves:
         start_s = silent_s = 0.0
@@ -32,21 +32,21 @@ def absences(curves: Iterable[Curve], step_s: float) -> Iterator[Change]:
             start_s = start_s or (time_s if up_share < 1 else 0.0)
             silent_s += (1 - up_share) * step_s
             if up_share == 1 and start_s:
-                yield start_s, f"{labels['host']} did not answer for {span(silent_s)}"
+                yield start_s, f"{labels['host']} did not answer for {format_outage_duration(silent_s)}"
                 start_s = silent_s = 0.0
         if start_s:
-            yield start_s, f"{labels['host']} did not answer for {span(silent_s)} until now"
+            yield start_s, f"{labels['host']} did not answer for {format_outage_duration(silent_s)} until now"
 
 
-def acts(lines: Iterable[Change]) -> Iterator[Change]:
+def deduplicate_actions(lines: Iterable[Change]) -> Iterator[Change]:
     """Yield each operator action once, although every host logs it."""
     last_seen_s: dict[str, float] = {}
     for time_s, text in sorted(lines):
-        if time_s - last_seen_s.get(text, float("-inf")) > SAME_S:
+        if time_s - last_seen_s.get(text, float("-inf")) > DUPLICATE_WINDOW_S:
             yield time_s, text
         last_seen_s[text] = time_s
 
 
-def span(seconds: float) -> str:
+def format_outage_duration(seconds: float) -> str:
     """Format a duration in seconds or, from two minutes on, in minutes."""
     return f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} min"

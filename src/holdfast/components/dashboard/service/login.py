@@ -4,7 +4,7 @@ import hmac
 import time
 from collections.abc import Mapping
 
-SESSION_S = 12 * 3600.0
+SESSION_LIFETIME_S = 12 * 3600.0
 
 
 class Login:
@@ -18,7 +18,7 @@ class Login:
         expected_password = self._users.get(user, "")
         if not expected_password or not hmac.compare_digest(expected_password.encode(), password.encode()):
             return ""
-        end_s = int((now_s or time.time()) + SESSION_S)
+        end_s = int((now_s or time.time()) + SESSION_LIFETIME_S)
         return f"{user}.{end_s}.{self._sign(user, end_s)}"
 
     def user(self, session: str, now_s: float | None = None) -> str:

@@ -12,10 +12,10 @@ from urllib.parse import urlencode
 
 # The short connect timeout skips a dead server quickly; a live one may have much data to read.
 CONNECT_TIMEOUT_S, TIMEOUT_S = 2.0, 10.0
-FORM = {"Content-Type": "application/x-www-form-urlencoded"}
+FORM_HEADERS = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
-class SilentError(Exception):
+class SourceUnavailableError(Exception):
     """No server of a data source answered successfully. The message has the reason for each server."""
 
 
@@ -62,14 +62,14 @@ class Sources:
         if not logs:
             return []
         login = f"{logs['user']}:{self.settings['log_password']}"
-        headers = {**FORM, "Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
+        headers = {**FORM_HEADERS, "Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
         body = urlencode({"query": query, "limit": limit})
         text = self._ask(logs["servers"], "POST", "/select/logsql/query", body, headers)
         # Not splitlines(): log messages may contain other characters that it treats as line ends.
         return sorted(map(json.loads, filter(None, text.split("\n"))), key=lambda entry: str(entry["_time"]))
 
     def _metrics(self, endpoint: str, **params: object) -> list[Any]:
-        text = self._ask(self.settings["figures"], "POST", f"/api/v1/{endpoint}", urlencode(params), FORM)
+        text = self._ask(self.settings["figures"], "POST", f"/api/v1/{endpoint}", urlencode(params), FORM_HEADERS)
         result: list[Any] = json.loads(text)["data"]["result"]
         return result
 
@@ -96,4 +96,4 @@ class Sources:
                 reasons.append(f"{server}: {error}")
             finally:
                 connection.close()
-        raise SilentError("; ".join(reasons))
+        raise SourceUnavailableError("; ".join(reasons))

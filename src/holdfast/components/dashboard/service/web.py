@@ -17,7 +17,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from .answers import ANSWERS, acknowledge
 from .login import Login
-from .sources import SilentError, Sources
+from .sources import Sources, SourceUnavailableError
 
 HERE = Path(__file__).parent
 STATIC = {
@@ -39,12 +39,12 @@ RUNBOOK_HEADERS = {
 }
 COOKIE = "holdfast"
 # The query string of the login page after a wrong password.
-WRONG = "wrong"
+WRONG_PASSWORD_QUERY = "wrong"  # noqa: S105
 # A request body must be smaller than 100,000 bytes.
-BODY_SIZE = re.compile(r"[0-9]{1,5}")
-WRONG_PASSWORD_S = 1.0
+CONTENT_LENGTH_PATTERN = re.compile(r"[0-9]{1,5}")
+WRONG_PASSWORD_DELAY_S = 1.0
 # Each connection has a thread, and the unit allows 64 for both sockets together. A browser opens six.
-MOST_CONNECTIONS = 24
+MAX_CONNECTIONS = 24
 
 
 class Server(ThreadingHTTPServer):
@@ -53,18 +53,18 @@ class Server(ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, listener: socket, tls: ssl.SSLContext | None) -> None:
-        super().__init__(listener.getsockname(), Page, bind_and_activate=False)
+        super().__init__(listener.getsockname(), ConsoleHandler, bind_and_activate=False)
         self.socket.close()
         self.socket, self.tls = listener, tls
         self._open: deque[socket] = deque()
 
     def finish_request(self, request: Any, client_address: Any) -> None:
         """Handle a connection. The TLS handshake runs in its thread, so a slow client does not block others."""
-        request.settimeout(Page.timeout)
+        request.settimeout(ConsoleHandler.timeout)
         if self.tls:
             request = self.tls.wrap_socket(request, server_side=True, do_handshake_on_connect=False)
         self._open.append(request)
-        if len(self._open) > MOST_CONNECTIONS:
+        if len(self._open) > MAX_CONNECTIONS:
             # Drop the oldest connection, so that many idle ones cannot lock out the next client.
             with suppress(OSError):
                 self._open.popleft().shutdown(SHUT_RDWR)
@@ -81,7 +81,7 @@ class Server(ThreadingHTTPServer):
             request.close()
 
 
-class Page(BaseHTTPRequestHandler):
+class ConsoleHandler(BaseHTTPRequestHandler):
     """Handles the requests of one client connection."""
 
     login: ClassVar[Login]
@@ -93,7 +93,7 @@ class Page(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         """Serve the page, its files and its data to logged-in users, and the login form to others."""
-        Page.asked_s = time.monotonic()
+        ConsoleHandler.asked_s = time.monotonic()
         url, user = urlsplit(self.path), self._user()
         if url.path == "/page.css":
             self._file(*STATIC[url.path])
@@ -101,7 +101,9 @@ class Page(BaseHTTPRequestHandler):
             # The runbook reveals nothing about this cluster, so an alert's link works without a password.
             self._end(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
         elif not user:
-            self._login_form(wrong=url.query == WRONG) if url.path == "/" else self._end(HTTPStatus.UNAUTHORIZED)
+            self._login_form(wrong=url.query == WRONG_PASSWORD_QUERY) if url.path == "/" else self._end(
+                HTTPStatus.UNAUTHORIZED
+            )
         elif url.path == "/":
             self._file(HERE / "index.html", "text/html")
         elif url.path in STATIC:
@@ -113,9 +115,9 @@ class Page(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         """Log in or out, or acknowledge an alert."""
-        Page.asked_s = time.monotonic()
+        ConsoleHandler.asked_s = time.monotonic()
         size = self.headers.get("Content-Length", "")
-        if not BODY_SIZE.fullmatch(size):
+        if not CONTENT_LENGTH_PATTERN.fullmatch(size):
             self.close_connection = True
             self._end(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
             return
@@ -124,8 +126,8 @@ class Page(BaseHTTPRequestHandler):
             form = {name: values[0] for name, values in parse_qs(body).items()}
             session = self.login.session(form.get("user", ""), form.get("password", ""))
             if not session:
-                time.sleep(WRONG_PASSWORD_S)
-            self._to_page(session, "" if session else f"?{WRONG}")
+                time.sleep(WRONG_PASSWORD_DELAY_S)
+            self._to_page(session, "" if session else f"?{WRONG_PASSWORD_QUERY}")
         elif self.path == "/logout":
             self._to_page("", "")
         elif not (user := self._user()):
@@ -160,7 +162,7 @@ class Page(BaseHTTPRequestHandler):
     def _answer(self, get_payload: Callable[[], object]) -> None:
         try:
             status, payload = HTTPStatus.OK, get_payload()
-        except SilentError as error:
+        except SourceUnavailableError as error:
             status, payload = HTTPStatus.BAD_GATEWAY, {"error": str(error)}
         except (ValueError, KeyError) as error:
             status, payload = HTTPStatus.BAD_REQUEST, {"error": repr(error)}

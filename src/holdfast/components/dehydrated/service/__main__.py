@@ -30,8 +30,8 @@ def main(settings_file: str, verb: str, *args: str) -> None:
     match verb:
         case "begin":
             # Before the edge starts, so that a new host never shows visitors the cluster's own certificate.
-            exchange.survey(settings)
-            store.show_own(settings)
+            exchange.survey_peers(settings)
+            store.link_internal_certificate(settings)
         case "renew":
             _renew(settings)
         case "answer":

@@ -8,7 +8,7 @@ from zlib import crc32
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
 
-from .certificates import DUE, Bundle, examined
+from .certificates import DUE_FRACTION, Bundle, parse_bundle
 from .settings import Settings
 
 # With DNS-01 this includes the wait for all name servers.
@@ -16,9 +16,9 @@ ORDER_TIMEOUT_S = 900.0
 TIMEOUT_S = 120.0
 
 
-def last_ordered(settings: Settings) -> Bundle | None:
+def read_last_ordered(settings: Settings) -> Bundle | None:
     """Return the bundle that this host last ordered from the configured authority, or None."""
-    folder = _folder(settings)
+    folder = _certificate_folder(settings)
     try:
         chain, key = ((folder / name).read_text(errors="replace") for name in ("fullchain.pem", "privkey.pem"))
     except FileNotFoundError:
@@ -27,12 +27,12 @@ def last_ordered(settings: Settings) -> Bundle | None:
 
 
 def order(settings: Settings, names: tuple[str, ...]) -> None:
-    """Order a certificate, which `last_ordered` then returns. Raises Failed with the authority's reason."""
+    """Order a certificate, which `read_last_ordered` then returns. Raises Failed with the authority's reason."""
     _refuse_repeat(settings, names)
-    _clear_damage(settings)
-    _dehydrated(settings, TIMEOUT_S, "--register", "--accept-terms")
-    domain_args = ("--domain", " ".join(names), "--alias", _folder(settings).name)
-    _dehydrated(settings, ORDER_TIMEOUT_S, "--cron", "--force", *domain_args)
+    _remove_damaged_files(settings)
+    _run_dehydrated(settings, TIMEOUT_S, "--register", "--accept-terms")
+    domain_args = ("--domain", " ".join(names), "--alias", _certificate_folder(settings).name)
+    _run_dehydrated(settings, ORDER_TIMEOUT_S, "--cron", "--force", *domain_args)
     files.flush(settings.state)
 
 
@@ -41,38 +41,38 @@ def _refuse_repeat(settings: Settings, names: tuple[str, ...]) -> None:
 
     If the clock is far ahead, every certificate looks old, and the weekly rate limit would be used up in hours.
     """
-    bundle = last_ordered(settings)
-    if bundle and (issued := examined(bundle)) and issued.names == set(names):
-        age_s = time.time() - (_folder(settings) / "fullchain.pem").stat().st_mtime
-        if 0 <= age_s < (issued.end - issued.begin) * DUE:
+    bundle = read_last_ordered(settings)
+    if bundle and (issued := parse_bundle(bundle)) and issued.names == set(names):
+        age_s = time.time() - (_certificate_folder(settings) / "fullchain.pem").stat().st_mtime
+        if 0 <= age_s < (issued.end - issued.begin) * DUE_FRACTION:
             raise Failed(f"the same certificate was ordered {age_s / 3600:.0f} hours ago: is the clock right?")
 
 
-def _clear_damage(settings: Settings) -> None:
+def _remove_damaged_files(settings: Settings) -> None:
     """Remove account keys and certificates that a power cut left half written. Both can be obtained again."""
     for key in settings.state.glob("accounts/*/account_key.pem"):
         result = commands.run(("openssl", "pkey", "-noout", "-in", key), TIMEOUT_S)
         if not result.ok and not result.timed_out:
             files.remove(key.parent)
-    if not ((bundle := last_ordered(settings)) and examined(bundle)):
-        files.remove(_folder(settings))
+    if not ((bundle := read_last_ordered(settings)) and parse_bundle(bundle)):
+        files.remove(_certificate_folder(settings))
 
 
-def _dehydrated(settings: Settings, timeout_s: float, *args: str) -> None:
+def _run_dehydrated(settings: Settings, timeout_s: float, *args: str) -> None:
     # dehydrated's own lock would survive a power cut.
     argv = ("dehydrated", "--config", str(settings.config), "--no-lock", *args)
     result = commands.run(argv, timeout_s, process_group=0)
     if not result.ok:
-        raise Failed(reason(result))
+        raise Failed(extract_failure_reason(result))
 
 
-def reason(result: commands.Result) -> str:
+def extract_failure_reason(result: commands.Result) -> str:
     """Return why an order failed, preferring the error details from the authority."""
     details = re.findall(r'"detail"(?:\]|:)\s*"(.*)",?$', result.stdout + result.stderr, re.MULTILINE)
     return "; ".join(dict.fromkeys(details)).replace("\\", "") or result.failure
 
 
-def _folder(settings: Settings) -> Path:
+def _certificate_folder(settings: Settings) -> Path:
     """Return a folder per authority and generation, so that no test or stolen certificate counts as current."""
     suffix = f"-{crc32(settings.authority.encode()):08x}" if settings.authority else ""
     suffix += f"-{settings.generation}" if settings.generation else ""

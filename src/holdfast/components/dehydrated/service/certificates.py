@@ -9,9 +9,9 @@ from holdfast.host import commands
 from holdfast.model.domains import covers
 
 # A certificate is renewed when this much of its lifetime is left: 30 of 90 days, 15 of 45.
-DUE = 1 / 3
+DUE_FRACTION = 1 / 3
 # With only this much left, neither unreachable hosts nor a name missing from DNS may delay the renewal.
-URGENT = 1 / 6
+URGENT_FRACTION = 1 / 6
 TIMEOUT_S = 60.0
 
 
@@ -26,7 +26,7 @@ class Bundle:
 
 
 @dataclass(frozen=True, slots=True)
-class Issued:
+class IssuedCertificate:
     """An intact bundle with its certificate's names and validity period, in seconds since 1970."""
 
     bundle: Bundle
@@ -43,36 +43,40 @@ class Issued:
         return tuple(name for name in domains if covers(self.names, name))
 
 
-def examined(bundle: Bundle) -> Issued | None:
+def parse_bundle(bundle: Bundle) -> IssuedCertificate | None:
     """Parse a bundle. Returns None if it is damaged or its key does not match. Raises TimedOut."""
-    stdout = _openssl(bundle.chain, "x509", "-noout", "-dates", "-ext", "subjectAltName", "-pubkey")
-    public_key = _openssl(bundle.key, "pkey", "-pubout", "-passin", "pass:")
+    stdout = _run_openssl(bundle.chain, "x509", "-noout", "-dates", "-ext", "subjectAltName", "-pubkey")
+    public_key = _run_openssl(bundle.key, "pkey", "-pubout", "-passin", "pass:")
     dates = re.findall(r"^not(?:Before|After)=(.*)$", stdout, re.MULTILINE)
     if not dates or not public_key or public_key not in stdout:
         return None
     begin, end = map(ssl.cert_time_to_seconds, dates)
-    return Issued(bundle, frozenset(re.findall(r"dns:([^\s,]+)", stdout.lower())), begin, end)
+    return IssuedCertificate(bundle, frozenset(re.findall(r"dns:([^\s,]+)", stdout.lower())), begin, end)
 
 
-def _openssl(pem: str, *args: str) -> str:
+def _run_openssl(pem: str, *args: str) -> str:
     result = commands.run(("openssl", *args), TIMEOUT_S, feed=pem)
     # A timeout raises: it must not look like a missing certificate and cause an order.
     return result.checked() if result.ok or result.timed_out else ""
 
 
-def best(
-    candidates: Iterable[Issued], authority: str, domains: Collection[str], now: float, generation: str = ""
-) -> Issued | None:
+def choose_best_certificate(
+    candidates: Iterable[IssuedCertificate],
+    authority: str,
+    domains: Collection[str],
+    now: float,
+    generation: str = "",
+) -> IssuedCertificate | None:
     """Return the certificate to serve: prefer the current generation, then not urgent, most names, and newest.
 
     Names rank above age. Otherwise a host that missed an apply and the others would keep ordering in turn, each for
     its own list of names.
     """
 
-    def rank(issued: Issued) -> tuple[bool, bool, int, float, str]:
+    def rank(issued: IssuedCertificate) -> tuple[bool, bool, int, float, str]:
         return (
             issued.bundle.generation == generation,
-            issued.left(now) > URGENT,
+            issued.left(now) > URGENT_FRACTION,
             len(issued.covered(domains)),
             issued.begin,
             issued.bundle.chain,

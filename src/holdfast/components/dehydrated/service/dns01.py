@@ -15,9 +15,9 @@ from .settings import Dns
 
 Action = Literal["add", "remove"]
 TIMEOUT_S = 120.0
-PROPAGATION_S, LOOK_S = 300.0, 3.0
+PROPAGATION_TIMEOUT_S, LOOK_S = 300.0, 3.0
 TTL_S = 30
-MOST_CNAMES = 8
+MAX_CNAMES = 8
 # No zone uses this label, so only a wildcard matches it.
 UNUSED_LABEL = "_holdfast-unused"
 # Names from DNS answers go into commands, so they are validated.
@@ -32,7 +32,7 @@ class Record:
     value: str
 
 
-def records_of(args: Sequence[str]) -> tuple[Record, ...]:
+def parse_challenge_records(args: Sequence[str]) -> tuple[Record, ...]:
     """Return the records that dehydrated requests. Each has three arguments: domain, token and value."""
     pairs = zip(args[::3], args[2::3], strict=True)
     return tuple(Record(f"_acme-challenge.{domain.removeprefix('*.')}", value) for domain, value in pairs)
@@ -41,44 +41,46 @@ def records_of(args: Sequence[str]) -> tuple[Record, ...]:
 def hook(dns: Dns, event: str, args: Sequence[str]) -> None:
     """Handle one of dehydrated's hook events; most are ignored. Raises Failed."""
     if event == "deploy_challenge":
-        records = [followed(dns, record) for record in records_of(args)]
+        records = [follow_cnames(dns, record) for record in parse_challenge_records(args)]
         for record in records:
-            _change(dns, "add", record)
-        name_servers = {record: _name_servers(dns, record.name) for record in records}
+            _change_record(dns, "add", record)
+        name_servers = {record: _find_name_servers(dns, record.name) for record in records}
         # Continue after a timeout too: the authority may reach name servers that this host cannot.
-        holds_within(lambda: all(_is_served(*item) for item in name_servers.items()), PROPAGATION_S, LOOK_S)
+        holds_within(lambda: all(_is_served(*item) for item in name_servers.items()), PROPAGATION_TIMEOUT_S, LOOK_S)
     elif event == "clean_challenge":
-        for record in records_of(args):
-            _change(dns, "remove", followed(dns, record))
+        for record in parse_challenge_records(args):
+            _change_record(dns, "remove", follow_cnames(dns, record))
 
 
-def followed(dns: Dns, record: Record) -> Record:
+def follow_cnames(dns: Dns, record: Record) -> Record:
     """Return the record moved to the end of its CNAME chain, where the authority will look. Raises Failed."""
     name = record.name
-    for _ in range(MOST_CNAMES):
-        target = _cname(dns, name)
+    for _ in range(MAX_CNAMES):
+        target = _resolve_cname(dns, name)
         # A wildcard's CNAME delegates nothing: it stops answering for a name that has a record.
-        if not target or target == _cname(dns, f"{UNUSED_LABEL}.{name.partition('.')[2]}"):
+        if not target or target == _resolve_cname(dns, f"{UNUSED_LABEL}.{name.partition('.')[2]}"):
             return replace(record, name=name)
         name = target
     raise Failed(f"acme_dns finds no end of the CNAMEs at {record.name}: look for a loop")
 
 
-def _cname(dns: Dns, name: str) -> str:
+def _resolve_cname(dns: Dns, name: str) -> str:
     """Return a name's CNAME target, or "". Falls back to the resolver: the server may have only the target zone."""
     targets = (_dig((dns.server,), name, "CNAME") if dns.server else None) or _dig((), name, "CNAME")
     return targets[0].lower().removesuffix(".") if targets and _NAME.fullmatch(targets[0]) else ""
 
 
-def update(server: str, action: Action, record: Record) -> str:
+def format_nsupdate_input(server: str, action: Action, record: Record) -> str:
     """Return the input for nsupdate. Other values are kept: a domain and its wildcard share one challenge name."""
     change = f"add {record.name}. {TTL_S}" if action == "add" else f"delete {record.name}."
     return f'server {server}\nupdate {change} TXT "{record.value}"\nsend\n'
 
 
-def _change(dns: Dns, action: Action, record: Record) -> None:
+def _change_record(dns: Dns, action: Action, record: Record) -> None:
     if dns.server:
-        result = commands.run(("nsupdate", "-v", "-k", dns.key), TIMEOUT_S, feed=update(dns.server, action, record))
+        result = commands.run(
+            ("nsupdate", "-v", "-k", dns.key), TIMEOUT_S, feed=format_nsupdate_input(dns.server, action, record)
+        )
     else:
         environment = os.environ | {
             "HOLDFAST_ACTION": action,
@@ -92,7 +94,7 @@ def _change(dns: Dns, action: Action, record: Record) -> None:
         raise Failed(f"acme_dns could not {action} {record.name}: {reason}")
 
 
-def _name_servers(dns: Dns, name: str) -> tuple[str, ...]:
+def _find_name_servers(dns: Dns, name: str) -> tuple[str, ...]:
     """Return the name servers of a name's zone. Polling a resolver instead would make it cache a negative answer."""
     primary, labels = (dns.server,) if dns.server else (), name.split(".")
     for zone in (".".join(labels[first:]) for first in range(len(labels) - 1)):

@@ -11,12 +11,12 @@ from functools import partial
 from holdfast.host import locks, peers
 
 from . import store
-from .certificates import Bundle, Issued
+from .certificates import Bundle, IssuedCertificate
 from .settings import Settings
 
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 # A concurrent reply that checks the flag also holds the lock for a moment.
-GLANCE_S = 0.3
+FLAG_CHECK_TIMEOUT_S = 0.3
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,14 +31,14 @@ class Message:
 class Survey:
     """The best certificate of all hosts (``held``), the peers whose flag is raised, and the unreachable peers."""
 
-    held: Issued | None
+    held: IssuedCertificate | None
     ordering: frozenset[str]
     silent: frozenset[str]
 
 
-def survey(settings: Settings) -> Survey:
+def survey_peers(settings: Settings) -> Survey:
     """Offer this host's certificate to all peers, and adopt the best of theirs. Raises Failed."""
-    local_message, context = _message(store.held(settings)), peers.credentials(settings.tls)
+    local_message, context = _make_message(store.find_best_certificate(settings)), peers.credentials(settings.tls)
 
     def ask(host: str) -> Message:
         address = settings.peers[host]
@@ -62,7 +62,7 @@ def _reply(settings: Settings, link: ssl.SSLSocket) -> None:
     offered = next(peers.receive(Message, link, CONNECT_TIMEOUT_S))
     # Check the flag first: once it is down, the certificate that was ordered under it is on disk.
     is_ordering = _is_ordering(settings)
-    local_message = _message(store.held(settings), is_ordering)
+    local_message = _make_message(store.find_best_certificate(settings), is_ordering)
     peers.send(link, local_message)
     if offered.bundle not in (None, local_message.bundle):
         store.adopt(settings, [offered.bundle])
@@ -70,11 +70,11 @@ def _reply(settings: Settings, link: ssl.SSLSocket) -> None:
 
 def _is_ordering(settings: Settings) -> bool:
     try:
-        with locks.locked(settings.flag, GLANCE_S):
+        with locks.locked(settings.flag, FLAG_CHECK_TIMEOUT_S):
             return False
     except locks.Busy:
         return True
 
 
-def _message(certificate: Issued | None, is_ordering: bool = False) -> Message:
+def _make_message(certificate: IssuedCertificate | None, is_ordering: bool = False) -> Message:
     return Message(certificate.bundle if certificate else None, is_ordering)

@@ -13,7 +13,7 @@ Names = tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class NameSelection:
     """The names that stay in the certificate (``kept``), those to add, and those that do not resolve."""
 
     kept: Names
@@ -24,17 +24,17 @@ class Choice:
         """Return the orders to try until one succeeds. A new name that points elsewhere must not block a renewal."""
         full_order = (self.kept + self.new,) if self.new else ()
         renewal = (self.kept,) if is_due and self.kept else ()
-        return tuple(map(_without_redundant, full_order + renewal))
+        return tuple(map(_drop_redundant_names, full_order + renewal))
 
 
-def _without_redundant(names: Names) -> Names:
+def _drop_redundant_names(names: Names) -> Names:
     """Drop names that a wildcard in the list covers: Let's Encrypt refuses them."""
     return tuple(name for name in names if is_wildcard(name) or wildcard_of(name) not in names)
 
 
-def sorted_out(
+def classify_names(
     domains: Iterable[str], covered: Collection[str], lasts: bool, resolves: Callable[[str], bool | None]
-) -> Choice:
+) -> NameSelection:
     """Classify the domains as kept, new or unknown. ``resolves`` returns None if DNS does not answer.
 
     A name that no longer exists makes the authority refuse the whole order. It is dropped once ``lasts`` is false,
@@ -46,10 +46,10 @@ def sorted_out(
             retained.append(name)
         else:
             (new if resolves(name) else unknown).append(name)
-    return Choice(tuple(retained), tuple(new), tuple(unknown))
+    return NameSelection(tuple(retained), tuple(new), tuple(unknown))
 
 
-def in_dns(name: str) -> bool | None:
+def exists_in_dns(name: str) -> bool | None:
     """Return whether a name exists in DNS, or None if the resolver does not answer."""
     try:
         return bool(socket.getaddrinfo(name, 443))

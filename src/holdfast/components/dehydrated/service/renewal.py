@@ -13,9 +13,9 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import polls
 
 from . import authority, exchange
-from .certificates import DUE, URGENT
+from .certificates import DUE_FRACTION, URGENT_FRACTION
 from .exchange import Survey
-from .names import Choice, Names, in_dns, sorted_out
+from .names import Names, NameSelection, classify_names, exists_in_dns
 from .settings import Settings
 
 # An unreachable host may have the certificate, and only be booting or in the middle of an apply.
@@ -32,7 +32,7 @@ class Turn(Enum):
     GIVE_WAY = auto()
 
 
-def turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
+def decide_turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
     """Return the host's next action. Of two hosts that see each other's flag, the first by name keeps its flag up."""
     if any(other < host for other in peer_survey.ordering):
         return Turn.GIVE_WAY
@@ -42,15 +42,15 @@ def turn(host: str, peer_survey: Survey, waited_s: float) -> Turn:
 def is_due(peer_survey: Survey, host_count: int, now: float) -> bool:
     """Return whether to renew. A host that reaches less than half of the hosts waits until renewal is urgent."""
     return not peer_survey.held or peer_survey.held.left(now) <= (
-        URGENT if 2 * len(peer_survey.silent) > host_count else DUE
+        URGENT_FRACTION if 2 * len(peer_survey.silent) > host_count else DUE_FRACTION
     )
 
 
 def renew(settings: Settings) -> str:
     """Renew the certificate if needed. Returns a message about names that it still lacks, or "". Raises Failed."""
-    selection, orders = _needed(settings, exchange.survey(settings))
+    selection, orders = _plan_orders(settings, exchange.survey_peers(settings))
     if not orders:
-        return _lack(selection)
+        return _describe_missing_names(selection)
     for _ in polls(TURN_TIMEOUT_S, RETRY_S):
         with locks.locked(settings.flag, TURN_TIMEOUT_S):
             if (shortfall := _take_turn(settings)) is not None:
@@ -61,34 +61,38 @@ def renew(settings: Settings) -> str:
 def _take_turn(settings: Settings) -> str | None:
     """Order, unless another host has done so meanwhile. Returns None if this host must give way."""
     for waited_s in polls(TURN_TIMEOUT_S, LOOK_S):
-        peer_survey = exchange.survey(settings)
-        selection, orders = _needed(settings, peer_survey)
+        peer_survey = exchange.survey_peers(settings)
+        selection, orders = _plan_orders(settings, peer_survey)
         if not orders:
-            return _lack(selection)
-        match turn(settings.host, peer_survey, waited_s):
+            return _describe_missing_names(selection)
+        match decide_turn(settings.host, peer_survey, waited_s):
             case Turn.GIVE_WAY:
                 break
             case Turn.ORDER:
-                refusal = _order(settings, orders)
-                exchange.survey(settings)
-                return f"not for {', '.join(selection.new)}: {refusal}" if refusal else _lack(selection)
+                refusal = _order_with_fallback(settings, orders)
+                exchange.survey_peers(settings)
+                return (
+                    f"not for {', '.join(selection.new)}: {refusal}"
+                    if refusal
+                    else _describe_missing_names(selection)
+                )
     return None
 
 
-def _needed(settings: Settings, peer_survey: Survey) -> tuple[Choice, tuple[Names, ...]]:
+def _plan_orders(settings: Settings, peer_survey: Survey) -> tuple[NameSelection, tuple[Names, ...]]:
     now, certificate = time.time(), peer_survey.held
     # An intruder may have planted a certificate of another generation, or have its key. Serve it only until renewal.
     is_distrusted = certificate is not None and certificate.bundle.generation != settings.generation
     # With DNS-01 a name does not have to resolve yet.
-    exists: Callable[[str], bool | None] = (lambda _: True) if settings.dns else in_dns
+    exists: Callable[[str], bool | None] = (lambda _: True) if settings.dns else exists_in_dns
     covered, lasts = (
-        (certificate.covered(settings.names), certificate.left(now) > URGENT) if certificate else ((), False)
+        (certificate.covered(settings.names), certificate.left(now) > URGENT_FRACTION) if certificate else ((), False)
     )
-    selection = sorted_out(settings.names, covered, lasts and not is_distrusted, exists)
+    selection = classify_names(settings.names, covered, lasts and not is_distrusted, exists)
     return selection, selection.orders(is_distrusted or is_due(peer_survey, len(settings.peers) + 1, now))
 
 
-def _order(settings: Settings, orders: tuple[Names, ...]) -> str:
+def _order_with_fallback(settings: Settings, orders: tuple[Names, ...]) -> str:
     """Try the first order, then the second. Returns why the first was refused, or "". Raises Failed."""
     try:
         authority.order(settings, orders[0])
@@ -100,7 +104,7 @@ def _order(settings: Settings, orders: tuple[Names, ...]) -> str:
     return ""
 
 
-def _lack(selection: Choice) -> str:
+def _describe_missing_names(selection: NameSelection) -> str:
     unknown = ", ".join(selection.unknown)
     if not selection.kept + selection.new:
         return f"DNS knows none of the domains: {unknown}"

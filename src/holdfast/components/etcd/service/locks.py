@@ -24,12 +24,12 @@ from holdfast.host.notify import notify
 
 TIMEOUT_S = 2.0
 # The key under a lock's prefix that names the holder and carries the lease.
-HOLDER = "host"
+HOLDER_KEY = "host"
 # A full etcd would prevent failover. It keeps up to two hours of history: 40 MB per host and broker at these limits.
 REQUEST_MAX_BYTES, WRITES_PER_S, BURST, NOTES_MAX = 1024, 5, 500, 1000
 LEASE_MAX_S = 60
 # Survives a restart of the process, and is cleared at a reboot, when the monotonic clock is reset too.
-RUN = Path("/run/etcd-locks")
+RUN_FOLDER = Path("/run/etcd-locks")
 
 
 class Grant(NamedTuple):
@@ -39,7 +39,7 @@ class Grant(NamedTuple):
     hosts: dict[str, str]
 
 
-class Settings(NamedTuple):
+class BrokerSettings(NamedTuple):
     """The listen address, the endpoint of the local etcd ``member``, their TLS folders, and the locks by name."""
 
     listen: peers.Address
@@ -71,7 +71,7 @@ class Lock(NamedTuple):
 
     def take(self, host: str, lease_s: int) -> str:
         """Take the lock for a host. Returns the lease ID, or "" if the lock is already held."""
-        lease, key = str(self.etcd.post("/lease/grant", {"TTL": lease_s})["ID"]), self._key(HOLDER)
+        lease, key = str(self.etcd.post("/lease/grant", {"TTL": lease_s})["ID"]), self._key(HOLDER_KEY)
         is_free = {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
         put_request = {"request_put": {"key": key, "value": encoded(host), "lease": lease}}
         # A lease that lost the race has no key and simply expires.
@@ -108,7 +108,7 @@ class Lock(NamedTuple):
 
     def _has(self, lease: str) -> bool:
         """Return whether a lease is this lock's. IDs are sequential, so a client could guess a database leader's."""
-        return self.etcd.post("/lease/timetolive", {"ID": lease, "keys": True}).get("keys") == [self._key(HOLDER)]
+        return self.etcd.post("/lease/timetolive", {"ID": lease, "keys": True}).get("keys") == [self._key(HOLDER_KEY)]
 
     def _key(self, name: str) -> str:
         return encoded(f"{self.prefix}/{name}")
@@ -162,7 +162,7 @@ class Broker:
                 return {}
             case "/read":
                 return {"text": lock.read(request.name)}
-            case "/write" if request.name != HOLDER:
+            case "/write" if request.name != HOLDER_KEY:
                 self._notes.spend(host, time.monotonic())
                 lock.write(request.name, request.text)
                 return {}
@@ -170,7 +170,7 @@ class Broker:
 
     def _granted(self, addresses: list[str], name: str) -> tuple[str, Lock]:
         # Read on every request: a release may add an application's first job, and restarts only the application.
-        settings = records.read(Settings, self._settings)
+        settings = records.read(BrokerSettings, self._settings)
         grant = settings.locks.get(name, Grant("", {}))
         host = next((grant.hosts[address] for address in addresses if address in grant.hosts), "")
         if not host:
@@ -218,7 +218,7 @@ class Handler(BaseHTTPRequestHandler):
 
 def main(settings_file: Path) -> None:
     """Serve until the service is stopped."""
-    settings, broker = records.read(Settings, settings_file), Broker(settings_file, RUN)
+    settings, broker = records.read(BrokerSettings, settings_file), Broker(settings_file, RUN_FOLDER)
     peers.Server(settings.tls, lambda link: Handler(broker, link), TIMEOUT_S).listen(settings.listen)
     notify("READY=1")
     signal.pause()

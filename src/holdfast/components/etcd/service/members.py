@@ -19,20 +19,20 @@ TLS = "/etc/etcd/tls"
 REQUEST_TIMEOUT_S = 3.0
 # etcd refuses changes until all members have been connected for 5 s, and does not promote a learner that is behind.
 CHANGE_TIMEOUT_S, RETRY_S = 60.0, 0.5
-TROUBLE = (*peers.TROUBLE, KeyError)
-Ask = Callable[[str, str, dict[str, Any]], Any]
+REQUEST_ERRORS = (*peers.TROUBLE, KeyError)
+SendRequest = Callable[[str, str, dict[str, Any]], Any]
 
 
-def promote(ask: Ask, local_url: str, voter_url: str) -> None:
-    """Have a voting member promote the local member if it is a learner. Raises one of `TROUBLE`."""
+def promote(ask: SendRequest, local_url: str, voter_url: str) -> None:
+    """Have a voting member promote the local member if it is a learner. Raises one of `REQUEST_ERRORS`."""
     status = ask(local_url, "/v3/maintenance/status", {})
     if status.get("isLearner"):
         ask(voter_url, "/v3/cluster/member/promote", {"ID": status["header"]["member_id"]})
         print("this member has caught up, and votes from now on")
 
 
-def remove(ask: Ask, local_url: str, peer_url: str) -> None:
-    """Remove the member with this peer URL, if there is one. Raises one of `TROUBLE`."""
+def remove(ask: SendRequest, local_url: str, peer_url: str) -> None:
+    """Remove the member with this peer URL, if there is one. Raises one of `REQUEST_ERRORS`."""
     for member in ask(local_url, "/v3/cluster/member/list", {"linearizable": True})["members"]:
         if peer_url in member["peerURLs"]:
             ask(local_url, "/v3/cluster/member/remove", {"ID": member["ID"]})
@@ -44,8 +44,8 @@ def main(verb: str, local_url: str, *urls: str) -> None:
     change, url_cycle = {"promote": promote, "remove": remove}[verb], cycle(urls)
     try:
         if urls:
-            retried(lambda: change(ask, local_url, next(url_cycle)), TROUBLE, CHANGE_TIMEOUT_S, RETRY_S)
-    except TROUBLE as error:
+            retried(lambda: change(ask, local_url, next(url_cycle)), REQUEST_ERRORS, CHANGE_TIMEOUT_S, RETRY_S)
+    except REQUEST_ERRORS as error:
         sys.exit(f"cannot {verb} the member: {type(error).__name__}: {error}")
 
 

@@ -25,14 +25,14 @@ REQUEST_TIMEOUT_S = 3.0
 # etcd adds no member until all members have been connected for 5 s, and another one may just have joined.
 ADD_TIMEOUT_S = 15.0
 # Raised by a request to a member that is unreachable or unhealthy.
-TROUBLE = (*peers.TROUBLE, KeyError)
+REQUEST_ERRORS = (*peers.TROUBLE, KeyError)
 # etcd's fatal messages about damaged data. It also panics on a full disk, but recovers once there is free space.
-DAMAGED = re.compile(
+DAMAGE_PATTERN = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"
 )
-FULL = re.compile("no space left", re.IGNORECASE)
+DISK_FULL_PATTERN = re.compile("no space left", re.IGNORECASE)
 # One entry of the cluster's member list.
-Entry = dict[str, Any]
+MemberEntry = dict[str, Any]
 
 
 class Cluster:
@@ -41,22 +41,22 @@ class Cluster:
     def __init__(self, urls: Sequence[str]) -> None:
         self.urls, self.context = urls, peers.credentials(TLS)
 
-    def ask(self, url: str, path: str, body: Entry) -> Entry:
-        """Call the membership API of one member and return its response. Raises one of `TROUBLE`."""
-        response: Entry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
+    def ask(self, url: str, path: str, body: MemberEntry) -> MemberEntry:
+        """Call the membership API of one member and return its response. Raises one of `REQUEST_ERRORS`."""
+        response: MemberEntry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
         return response
 
-    def members(self) -> tuple[str, list[Entry]] | None:
+    def members(self) -> tuple[str, list[MemberEntry]] | None:
         """Return the first URL that answers and the quorum's member list, or None if there is no quorum."""
         for url in self.urls:
             try:
                 return url, self.ask(url, "list", {"linearizable": True})["members"]
-            except TROUBLE:
+            except REQUEST_ERRORS:
                 continue
         return None
 
 
-def decide(members: list[Entry] | None, peer_url: str) -> tuple[str, Entry]:
+def decide_start_action(members: list[MemberEntry] | None, peer_url: str) -> tuple[str, MemberEntry]:
     """Return the action (start, join, replace or added), and this member's entry in the list if it has one."""
     if members is None:
         return "start", {}
@@ -69,7 +69,7 @@ def decide(members: list[Entry] | None, peer_url: str) -> tuple[str, Entry]:
     return ("start" if local_entry.get("name") else "added"), local_entry
 
 
-def initial_cluster(members: list[Entry], name: str, peer_url: str) -> str:
+def format_initial_cluster(members: list[MemberEntry], name: str, peer_url: str) -> str:
     """Return the value of ETCD_INITIAL_CLUSTER for a joining member."""
     name_by_url = {member["peerURLs"][0]: member.get("name", "") for member in members} | {peer_url: name}
     return ",".join(f"{member_name}={url}" for url, member_name in sorted(name_by_url.items()) if member_name)
@@ -77,7 +77,7 @@ def initial_cluster(members: list[Entry], name: str, peer_url: str) -> str:
 
 def is_damaged(journal: str) -> bool:
     """Return whether the journal shows that the member exited because of damaged data."""
-    return bool(DAMAGED.search(journal)) and not FULL.search(journal)
+    return bool(DAMAGE_PATTERN.search(journal)) and not DISK_FULL_PATTERN.search(journal)
 
 
 def has_wal(data: Path) -> bool:
@@ -86,7 +86,7 @@ def has_wal(data: Path) -> bool:
     return folder.is_dir() and any(path.suffix == ".wal" for path in folder.iterdir())
 
 
-def put_aside(cluster: Cluster, data: Path) -> None:
+def quarantine_if_damaged(cluster: Cluster, data: Path) -> None:
     """Quarantine damaged data, provided that the other members have a quorum. Raises NoSpaceError."""
     journal = "\n".join(crashes.read_fatal_output("etcd.service", (data / "member").stat().st_ctime))
     if has_wal(data) and not is_damaged(journal):
@@ -98,26 +98,28 @@ def put_aside(cluster: Cluster, data: Path) -> None:
     print(f"{data} is damaged: put aside as {quarantine_path}")
 
 
-def add(cluster: Cluster, url: str, entry: Entry) -> list[Entry]:
+def add_member(cluster: Cluster, url: str, entry: MemberEntry) -> list[MemberEntry]:
     """Add a member and return the new list. An extra member is a learner, so a failed start cannot cost quorum."""
-    return retried(lambda: list(cluster.ask(url, "add", entry)["members"]), TROUBLE, ADD_TIMEOUT_S, interval_s=0.5)
+    return retried(
+        lambda: list(cluster.ask(url, "add", entry)["members"]), REQUEST_ERRORS, ADD_TIMEOUT_S, interval_s=0.5
+    )
 
 
-def join(cluster: Cluster, name: str, peer_url: str) -> None:
+def join_cluster(cluster: Cluster, name: str, peer_url: str) -> None:
     """Register this member as a new one with the others, if they already form a cluster."""
     listing = cluster.members()
     if listing is None:
         return
     url, members = listing
-    action, local_entry = decide(members, peer_url)
+    action, local_entry = decide_start_action(members, peer_url)
     if action == "start":
         return
     print(f"no data here, but {url} knows the cluster: {action} {name}")
     if action == "replace":
         cluster.ask(url, "remove", {"ID": local_entry["ID"]})
     if action in ("join", "replace"):
-        members = add(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
-    cluster_list = initial_cluster(members, name, peer_url)
+        members = add_member(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
+    cluster_list = format_initial_cluster(members, name, peer_url)
     ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={cluster_list}\n")
 
 
@@ -129,13 +131,13 @@ def main(folder: str, name: str, peer_url: str, *client_urls: str) -> None:
         return
     cluster = Cluster(client_urls)
     if (data / "member").is_dir():
-        put_aside(cluster, data)
+        quarantine_if_damaged(cluster, data)
     if not has_wal(data):
-        join(cluster, name, peer_url)
+        join_cluster(cluster, name, peer_url)
 
 
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (*TROUBLE, quarantine.NoSpaceError) as error:
+    except (*REQUEST_ERRORS, quarantine.NoSpaceError) as error:
         sys.exit(f"{type(error).__name__}: {error}")

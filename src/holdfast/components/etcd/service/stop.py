@@ -15,31 +15,31 @@ from holdfast.host.dcs import ask_once
 TLS = "/etc/etcd/tls"
 STATUS, TRANSFER = "/v3/maintenance/status", "/v3/maintenance/transfer-leadership"
 REQUEST_TIMEOUT_S = 1.0
-Ask = Callable[[str, str, dict[str, Any]], Any]
+SendRequest = Callable[[str, str, dict[str, Any]], Any]
 # Raised by a request to a member that is unreachable or unhealthy.
-TROUBLE = (*peers.TROUBLE, KeyError)
+REQUEST_ERRORS = (*peers.TROUBLE, KeyError)
 
 
-def successor(leader_id: str, other_urls: Sequence[str], ask: Ask) -> tuple[str, str] | None:
+def find_successor(leader_id: str, other_urls: Sequence[str], ask: SendRequest) -> tuple[str, str] | None:
     """Return the URL and ID of the first voting member that follows this leader, or None."""
     for url in other_urls:
         try:
             status = ask(url, STATUS, {})
             follows = status["leader"] == leader_id and not status.get("isLearner")
             member_id = str(status["header"]["member_id"])
-        except TROUBLE:
+        except REQUEST_ERRORS:
             continue
         if follows:
             return url, member_id
     return None
 
 
-def transfer_leadership(local_url: str, other_urls: Sequence[str], ask: Ask) -> str:
-    """Transfer the leadership if this member has it, and describe the outcome. Raises one of `TROUBLE`."""
+def transfer_leadership(local_url: str, other_urls: Sequence[str], ask: SendRequest) -> str:
+    """Transfer the leadership if this member has it, and describe the outcome. Raises one of `REQUEST_ERRORS`."""
     status = ask(local_url, STATUS, {})
     if status["leader"] != status["header"]["member_id"]:
         return "another member leads"
-    target = successor(str(status["leader"]), other_urls, ask)
+    target = find_successor(str(status["leader"]), other_urls, ask)
     if target is None:
         return "no other member can lead: they elect one when they can"
     ask(local_url, TRANSFER, {"targetID": target[1]})
@@ -48,7 +48,7 @@ def transfer_leadership(local_url: str, other_urls: Sequence[str], ask: Ask) -> 
 
 if __name__ == "__main__":
     try:
-        asking = partial(ask_once, context=peers.credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
-        print(transfer_leadership(sys.argv[1], sys.argv[2:], asking))
-    except TROUBLE as error:
+        send_request = partial(ask_once, context=peers.credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
+        print(transfer_leadership(sys.argv[1], sys.argv[2:], send_request))
+    except REQUEST_ERRORS as error:
         sys.exit(f"cannot transfer the leadership: {type(error).__name__}: {error}")

@@ -28,7 +28,7 @@ TEST_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
 LOG_MAX_BYTES = 8192
 # Matches a failure in a message's log, and captures the error from the mail service or the system.
 _FAILURE = re.compile(r" R=\w+ .*?: (?!retry time not reached)(.*)")
-_DIALOGUE = re.compile("SMTP error from remote mail server after (pipelined )?")
+_SMTP_ERROR_PREFIX = re.compile("SMTP error from remote mail server after (pipelined )?")
 
 
 class Entry(NamedTuple):
@@ -54,38 +54,38 @@ class Entry(NamedTuple):
         return self.queue.partition(".")[2]
 
 
-def entries() -> list[Entry]:
+def list_entries() -> list[Entry]:
     """Return all messages, the oldest first."""
     messages = []
     for header in SPOOL.glob("*.*/input/*-H"):
         # The message may be delivered, and removed, at any moment.
         with suppress(FileNotFoundError):
-            messages.append(Entry(header, _body(header).stat().st_mtime, _state(header)))
+            messages.append(Entry(header, _body_file(header).stat().st_mtime, _read_state(header)))
     return sorted(messages, key=lambda entry: entry.accepted_s)
 
 
-def _body(header: Path) -> Path:
+def _body_file(header: Path) -> Path:
     return header.with_name(f"{header.name[:-1]}D")
 
 
-def _state(header: Path) -> MailState:
+def _read_state(header: Path) -> MailState:
     purpose = header.parts[-3].partition(".")[0]
     if purpose != "send":
         return MailState.HELD if purpose == "held" else MailState.CAUGHT
     return MailState.REFUSED if b"\n-frozen " in header.read_bytes().partition(b"\n\n")[0] else MailState.WAITING
 
 
-def reason(entry: Entry) -> str:
+def read_failure_reason(entry: Entry) -> str:
     """Return why the last delivery attempt failed, or "" if none has."""
     try:
         log = (SPOOL / entry.queue / "msglog" / entry.id).read_text(errors="replace")
     except FileNotFoundError:
         return ""
     failures = [match[1] for line in log.splitlines() if (match := _FAILURE.search(line))]
-    return _DIALOGUE.sub("", failures[-1])[:300] if failures else ""
+    return _SMTP_ERROR_PREFIX.sub("", failures[-1])[:300] if failures else ""
 
 
-def described(entry: Entry) -> QueuedMail:
+def describe_entry(entry: Entry) -> QueuedMail:
     """Return the summary of a message for the operator. Raises FileNotFoundError if it has left the queue."""
     envelope, _, headers = entry.header.read_text(errors="replace").partition("\n\n")
     # The envelope ends with the number of recipients, and a line for each.
@@ -96,11 +96,17 @@ def described(entry: Entry) -> QueuedMail:
         subject = str(make_header(decode_header(subject)))
     addresses = tuple(line.partition(" ")[0] for line in recipients)
     return QueuedMail(
-        entry.id, entry.application, entry.state, entry.accepted_s, addresses, subject[:200], reason(entry)
+        entry.id,
+        entry.application,
+        entry.state,
+        entry.accepted_s,
+        addresses,
+        subject[:200],
+        read_failure_reason(entry),
     )
 
 
-def act(options: tuple[str, ...], selected: Iterable[Entry]) -> None:
+def run_exim_on(options: tuple[str, ...], selected: Iterable[Entry]) -> None:
     """Run Exim with ``options`` on messages. Exim skips those that are being delivered or have left the queue."""
     by_queue: dict[str, list[str]] = {}
     for entry in selected:
@@ -111,17 +117,17 @@ def act(options: tuple[str, ...], selected: Iterable[Entry]) -> None:
 
 def retry(selected: list[Entry]) -> None:
     """Make the next queue run try the messages, regardless of earlier attempts."""
-    act(("-Mt",), (entry for entry in selected if entry.state is MailState.REFUSED))
+    run_exim_on(("-Mt",), (entry for entry in selected if entry.state is MailState.REFUSED))
     held = [entry for entry in selected if entry.state is MailState.HELD]
     for application in {entry.application for entry in held}:
-        act(("-MG", f"send.{application}"), (entry for entry in held if entry.application == application))
+        run_exim_on(("-MG", f"send.{application}"), (entry for entry in held if entry.application == application))
     for hints in SPOOL.glob("db/retry*"):
         files.discard(hints)
 
 
 def drop(selected: list[Entry]) -> None:
     """Delete messages. Raises Failed if any remains."""
-    act(("-Mrm",), selected)
+    run_exim_on(("-Mrm",), selected)
     if remaining_ids := [entry.id for entry in selected if entry.header.exists()]:
         raise Failed(f"being delivered just now, so not deleted: {', '.join(remaining_ids[:3])}")
 
@@ -138,28 +144,28 @@ def shorten_logs() -> None:
                     file.truncate(file.write(tail))
 
 
-def run() -> None:
+def run_queues() -> None:
     """Try to deliver waiting mail, and delete expired mail. Raises Failed if Exim cannot start."""
     shorten_logs()
-    messages = entries()
+    messages = list_entries()
     for queue in sorted({entry.queue for entry in messages if entry.state is MailState.WAITING}):
         commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).checked()
     # Delete last: after weeks without power, or a clock jump, all mail looks expired.
-    act(("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > KEPT_DAYS * 86400))
+    run_exim_on(("-Mrm",), (entry for entry in messages if time.time() - entry.accepted_s > KEPT_DAYS * 86400))
 
 
-def queued() -> Iterator[dict[str, object]]:
+def summarize_queues() -> Iterator[dict[str, object]]:
     """Yield the number of mails of each application in each state, except for caught mail."""
     groups: dict[tuple[str, MailState], list[Entry]] = {}
-    for entry in entries():
+    for entry in list_entries():
         groups.setdefault((entry.application, entry.state), []).append(entry)
     for (application, state), group in sorted(groups.items()):
         if state is not MailState.CAUGHT:
-            oldest = {"age_s": int(time.time() - group[0].accepted_s), "reason": reason(group[0])}
+            oldest = {"age_s": int(time.time() - group[0].accepted_s), "reason": read_failure_reason(group[0])}
             yield {"application": application, "state": state, "count": len(group), **oldest}
 
 
-def silence() -> str:
+def check_relay() -> str:
     """Connect to the relay. Returns an error message, or "" if it answers."""
     try:
         smtplib.SMTP(*RELAY, local_hostname="localhost").quit()
@@ -183,14 +189,14 @@ def submit_test(address: str) -> str:
 def deliver_test(message_id: str) -> None:
     """Deliver a message now. If the mail service does not accept it, delete it and raise Failed with the reason."""
     entry = Entry(SPOOL / f"send.{HOST_ITSELF}" / "input" / f"{message_id}-H", 0.0, MailState.WAITING)
-    act(("-M",), [entry])
+    run_exim_on(("-M",), [entry])
     # The queue runner may have started on the message first, and still be delivering it.
     for _ in polls(10.0, 0.2):
         if not entry.header.exists():
             return
-        if failure := reason(entry):
+        if failure := read_failure_reason(entry):
             break
-    act(("-Mrm",), [entry])
+    run_exim_on(("-Mrm",), [entry])
     raise Failed(failure or "the mail service does not answer")
 
 
@@ -210,17 +216,18 @@ def main(verb: str, *args: str) -> None:
         deliver_test(message_id)
     elif verb == "status":
         sys.stdout.write(
-            json.dumps({"silent": silence(), "runner": is_runner_active, "queued": list(queued())}) + "\n"
+            json.dumps({"silent": check_relay(), "runner": is_runner_active, "queued": list(summarize_queues())})
+            + "\n"
         )
     elif verb == "run":
-        run()
+        run_queues()
     elif verb == "list":
-        for entry in entries():
+        for entry in list_entries():
             with suppress(FileNotFoundError):
-                sys.stdout.write(records.text(described(entry)) + "\n")
+                sys.stdout.write(records.text(describe_entry(entry)) + "\n")
     else:
         ids = set(sys.stdin.read().split())
-        {"show": show, "retry": retry, "drop": drop}[verb]([entry for entry in entries() if entry.id in ids])
+        {"show": show, "retry": retry, "drop": drop}[verb]([entry for entry in list_entries() if entry.id in ids])
 
 
 if __name__ == "__main__":

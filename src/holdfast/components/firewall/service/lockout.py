@@ -56,17 +56,17 @@ def swap_tokens(settings: LockoutSettings, link: socket.socket) -> list[str]:
     return next(peers.receive(list[str], link, ANSWER_TIMEOUT_S))
 
 
-def exchange(settings: LockoutSettings, link: socket.socket) -> bool:
+def check_revoked(settings: LockoutSettings, link: socket.socket) -> bool:
     """Swap revoked tokens with a peer; return whether this host's is among them. Raises one of `peers.TROUBLE`."""
     tokens = swap_tokens(settings, link)
     # Compare digests, so that the timing reveals nothing about the secret.
     return sha256(settings.token.encode()).digest() in {sha256(token.encode()).digest() for token in tokens}
 
 
-def call(settings: LockoutSettings, address: str) -> bool:
-    """Connect to a host, and `exchange`."""
+def contact_host(settings: LockoutSettings, address: str) -> bool:
+    """Connect to a host, and `check_revoked`."""
     with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as link:
-        return exchange(settings, link)
+        return check_revoked(settings, link)
 
 
 def has_successor(settings: LockoutSettings) -> bool:
@@ -102,7 +102,7 @@ def notify(settings: LockoutSettings) -> None:
         pending = {address: deadline for address, deadline in pending.items() if deadline > time.time()}
         if not pending:
             return
-        for address in peers.ask_all(pending, partial(call, settings))[0]:
+        for address in peers.ask_all(pending, partial(contact_host, settings))[0]:
             print(f"{address} has been told that it was given up", flush=True)
             del pending[address]
 
@@ -114,10 +114,10 @@ def main(verb: str) -> None:
         notify(settings)
     elif verb == "check":
         # An unreachable peer proves nothing: two hosts must be able to start while the third is dead.
-        is_lost = MARKER.exists() or any(peers.ask_all(settings.peers, partial(call, settings))[0].values())
+        is_lost = MARKER.exists() or any(peers.ask_all(settings.peers, partial(contact_host, settings))[0].values())
     else:
         with suppress(*peers.TROUBLE):
-            is_lost = exchange(settings, socket.fromfd(sys.stdin.fileno(), socket.AF_INET, socket.SOCK_STREAM))
+            is_lost = check_revoked(settings, socket.fromfd(sys.stdin.fileno(), socket.AF_INET, socket.SOCK_STREAM))
     if is_lost:
         lock_out(settings, "this host was given up")
     elif verb == "check" and has_successor(settings):

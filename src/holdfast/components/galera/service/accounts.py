@@ -23,44 +23,44 @@ TIMEOUT_S = 60.0
 ATTEMPTS = 5
 # The account with which the other site reads the binlog and makes dumps.
 REPLICATOR = "holdfast_site"
-REPLICATION = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
+REPLICATION_PRIVILEGES = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
 # These tables are not replicated, so every member loads them itself.
-TIME_ZONES = ("mariadb-tzinfo-to-sql", "--skip-write-binlog", "/usr/share/zoneinfo")
+TIME_ZONES_COMMAND = ("mariadb-tzinfo-to-sql", "--skip-write-binlog", "/usr/share/zoneinfo")
 
 
-def hashed(password: str) -> str:
+def hash_password(password: str) -> str:
     """Return a password's hash for mysql_native_password, the best method that PHP's own client supports."""
     return "*" + sha1(sha1(password.encode()).digest()).hexdigest().upper()  # noqa: S324
 
 
-def statements(name: str, *passwords: str) -> tuple[str, ...]:
+def account_statements(name: str, *passwords: str) -> tuple[str, ...]:
     """Return the SQL that creates a user and a database of the same name, and grants two more for imports."""
     user, importer = (f"{quoted(account)}@'%'" for account in (name, f"{name}-import"))
     # There are two passwords during a rotation.
     authentication = "IDENTIFIED VIA " + " OR ".join(
-        f"mysql_native_password USING {quoted(hashed(password))}" for password in passwords
+        f"mysql_native_password USING {quoted(hash_password(password))}" for password in passwords
     )
     # See `import_account.py`.
     for_imports = (
         f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
-        f"GRANT ALL PRIVILEGES ON `{patterns(name)[1]}`.* TO {importer}",
+        f"GRANT ALL PRIVILEGES ON `{grant_patterns(name)[1]}`.* TO {importer}",
     )
     return (
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
         f"CREATE USER IF NOT EXISTS {user} {authentication}",
         f"ALTER USER {user} {authentication}",
-        *((f"GRANT {REPLICATION} ON *.* TO {user}",) if name == REPLICATOR else for_imports),
-        *(f"GRANT ALL PRIVILEGES ON `{pattern}`.* TO {user}" for pattern in patterns(name)),
+        *((f"GRANT {REPLICATION_PRIVILEGES} ON *.* TO {user}",) if name == REPLICATOR else for_imports),
+        *(f"GRANT ALL PRIVILEGES ON `{pattern}`.* TO {user}" for pattern in grant_patterns(name)),
     )
 
 
-def patterns(name: str) -> tuple[str, ...]:
+def grant_patterns(name: str) -> tuple[str, ...]:
     """Return the names of a user's databases as GRANT patterns, in which an unescaped _ is a wildcard."""
     escaped = name.replace("_", r"\_")
     return escaped, f"{escaped}-import", f"{escaped}-replaced"
 
 
-def missing(session: Session, passwords: dict[str, list[str]]) -> list[str]:
+def find_missing_accounts(session: Session, passwords: dict[str, list[str]]) -> list[str]:
     """Return the accounts whose passwords, database or grants are missing or wrong. Raises Failed."""
     methods = "JSON_EXTRACT(Priv, '$.authentication_string', '$.auth_or')"
     rows = session.query(f"SELECT CONCAT(User, ' ', {methods}) FROM mysql.global_priv WHERE Host = '%'", TIMEOUT_S)  # noqa: S608
@@ -73,10 +73,10 @@ def missing(session: Session, passwords: dict[str, list[str]]) -> list[str]:
     return [
         name
         for name, user_passwords in passwords.items()
-        if actual_hashes.get(name) != set(map(hashed, user_passwords))
+        if actual_hashes.get(name) != set(map(hash_password, user_passwords))
         or name not in databases
-        or not {f"{name} {pattern}" for pattern in patterns(name)} <= {*grants}
-        or (name != REPLICATOR and f"{name}-import {patterns(name)[1]}" not in grants)
+        or not {f"{name} {pattern}" for pattern in grant_patterns(name)} <= {*grants}
+        or (name != REPLICATOR and f"{name}-import {grant_patterns(name)[1]}" not in grants)
     ]
 
 
@@ -109,34 +109,38 @@ def main(facts: Facts, session: Session, action: str) -> None:
     passwords = records.read(dict[str, list[str]], facts.accounts)
     if action == "check":
         is_due = (
-            missing(session, passwords) or has_stale_replicator(session, passwords) or not has_time_zones(session)
+            find_missing_accounts(session, passwords)
+            or has_stale_replicator(session, passwords)
+            or not has_time_zones(session)
         )
         sys.exit(1 if is_due else 0)
     for retries_left in reversed(range(ATTEMPTS)):
         wait_for_server(facts)
         try:
-            provide(session, passwords)
+            create_missing(session, passwords)
             break
         except SqlError as error:
             if error.code not in TRANSIENT or not retries_left:
                 raise
 
 
-def provide(session: Session, passwords: dict[str, list[str]]) -> None:
+def create_missing(session: Session, passwords: dict[str, list[str]]) -> None:
     """Create missing time zones and accounts, and drop a stale replication account. Raises Failed."""
     if not has_time_zones(session):
-        commands.pipe(TIME_ZONES, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S).checked()
+        commands.pipe(
+            TIME_ZONES_COMMAND, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S
+        ).checked()
     if has_stale_replicator(session, passwords):
         session.query(f"DROP USER IF EXISTS {REPLICATOR}", timeout_s=20.0)
-    for name in missing(session, passwords):
-        for statement in statements(name, *passwords[name]):
+    for name in find_missing_accounts(session, passwords):
+        for statement in account_statements(name, *passwords[name]):
             session.query(statement, timeout_s=20.0)
 
 
 if __name__ == "__main__":
     try:
-        with closing(Session()) as own:
-            main(read_facts(sys.argv[1]), own, sys.argv[2])
+        with closing(Session()) as connection:
+            main(read_facts(sys.argv[1]), connection, sys.argv[2])
     except (Failed, OSError) as error:
         print(error, file=sys.stderr)
         # A timeout must not be mistaken for a failed check.

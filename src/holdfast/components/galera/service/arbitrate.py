@@ -21,22 +21,26 @@ POLL_S, STOP_TIMEOUT_S = 1.0, 3.0
 States = Mapping[str, MemberState]
 
 
-def running(member_states: States) -> set[str]:
+def running_clusters(member_states: States) -> set[str]:
     """Return the UUIDs of the clusters that servers run with a quorum."""
     return {state.cluster for state in member_states.values() if state.phase == RUNS}
 
 
 def has_ended(joined: set[str], member_states: States) -> bool:
     """Return whether no server runs a ``joined`` cluster any more. False if none answers: we may be cut off."""
-    return bool(member_states) and not joined & running(member_states)
+    return bool(member_states) and not joined & running_clusters(member_states)
 
 
-def obstacle(host: str, member_states: States) -> str:
+def explain_missing_vote(host: str, member_states: States) -> str:
     """Return why the arbitrator on ``host`` has no vote, or "" if a server counts it."""
     # A server that apply has not reached yet still lists it as a member with data.
     if any(host in (*state.arbitrators, *state.members) for state in member_states.values()):
         return ""
-    return "has not joined the cluster yet" if running(member_states) else "waits until a server runs the cluster"
+    return (
+        "has not joined the cluster yet"
+        if running_clusters(member_states)
+        else "waits until a server runs the cluster"
+    )
 
 
 def main(facts: Facts, state_file: Path) -> None:
@@ -44,10 +48,10 @@ def main(facts: Facts, state_file: Path) -> None:
 
     def poll_members() -> States:
         member_states = states(facts, facts.members)
-        records.write(state_file, {"why": obstacle(facts.own, member_states)})
+        records.write(state_file, {"why": explain_missing_vote(facts.own, member_states)})
         return member_states
 
-    joined = wait_until("a cluster", lambda: running(poll_members()), FOREVER, POLL_S)
+    joined = wait_until("a cluster", lambda: running_clusters(poll_members()), FOREVER, POLL_S)
     with commands.started(GARBD, FOREVER, stdout=None, stderr=None) as garbd:
         holds_within(lambda: garbd.poll() is not None or has_ended(joined, poll_members()), FOREVER, POLL_S)
         if garbd.poll() is None:

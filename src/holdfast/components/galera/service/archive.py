@@ -6,7 +6,8 @@ run           back up into every repository now
 list [--try]  print the contents of the repositories as JSON; --try archives new binlog first
 list --from FOLDER   the same for another site's folder in the storages
 
-One member does this for all (`roles.archivist`). While that member is joining, the next one archives the binlog.
+One member does this for all (`roles.choose_archivist`). While that member is joining, the next one archives
+the binlog.
 """
 
 import sys
@@ -21,13 +22,13 @@ from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_backup_due, retry_at
 
-from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, record
-from .catalog import Entry, gaps, is_cut, reach_of, restorable_until
-from .facts import DATA, HINTS, SOCKET, USER, Facts, facts_for_root
+from .archive_progress import FOLDER, BackupRun, Progress, RepositoryState, read_progress, update_progress
+from .catalog import Entry, find_archive_position, gaps, has_gap_after, restorable_until
+from .facts import DATA, HINTS, SOCKET, USER, Facts, read_facts_as_root
 from .peers import state_of, states
-from .roles import WRITER, archivist, takes_part
+from .roles import WRITER, choose_archivist, has_current_binlog
 from .state import MemberState
-from .store import ask, read_catalog, upload
+from .store import query_tool, read_catalog, upload
 
 BACKUP_UNIT = "galera-backup.service"
 # After this time another member may have archived binlog, too.
@@ -37,7 +38,7 @@ RELIST_EVERY_S = 3600.0
 # How long a member's state transfer may take.
 SST_TIMEOUT_S = DAY_S
 # mariadb-backup is verbose on success, so only its errors are passed on.
-BACKUP = f"""
+BACKUP_SCRIPT = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
 mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
     --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" && exit
@@ -63,7 +64,7 @@ class Binlog:
 
 def local_binlogs() -> list[Binlog]:
     """Return this host's binlog files, oldest first. Raises Failed."""
-    return records.load(list[Binlog], ask("binlog_files", "files"))
+    return records.load(list[Binlog], query_tool("binlog_files", "files"))
 
 
 def last_transaction() -> int:
@@ -78,64 +79,67 @@ def last_transaction() -> int:
 
 def is_archivist(facts: Facts, state: MemberState) -> bool:
     """Return whether this member archives the binlog. At a standby site no member does."""
-    if not takes_part(state) or state.read_only:
+    if not has_current_binlog(state) or state.read_only:
         return False
-    if archivist(state.members, state.writer) == facts.own and not state.corrupt:
+    if choose_archivist(state.members, state.writer) == facts.own and not state.corrupt:
         return True
     members = states(facts, facts.others) | {facts.own: state}
-    candidates = [name for name in state.members if name in members and takes_part(members[name])]
-    return archivist(candidates, state.writer, [name for name in candidates if members[name].corrupt]) == facts.own
+    candidates = [name for name in state.members if name in members and has_current_binlog(members[name])]
+    return (
+        choose_archivist(candidates, state.writer, [name for name in candidates if members[name].corrupt])
+        == facts.own
+    )
 
 
 def is_backup_source(facts: Facts, state: MemberState) -> bool:
     """Return whether full backups are this member's duty, given that it archives the binlog."""
-    if archivist(state.members, state.writer) == facts.own:
+    if choose_archivist(state.members, state.writer) == facts.own:
         return True
     corrupt = [name for name, other in states(facts, facts.others).items() if other.corrupt]
-    return archivist(state.members, state.writer, corrupt) == facts.own
+    return choose_archivist(state.members, state.writer, corrupt) == facts.own
 
 
-def upkeep(facts: Facts) -> None:
+def run_upkeep(facts: Facts) -> None:
     """Archive new binlog and start a backup that is due, if these are this member's duties."""
     state = state_of(facts, facts.own)
     # There are no repositories if an apply has removed the backups from the facts, but not yet this timer.
     places = archive_binlogs(facts, state.cluster) if facts.places and is_archivist(facts, state) else {}
-    record(at=time.time(), places=places)
+    update_progress(at=time.time(), places=places)
     # The stand-in for a joiner may be the writer or the donor, so the full backup waits, even until it is overdue.
     is_source = bool(places) and is_backup_source(facts, state)
     # A failure on damaged data stays on record until the member is rebuilt.
-    last_run, is_relieved = progress().backup, takes_part(state) and not is_source and not state.corrupt
-    if (failures := standing_failures(last_run, places, is_relieved=is_relieved)) != last_run.wrong:
-        record(backup=replace(last_run, wrong=failures))
-    if is_source and due_repositories(time.time(), facts.schedule, progress()):
+    last_run, is_relieved = read_progress().backup, has_current_binlog(state) and not is_source and not state.corrupt
+    if (failures := unresolved_failures(last_run, places, is_relieved=is_relieved)) != last_run.wrong:
+        update_progress(backup=replace(last_run, wrong=failures))
+    if is_source and due_repositories(time.time(), facts.schedule, read_progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).checked()
 
 
-def archive_binlogs(facts: Facts, history: str, *, relist: bool = False) -> dict[str, Archived]:
+def archive_binlogs(facts: Facts, history: str, *, relist: bool = False) -> dict[str, RepositoryState]:
     """Upload missing binlog to every repository, and return their states. ``relist`` ignores the recorded states."""
-    binlogs, recorded = local_binlogs(), progress().places
+    binlogs, recorded = local_binlogs(), read_progress().places
     oldest, newest = (binlogs[0].after, binlogs[-1].upto) if binlogs else (0, 0)
     needs_listing = relist or any(is_stale(recorded.get(repository), history, newest) for repository in facts.places)
-    current = survey(facts, history, oldest) if needs_listing else recorded
+    current = query_repositories(facts, history, oldest) if needs_listing else recorded
 
-    def archive_to(repository: str) -> Archived:
-        archived = send(facts, repository, binlogs, current[repository])
-        since = recorded.get(repository, Archived()).since or time.time()
+    def archive_to(repository: str) -> RepositoryState:
+        archived = upload_binlogs(facts, repository, binlogs, current[repository])
+        since = recorded.get(repository, RepositoryState()).since or time.time()
         return replace(archived, since=since if archived.why else 0)
 
     with ThreadPoolExecutor(max(len(facts.places), 1)) as pool:
         return dict(zip(facts.places, pool.map(archive_to, facts.places), strict=True))
 
 
-def is_stale(archived: Archived | None, history: str, newest: int) -> bool:
+def is_stale(archived: RepositoryState | None, history: str, newest: int) -> bool:
     """Return whether a repository must be listed again before binlog is uploaded to it."""
     if not archived or archived.history != history or archived.why or time.time() - archived.listed > RELIST_EVERY_S:
         return True
     return newest != archived.reach and time.time() - archived.at > STALE_AFTER_S
 
 
-def survey(facts: Facts, history: str, oldest: int) -> dict[str, Archived]:
-    """List every repository, and return its state for a history. For ``oldest``, see `reach_of`."""
+def query_repositories(facts: Facts, history: str, oldest: int) -> dict[str, RepositoryState]:
+    """List every repository, and return its state for a history. For ``oldest``, see `find_archive_position`."""
     catalog, errors = read_catalog(facts)
     by_repository, now = {}, time.time()
     for repository in facts.places:
@@ -143,12 +147,16 @@ def survey(facts: Facts, history: str, oldest: int) -> dict[str, Archived]:
         times = (entry.begun for entry in entries if entry.full and entry.history == history)
         # A backup that a wrong clock dated in the future would keep all further backups from being due.
         backup = max((begun for begun in times if begun <= now + SKEW_S), default=0)
-        reach = reach_of(entries, history, oldest)
-        by_repository[repository] = Archived(history, now, reach, backup, why=errors.get(repository, ""), listed=now)
+        reach = find_archive_position(entries, history, oldest)
+        by_repository[repository] = RepositoryState(
+            history, now, reach, backup, why=errors.get(repository, ""), listed=now
+        )
     return by_repository
 
 
-def send(facts: Facts, repository: str, binlogs: Sequence[Binlog], archived: Archived) -> Archived:
+def upload_binlogs(
+    facts: Facts, repository: str, binlogs: Sequence[Binlog], archived: RepositoryState
+) -> RepositoryState:
     """Upload the binlog files that a repository lacks, and return its new state."""
     reach, gap = archived.reach, archived.gap
     if archived.why or reach is None:
@@ -169,7 +177,9 @@ def send(facts: Facts, repository: str, binlogs: Sequence[Binlog], archived: Arc
 # Backups
 
 
-def standing_failures(last_run: BackupRun, places: dict[str, Archived], *, is_relieved: bool) -> dict[str, str]:
+def unresolved_failures(
+    last_run: BackupRun, places: dict[str, RepositoryState], *, is_relieved: bool
+) -> dict[str, str]:
     """Return the failures of a backup run that no later backup has superseded, by repository.
 
     ``is_relieved``: another member or site now makes and reports the backups, so this member would never retry.
@@ -194,7 +204,7 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
     with locks.locked(FOLDER / "backup.lock", DATA_TIMEOUT_S):
         begun, failures = time.time(), dict[str, str]()
         # Decided under the lock: a backup that has just ended may have been the one that was due.
-        repositories = due_repositories(begun, facts.schedule, progress()) if only_due else facts.places
+        repositories = due_repositories(begun, facts.schedule, read_progress()) if only_due else facts.places
         if not repositories:
             return failures
         if not (history := state_of(facts, facts.own).cluster):
@@ -204,10 +214,10 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
                 upload_backup(facts, repository, history)
             except Failed as error:
                 failures[repository] = str(error)
-        recorded = progress()
+        recorded = read_progress()
         run = BackupRun(begun, time.time() - begun, failures, was_retry=bool(recorded.backup.wrong))
         newest = begun if len(failures) < len(repositories) else recorded.newest_backup
-        record(places={}, backup=run, newest_backup=newest)
+        update_progress(places={}, backup=run, newest_backup=newest)
         return failures
 
 
@@ -217,7 +227,7 @@ def upload_backup(facts: Facts, repository: str, history: str) -> None:
     if damage := state_of(facts, facts.own).corrupt:
         raise Failed(f"the data is corrupt: {damage}")
     tags = (f"history={history}", f"after={last_transaction()}")
-    upload(facts, repository, "full", "all.mbstream", tags, "bash", "-c", BACKUP)
+    upload(facts, repository, "full", "all.mbstream", tags, "bash", "-c", BACKUP_SCRIPT)
 
 
 def back_up_now(facts: Facts) -> None:
@@ -241,9 +251,9 @@ def list_repositories(facts: Facts, *, thorough: bool) -> list[dict[str, object]
             name: archived.why for name, archived in archive_binlogs(facts, state.cluster, relist=True).items()
         }
     catalog, errors = read_catalog(facts)
-    if state.corrupt or any("corrupt" in reason for reason in progress().backup.wrong.values()):
-        problems |= list_damaged_attempts(facts.own, progress().backup, catalog)
-    return [listing(name, catalog, (problems | errors).get(name, "")) for name in facts.places]
+    if state.corrupt or any("corrupt" in reason for reason in read_progress().backup.wrong.values()):
+        problems |= list_damaged_attempts(facts.own, read_progress().backup, catalog)
+    return [describe_repository(name, catalog, (problems | errors).get(name, "")) for name in facts.places]
 
 
 def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Entry]) -> dict[str, str]:
@@ -259,10 +269,14 @@ def list_damaged_attempts(host: str, last_run: BackupRun, catalog: Sequence[Entr
 def list_folder(facts: Facts, folder: str) -> list[dict[str, object]]:
     """Describe another site's folder in every storage. Only the names of storages contain a colon."""
     catalog, errors = read_catalog(facts, folder)
-    return [listing(name, catalog, errors.get(name, "")) | {"proven": 0} for name in facts.places if ":" in name]
+    return [
+        describe_repository(name, catalog, errors.get(name, "")) | {"proven": 0}
+        for name in facts.places
+        if ":" in name
+    ]
 
 
-def listing(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str, object]:
+def describe_repository(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str, object]:
     """Describe a repository: its backups, the latest time that it can restore, and the gaps before that."""
     entries = [entry for entry in catalog if entry.repository == repository]
     full_backups = sorted((entry for entry in entries if entry.full), key=lambda entry: entry.ended)
@@ -274,8 +288,8 @@ def listing(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str
         "backups": full_backups,
         "newest": restorable_until(entries, full_backups[-1]) if full_backups else 0,
         "gaps": gaps(entries, full_backups),
-        "is_cut": bool(full_backups) and is_cut(entries, full_backups[-1]),
-        "proven": progress().proofs.get(repository, RestoreTest()).proven,
+        "is_cut": bool(full_backups) and has_gap_after(entries, full_backups[-1]),
+        "proven": read_progress().proofs.get(repository, RestoreTest()).proven,
     }
 
 
@@ -283,7 +297,7 @@ def main(facts: Facts, verb: str, *args: str) -> None:
     """Run a verb of the command line. Raises Failed."""
     if verb == "upkeep":
         with locks.locked(FOLDER / "log.lock", DATA_TIMEOUT_S):
-            upkeep(facts)
+            run_upkeep(facts)
     elif verb == "list" and "--from" in args:
         print(records.text(list_folder(facts, args[-1])))
     elif verb == "list":
@@ -296,6 +310,6 @@ def main(facts: Facts, verb: str, *args: str) -> None:
 
 if __name__ == "__main__":
     try:
-        main(facts_for_root(sys.argv[1]), *sys.argv[2:])
+        main(read_facts_as_root(sys.argv[1]), *sys.argv[2:])
     except Failed as error:
         sys.exit(str(error))

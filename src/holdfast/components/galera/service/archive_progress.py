@@ -13,7 +13,7 @@ LOCK_TIMEOUT_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Archived:
+class RepositoryState:
     """The contents of one repository for a ``history``, as of the time ``at``. Times are Unix times.
 
     ``reach``: the last transaction of its binlog, None without a backup. ``backup``: when its newest backup began.
@@ -57,7 +57,7 @@ class Progress:
     """
 
     at: float = 0
-    places: dict[str, Archived] = field(default_factory=dict)
+    places: dict[str, RepositoryState] = field(default_factory=dict)
     backup: BackupRun = field(default_factory=BackupRun)
     newest_backup: float = 0
     proofs: dict[str, RestoreTest] = field(default_factory=dict)
@@ -66,12 +66,12 @@ class Progress:
     opened: float = 0
 
 
-def progress() -> Progress:
+def read_progress() -> Progress:
     """Read the state file. A missing or damaged file counts as empty."""
     return records.read_or(Progress, FOLDER / "archive.json", Progress())
 
 
-def record(**changes: Any) -> None:
+def update_progress(**changes: Any) -> None:
     """Change fields of the state file. Raises Busy."""
     with locks.locked(FOLDER / "note.lock", LOCK_TIMEOUT_S):
-        records.write(FOLDER / "archive.json", replace(progress(), **changes))
+        records.write(FOLDER / "archive.json", replace(read_progress(), **changes))

@@ -17,13 +17,13 @@ _HEADER = struct.Struct("<IBIIIH")
 _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
 _TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
 # Events about the file, comments, and session values. Galera does not replicate these either.
-_IDLE = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
+_SKIPPED_EVENTS = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
 # The flag of a statement's last rows event.
 _LAST_ROWS = 1
 # The rows of one statement are replayed in pieces of about this size: together they may exceed the packet limit.
 PIECE_BYTES = 4 * 2**20
 # The flag of a statement that is a transaction by itself, with no COMMIT after it.
-_ALONE = 1
+_STANDALONE = 1
 _CHECKSUM_BYTES = 4
 # Temporary tables are gone with their session anyway.
 _DROP = re.compile(
@@ -47,67 +47,67 @@ class Transaction:
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
+class BinlogHeader:
     """A file's header: the Unix time at which the file was ``made``, and the transaction that it comes ``after``."""
 
     made: int
     after: int
 
 
-def read_head(binlog: bytes, domain: int) -> Head:
+def read_binlog_header(binlog: bytes, domain: int) -> BinlogHeader:
     """Parse the header of a file. ``binlog`` may be just the start of the file. Raises Failed."""
     created_at, after = 0, 0
-    for kind, timestamp, _, _, body in _events(binlog, (_FORMAT, _GTID_LIST)):
+    for kind, timestamp, _, _, body in _read_events(binlog, (_FORMAT, _GTID_LIST)):
         if kind == _FORMAT:
             created_at = timestamp
         elif kind == _GTID_LIST:
-            after = _last_in_list(body, domain)
+            after = _last_number_in_gtid_list(body, domain)
             break
-    return Head(created_at, after)
+    return BinlogHeader(created_at, after)
 
 
-def domain_in(binlog: bytes) -> int:
+def read_domain(binlog: bytes) -> int:
     """Return the domain of the site that wrote a file, which is also the id of its servers. Raises Failed."""
-    for _, _, begin, _, _ in _events(binlog, (_FORMAT,)):
+    for _, _, begin, _, _ in _read_events(binlog, (_FORMAT,)):
         return int(_HEADER.unpack_from(binlog, begin)[2])
     raise Failed("the file is no binlog")
 
 
-def transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
+def read_transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
     """Yield a file's transactions of the cluster's GTID ``domain``, in order. Raises Failed.
 
     The last one is left out if it is incomplete: it is still being written, or a power cut interrupted it.
     """
     current: tuple[int, int, int] | None = None
     drops, is_standalone = "", False
-    for kind, timestamp, begin, end, body in _events(binlog, (_QUERY, _XID, _GTID)):
+    for kind, timestamp, begin, end, body in _read_events(binlog, (_QUERY, _XID, _GTID)):
         if kind == _GTID:
             number, gtid_domain, flags = struct.unpack_from("<QIB", body)
             current, drops, is_standalone = (
                 ((number, timestamp, begin) if gtid_domain == domain else None),
                 "",
-                bool(flags & _ALONE),
+                bool(flags & _STANDALONE),
             )
         elif kind in (_QUERY, _XID) and current:
-            database, statement = _statement(body) if kind == _QUERY else ("", b"COMMIT")
-            drops = drops or dropped(database, statement)
+            database, statement = _parse_query_event(body) if kind == _QUERY else ("", b"COMMIT")
+            drops = drops or describe_drop(database, statement)
             if is_standalone or statement == b"COMMIT":
                 yield Transaction(*current, end, drops)
                 current = None
 
 
-def replaying(binlog: bytes, start_offset: int, end_offset: int) -> Iterator[tuple[int, str]]:
+def replay_statements(binlog: bytes, start_offset: int, end_offset: int) -> Iterator[tuple[int, str]]:
     """Yield (offset, statement) pairs that replay the transactions between two offsets. Raises Failed.
 
     `mariadb-binlog | mariadb` is unsafe: that client splits text by other rules than the server, so an application
     could hide a statement for the superuser inside its own. Here no event is ever sent as text.
     """
     tables, rows = bytearray(), bytearray()
-    for kind, _, begin, end, body in _events(binlog, range(256)):
-        if kind in _IDLE or not (kind == _FORMAT or start_offset <= begin < end_offset):
+    for kind, _, begin, end, body in _read_events(binlog, range(256)):
+        if kind in _SKIPPED_EVENTS or not (kind == _FORMAT or start_offset <= begin < end_offset):
             continue
         if kind == _GTID:
-            yield from () if body[12] & _ALONE else ((begin, "START TRANSACTION"),)
+            yield from () if body[12] & _STANDALONE else ((begin, "START TRANSACTION"),)
         elif kind == _XID:
             yield begin, "COMMIT"
         elif kind == _TABLE_MAP:
@@ -115,25 +115,25 @@ def replaying(binlog: bytes, start_offset: int, end_offset: int) -> Iterator[tup
         elif kind in _ROWS:
             rows += binlog[begin:end]
             if body[6] & _LAST_ROWS or len(rows) >= PIECE_BYTES:
-                yield begin, _applying(tables + rows)
+                yield begin, _binlog_statement(tables + rows)
                 tables, rows = bytearray() if body[6] & _LAST_ROWS else tables, bytearray()
         else:
             # The server refuses any kind of event that it cannot apply.
-            yield begin, _applying(binlog[begin:end])
+            yield begin, _binlog_statement(binlog[begin:end])
 
 
-def _applying(events: bytes | bytearray) -> str:
+def _binlog_statement(events: bytes | bytearray) -> str:
     return f"BINLOG '{b64encode(events).decode()}'"
 
 
-def _statement(body: bytes) -> tuple[str, bytes]:
+def _parse_query_event(body: bytes) -> tuple[str, bytes]:
     """Return the default database and the statement of a query event."""
     begin = 13 + int.from_bytes(body[11:13], "little")
     end = begin + body[8]
     return body[begin:end].decode(errors="replace"), body[end + 1 : -_CHECKSUM_BYTES]
 
 
-def dropped(database: str, statement: bytes) -> str:
+def describe_drop(database: str, statement: bytes) -> str:
     """Describe the object that a statement drops or truncates, or return "". ``database`` is its default database."""
     match = _DROP.match(statement)
     if not match:
@@ -144,7 +144,7 @@ def dropped(database: str, statement: bytes) -> str:
     return f"{keywords} {name}" + (f" in {database}" if is_table and database and "." not in name else "")
 
 
-def _events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
+def _read_events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
     """Yield kind, time, start offset, end offset and body of every complete event of ``kinds``. Raises Failed."""
     if binlog[: len(MAGIC)] != MAGIC:
         raise Failed("the file is no binlog")
@@ -160,7 +160,7 @@ def _events(binlog: bytes, kinds: Container[int]) -> Iterator[tuple[int, int, in
         begin = end
 
 
-def _last_in_list(body: bytes, domain: int) -> int:
+def _last_number_in_gtid_list(body: bytes, domain: int) -> int:
     """Return a domain's last transaction number in a GTID list event, or 0 if the domain is not listed."""
     count = int.from_bytes(body[:4], "little") & 0x0FFFFFFF
     gtids = [struct.unpack_from("<IIQ", body, 4 + 16 * index) for index in range(count)]

@@ -18,7 +18,7 @@ from holdfast.host import records
 from holdfast.host.errors import Failed
 
 from .accounts import REPLICATOR
-from .binlog import Transaction, domain_in, read_head, replaying, transactions
+from .binlog import Transaction, read_binlog_header, read_domain, read_transactions, replay_statements
 from .facts import DATA, OPENED, Facts, read_facts
 from .session import Session
 from .state import RecoveryTarget
@@ -29,32 +29,33 @@ HEAD_BYTES = 1 << 16
 # The temporary name of a table while it is loaded from a backup.
 LOADING = "holdfast_loading"
 # Holdfast's own objects. Dropping them loses no user data.
-OWN = ("holdfast.", LOADING, REPLICATOR)
+INTERNAL_OBJECTS = ("holdfast.", LOADING, REPLICATOR)
 # Drops in the databases of an import. No application's name contains a "-".
-_OF_IMPORT = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
+_IMPORT_DROP = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
 # One transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0
 
 
-def paths() -> list[Path]:
+def list_binlog_paths() -> list[Path]:
     """Return the binlog files, oldest first."""
     lines = INDEX.read_text().splitlines() if INDEX.exists() else []
     return [path for path in (DATA / line for line in lines) if path.exists()]
 
 
-def files(domain: int) -> Iterator[dict[str, Any]]:
+def describe_files(domain: int) -> Iterator[dict[str, Any]]:
     """Describe each file, with the last transaction before it (``after``) and the last one in it (``upto``)."""
-    all_paths = paths()
+    all_paths = list_binlog_paths()
     heads = []
     for path in all_paths:
         with path.open("rb") as file:
-            heads.append(read_head(file.read(HEAD_BYTES), domain))
+            heads.append(read_binlog_header(file.read(HEAD_BYTES), domain))
     for index, (path, head) in enumerate(zip(all_paths, heads, strict=True)):
         if index + 1 < len(heads):
             upto = heads[index + 1].after
         else:
             upto = max(
-                (transaction.number for transaction in transactions(path.read_bytes(), domain)), default=head.after
+                (transaction.number for transaction in read_transactions(path.read_bytes(), domain)),
+                default=head.after,
             )
         name = f"{path.name}-{head.made}"
         yield {"path": str(path), "name": name, "after": head.after, "upto": upto, "made": head.made}
@@ -69,7 +70,7 @@ def since(opened: int, binlogs: Iterator[dict[str, Any]]) -> list[dict[str, Any]
     ]
 
 
-def last_opened(state_file: Path, binlogs: list[dict[str, Any]]) -> int:
+def read_takeover(state_file: Path, binlogs: list[dict[str, Any]]) -> int:
     """Return the transaction at which this site took over from a site that is gone.
 
     Returns 0 if all files are newer than the takeover, as after a restore.
@@ -78,10 +79,12 @@ def last_opened(state_file: Path, binlogs: list[dict[str, Any]]) -> int:
     return opened if opened and any(binlog["made"] <= state_file.stat().st_mtime for binlog in binlogs) else 0
 
 
-def last_drop(domain: int) -> dict[str, Any]:
+def find_last_drop(domain: int) -> dict[str, Any]:
     """Describe the last transaction that dropped or truncated user data; return {} if there is none."""
-    for path in reversed(paths()):
-        drops = [transaction for transaction in transactions(path.read_bytes(), domain) if is_loss(transaction.drops)]
+    for path in reversed(list_binlog_paths()):
+        drops = [
+            transaction for transaction in read_transactions(path.read_bytes(), domain) if is_loss(transaction.drops)
+        ]
         if drops:
             return {"before": drops[-1].number, "at": drops[-1].at, "what": drops[-1].drops}
     return {}
@@ -89,7 +92,7 @@ def last_drop(domain: int) -> dict[str, Any]:
 
 def is_loss(drops: str) -> bool:
     """Return whether a transaction's ``drops`` is user data, which an operator may want back."""
-    return bool(drops) and not any(name in drops for name in OWN) and not _OF_IMPORT.fullmatch(drops)
+    return bool(drops) and not any(name in drops for name in INTERNAL_OBJECTS) and not _IMPORT_DROP.fullmatch(drops)
 
 
 def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dict[str, Any]:
@@ -99,11 +102,13 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dic
     its number as ``failed``, its time as ``at``, and the error as ``why``.
     """
     binlog = file.read_bytes()
-    pending = [transaction for transaction in transactions(binlog, domain_in(binlog)) if transaction.number > number]
-    selected = list(up_to(pending, target))
+    pending = [
+        transaction for transaction in read_transactions(binlog, read_domain(binlog)) if transaction.number > number
+    ]
+    selected = list(take_until_target(pending, target))
     if selected:
         with closing(Session(str(folder / "socket"))) as copy:
-            for offset, statement in replaying(binlog, selected[0].begin, selected[-1].end):
+            for offset, statement in replay_statements(binlog, selected[0].begin, selected[-1].end):
                 try:
                     copy.apply(statement, REPLAY_TIMEOUT_S)
                 except Failed as error:
@@ -112,7 +117,7 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget) -> dic
     return {"number": selected[-1].number if selected else number, "reached": len(selected) < len(pending)}
 
 
-def up_to(candidates: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
+def take_until_target(candidates: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
     """Yield transactions up to, but not including, the first one beyond the target."""
     for transaction in candidates:
         if not target.wants(transaction.number, transaction.at):
@@ -124,10 +129,10 @@ def main(facts: Facts, action: str, *args: str) -> None:
     """Run an action of the command line, and print its result as JSON."""
     if action == "files":
         opened = json.loads(Path(facts.report).read_text())["details"]["opened"] if facts.report else 0
-        binlogs = list(files(facts.domain))
-        print(json.dumps(since(opened or last_opened(OPENED, binlogs), iter(binlogs))))
+        binlogs = list(describe_files(facts.domain))
+        print(json.dumps(since(opened or read_takeover(OPENED, binlogs), iter(binlogs))))
     elif action == "drop":
-        print(json.dumps(last_drop(facts.domain)))
+        print(json.dumps(find_last_drop(facts.domain)))
     else:
         file, folder, number, target_json = args
         target = records.parse(RecoveryTarget, target_json)

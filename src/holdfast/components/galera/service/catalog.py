@@ -46,7 +46,7 @@ class Entry:
     tested: float = 0
 
 
-def entry_of(repository: str, stream: Mapping[str, Any]) -> Entry:
+def entry_from_stream(repository: str, stream: Mapping[str, Any]) -> Entry:
     """Return the entry for a stream, as the store lists it."""
     tags = stream["words"]
     return Entry(
@@ -77,7 +77,7 @@ def last_backup(catalog: Sequence[Entry], errors: Mapping[str, str]) -> Entry | 
     ``errors``: why repositories did not answer. Raises NoBackupError if there may be backups, but none is usable.
     """
     if full_backups := [entry for entry in catalog if entry.full]:
-        return base_of(catalog, RecoveryTarget(max(full_backups, key=lambda entry: entry.ended).history))
+        return choose_base_backup(catalog, RecoveryTarget(max(full_backups, key=lambda entry: entry.ended).history))
     if errors:
         raise NoBackupError(f"nobody knows whether there are backups: {'; '.join(errors.values())}")
     if catalog:
@@ -85,7 +85,7 @@ def last_backup(catalog: Sequence[Entry], errors: Mapping[str, str]) -> Entry | 
     return None
 
 
-def base_of(catalog: Sequence[Entry], target: RecoveryTarget) -> Entry:
+def choose_base_backup(catalog: Sequence[Entry], target: RecoveryTarget) -> Entry:
     """Return the backup from which a recovery target is reached soonest. Raises NoBackupError.
 
     An older clean backup is preferred to a flagged one, unless binlog is missing between them: that loses commits.
@@ -124,7 +124,7 @@ def restorable_until(catalog: Iterable[Entry], base: Entry) -> float:
     return max([base.ended, *(binlog.begun for binlog in binlogs_after(catalog, base, base.after)[-1:])])
 
 
-def is_cut(catalog: Sequence[Entry], base: Entry) -> bool:
+def has_gap_after(catalog: Sequence[Entry], base: Entry) -> bool:
     """Return whether the binlog after a backup has a gap, and continues beyond it."""
     reach = last_reachable(catalog, base)
     return any(entry.history == base.history and entry.after > reach for entry in catalog)
@@ -135,7 +135,7 @@ def gaps(catalog: Sequence[Entry], full_backups: Iterable[Entry]) -> list[tuple[
     broken_pairs = (
         (earlier, later)
         for earlier, later in pairwise(full_backups)
-        if earlier.history != later.history or is_cut(catalog, earlier)
+        if earlier.history != later.history or has_gap_after(catalog, earlier)
     )
     return [
         (until, later.ended)
@@ -149,7 +149,7 @@ def without_newest_backup(catalog: Sequence[Entry], history: str) -> Sequence[En
     full_backups = sorted(
         (entry for entry in catalog if entry.full and entry.history == history), key=lambda entry: entry.ended
     )
-    if len(full_backups) < 2 or is_cut(catalog, full_backups[-2]):
+    if len(full_backups) < 2 or has_gap_after(catalog, full_backups[-2]):
         return catalog
     return [entry for entry in catalog if entry != full_backups[-1]]
 
@@ -163,7 +163,7 @@ def lacks_binlog(catalog: Sequence[Entry], base: Entry, target: RecoveryTarget, 
     return has_later_entries and restorable_until(catalog, base) < (target.at or math.inf)
 
 
-def reach_of(catalog: Sequence[Entry], history: str, oldest: int) -> int | None:
+def find_archive_position(catalog: Sequence[Entry], history: str, oldest: int) -> int | None:
     """Return the transaction after which archiving must continue, or None if the history has no backup.
 
     The server still has the binlog after transaction ``oldest``. The result links as many backups as possible.

@@ -17,7 +17,7 @@ from holdfast.host import disks
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .accounts import patterns
+from .accounts import grant_patterns
 from .facts import DATA, USER, Facts, read_facts
 from .peers import state_of, states
 from .roles import WRITER
@@ -42,46 +42,48 @@ OLD_TABLES = """CREATE TABLE IF NOT EXISTS holdfast.old_tables (db VARCHAR(64), 
     replicated BOOL DEFAULT FALSE, copied BOOL DEFAULT FALSE, PRIMARY KEY (db, name)) COLLATE utf8mb4_bin"""
 
 
-def beside(prefix: str, table: str) -> str:
+def prefixed_name(prefix: str, table: str) -> str:
     """Return the name of a table's old or new version. A name that is too long is shortened with a hash."""
     name = prefix + table
     return name if len(name) <= LONGEST_NAME else name[: LONGEST_NAME - 8] + sha256(name.encode()).hexdigest()[:8]
 
 
-def ask(session: Session, expression: str, view: str, database: str, table: str, condition: str = "") -> list[str]:
+def query_schema(
+    session: Session, expression: str, view: str, database: str, table: str, condition: str = ""
+) -> list[str]:
     """Select an expression from the rows about a table in a view of the information schema. Raises Failed."""
     where = f"TABLE_SCHEMA = {quoted(database)} AND BINARY TABLE_NAME = {quoted(table)} {condition}"
     return session.query(f"SELECT {expression} FROM information_schema.{view} WHERE {where}", DATA_TIMEOUT_S)  # noqa: S608
 
 
-def exists(session: Session, database: str, table: str) -> bool:
+def table_exists(session: Session, database: str, table: str) -> bool:
     """Return whether a table exists on this member. Raises Failed."""
-    return bool(ask(session, "1", "TABLES", database, table))
+    return bool(query_schema(session, "1", "TABLES", database, table))
 
 
-def note(session: Session, database: str, table: str, **flags: bool) -> None:
+def record_old_table(session: Session, database: str, table: str, **flags: bool) -> None:
     """Set columns of `OLD_TABLES` for a table's old version. Raises Failed."""
     values = ", ".join(f"{name} = {int(value)}" for name, value in flags.items())
-    row = f"db = {quoted(database)}, name = {quoted(beside(OLD, table))}, {values}"
+    row = f"db = {quoted(database)}, name = {quoted(prefixed_name(OLD, table))}, {values}"
     session.query(f"INSERT INTO holdfast.old_tables SET {row} ON DUPLICATE KEY UPDATE {values}", DATA_TIMEOUT_S)
 
 
-def missing_key(session: Session, database: str, table: str) -> str:
+def primary_key_clause(session: Session, database: str, table: str) -> str:
     """Return the ALTER TABLE clause that adds a primary key, or "" if the table has one. Raises Failed."""
-    if ask(session, "1", "COLUMNS", database, table, "AND COLUMN_KEY = 'PRI'"):
+    if query_schema(session, "1", "COLUMNS", database, table, "AND COLUMN_KEY = 'PRI'"):
         return ""
-    auto_increment_columns = ask(
+    auto_increment_columns = query_schema(
         session, "COLUMN_NAME", "COLUMNS", database, table, "AND EXTRA LIKE '%auto_increment%'"
     )
     return f"ADD PRIMARY KEY ({identifier(auto_increment_columns[0])})," if auto_increment_columns else f"ADD {KEY},"
 
 
-def safe_form(session: Session, database: str, table: str) -> str:
+def safe_form_clauses(session: Session, database: str, table: str) -> str:
     """Return the ALTER TABLE clauses that make a table safe for Galera. Raises Failed."""
-    return f"{missing_key(session, database, table)} ENGINE=InnoDB, ROW_FORMAT=DYNAMIC, KEY_BLOCK_SIZE=0"
+    return f"{primary_key_clause(session, database, table)} ENGINE=InnoDB, ROW_FORMAT=DYNAMIC, KEY_BLOCK_SIZE=0"
 
 
-def begin(session: Session, database: str, table: str) -> None:
+def begin_conversion(session: Session, database: str, table: str) -> None:
     """Alter a table on every member, and rename it out of the application's reach. Raises Failed."""
     where = f"EVENT_OBJECT_SCHEMA = {quoted(database)} AND EVENT_OBJECT_TABLE = {quoted(table)}"
     keys = f"CONSTRAINT_SCHEMA = {quoted(database)} AND {quoted(table)} IN (TABLE_NAME, REFERENCED_TABLE_NAME)"
@@ -91,59 +93,63 @@ def begin(session: Session, database: str, table: str) -> None:
         DATA_TIMEOUT_S,
     ):
         raise Failed("its triggers or foreign keys would stay with the old table: drop them first")
-    (size_bytes,) = ask(session, "coalesce(sum(DATA_LENGTH + INDEX_LENGTH), 0)", "TABLES", database, table)
+    (size_bytes,) = query_schema(session, "coalesce(sum(DATA_LENGTH + INDEX_LENGTH), 0)", "TABLES", database, table)
     if refusal := disks.refuses_copy(DATA, COPIES * int(size_bytes)):
         raise Failed(refusal)
-    if exists(session, database, beside(OLD, table)):
-        raise Failed(f"{beside(OLD, table)} is left from an earlier conversion: see --drop-old")
-    note(
+    if table_exists(session, database, prefixed_name(OLD, table)):
+        raise Failed(f"{prefixed_name(OLD, table)} is left from an earlier conversion: see --drop-old")
+    record_old_table(
         session,
         database,
         table,
-        replicated=ask(session, "ENGINE", "TABLES", database, table) == ["InnoDB"],
+        replicated=query_schema(session, "ENGINE", "TABLES", database, table) == ["InnoDB"],
         copied=False,
     )
     row = f"{quoted(database)}, {quoted(table)}, @@wsrep_node_name"
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # One statement: members refuse to rename a table of another engine, and no write may reach the altered one.
-    change = safe_form(session, database, table)
-    live, old = identifier(database, table), identifier(database, beside(OLD, table))
+    change = safe_form_clauses(session, database, table)
+    live, old = identifier(database, table), identifier(database, prefixed_name(OLD, table))
     # IF EXISTS: a table of another engine that CREATE TABLE … SELECT made exists on this member only.
     session.query(f"ALTER TABLE IF EXISTS {live} {change}, RENAME TO {old}", DATA_TIMEOUT_S)
 
 
 @contextmanager
-def confined(session: Session, database: str) -> Iterator[str]:
+def confined_user(session: Session, database: str) -> Iterator[str]:
     """Yield a user confined to one database, whose application could swap a table for code. Raises Failed."""
     name = f"{CONFINED}{sha256(database.encode()).hexdigest()[:8]}"
     user = f"{name}@localhost"
     session.query(f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS {quoted(USER)}", DATA_TIMEOUT_S)
     try:
-        session.query(f"GRANT ALL ON {identifier(patterns(database)[0])}.* TO {user}", DATA_TIMEOUT_S)
+        session.query(f"GRANT ALL ON {identifier(grant_patterns(database)[0])}.* TO {user}", DATA_TIMEOUT_S)
         yield name
     finally:
         session.query(f"DROP USER {user}", DATA_TIMEOUT_S)
 
 
-def finish(session: Session, database: str, table: str) -> str:
+def finish_conversion(session: Session, database: str, table: str) -> str:
     """Copy this member's rows into a new table, and put that in place. Returns a message. Raises Failed."""
-    live, old, new = (identifier(database, name) for name in (table, beside(OLD, table), beside(NEW, table)))
-    if exists(session, database, table):
+    live, old, new = (
+        identifier(database, name) for name in (table, prefixed_name(OLD, table), prefixed_name(NEW, table))
+    )
+    if table_exists(session, database, table):
         raise Failed(f"its rows are in {old}, and another table has taken its name: rename that, and run this again")
-    note(session, database, table, copied=False)
-    column_names = ask(session, "COLUMN_NAME", "COLUMNS", database, beside(OLD, table), "AND IS_GENERATED = 'NEVER'")
+    record_old_table(session, database, table, copied=False)
+    column_names = query_schema(
+        session, "COLUMN_NAME", "COLUMNS", database, prefixed_name(OLD, table), "AND IS_GENERATED = 'NEVER'"
+    )
     columns = ", ".join(map(identifier, column_names))
-    with confined(session, database) as user, closing(Session(user=user)) as confined_session:
+    with confined_user(session, database) as user, closing(Session(user=user)) as confined_session:
         confined_session.query(SETTINGS)
         # Not LIKE: other members may lack the old table.
         definition = confined_session.run(f"SHOW CREATE TABLE {old}", DATA_TIMEOUT_S)[0][1] or b""
-        head = f"CREATE TABLE {identifier(beside(OLD, table))}".encode()
+        head = f"CREATE TABLE {identifier(prefixed_name(OLD, table))}".encode()
         confined_session.run(
             f"CREATE OR REPLACE TABLE {new}".encode() + definition.removeprefix(head), DATA_TIMEOUT_S
         )
         confined_session.query(f"INSERT INTO {new} ({columns}) SELECT {columns} FROM {old}", DATA_TIMEOUT_S)  # noqa: S608
         (rows,) = confined_session.query(f"SELECT count(*) FROM {new}", DATA_TIMEOUT_S)  # noqa: S608
-        note(session, database, table, copied=True)
+        record_old_table(session, database, table, copied=True)
         confined_session.query(f"RENAME TABLE {new} TO {live}", DATA_TIMEOUT_S)
     return f"converted, with the {rows} rows that this member had"
 
@@ -153,7 +159,7 @@ def is_unfinished(live: bool, old: bool, new: bool, *, copied: bool) -> bool:
     return new if copied else old or not live
 
 
-def unfinished(session: Session) -> dict[tuple[str, str], str]:
+def find_unfinished(session: Session) -> dict[tuple[str, str], str]:
     """Return the tables whose conversion is unfinished, each with the member on which it began. Raises Failed."""
     session.query(JOURNAL, DATA_TIMEOUT_S)
     session.query(OLD_TABLES, DATA_TIMEOUT_S)
@@ -163,8 +169,8 @@ def unfinished(session: Session) -> dict[tuple[str, str], str]:
         (database, name): member
         for database, name, member in journal
         if is_unfinished(
-            *(exists(session, database, beside(prefix, name)) for prefix in ("", OLD, NEW)),
-            copied=(database, beside(OLD, name)) in copied,
+            *(table_exists(session, database, prefixed_name(prefix, name)) for prefix in ("", OLD, NEW)),
+            copied=(database, prefixed_name(OLD, name)) in copied,
         )
     }
 
@@ -172,7 +178,7 @@ def unfinished(session: Session) -> dict[tuple[str, str], str]:
 def convert(facts: Facts, session: Session) -> bool:
     """Convert every unsafe table, print the outcome, and return whether all are safe now. Raises Failed."""
     session.query(SETTINGS)
-    begun, failures = unfinished(session), 0
+    begun, failures = find_unfinished(session), 0
     for name, state in states(facts, facts.others).items():
         for table_name in state.tables.unreplicated:
             print(f"on {name}: {table_name}; these stay there, in {OLD}*")
@@ -181,8 +187,8 @@ def convert(facts: Facts, session: Session) -> bool:
             if (member := begun.get((database, table), facts.own)) != facts.own:
                 raise Failed(f"its conversion began on {member}, which has its rows: make that the writer again")
             if (database, table) not in begun:
-                begin(session, database, table)
-            print(f"{database}.{table}: {finish(session, database, table)}", flush=True)
+                begin_conversion(session, database, table)
+            print(f"{database}.{table}: {finish_conversion(session, database, table)}", flush=True)
             row = f"{quoted(database)}, {quoted(table)}"
             session.query(f"DELETE FROM holdfast.converting WHERE (db, name) = ({row})", DATA_TIMEOUT_S)  # noqa: S608
         except Failed as error:
@@ -194,7 +200,7 @@ def convert(facts: Facts, session: Session) -> bool:
 
 def drop_old(session: Session, *, force: bool) -> bool:
     """Drop the old tables on all members, unless rows may be lost. Return whether all are gone. Raises Failed."""
-    needed = {(database, beside(OLD, name)) for database, name in unfinished(session)}
+    needed = {(database, prefixed_name(OLD, name)) for database, name in find_unfinished(session)}
     replicated = session.rows("SELECT db, name FROM holdfast.old_tables WHERE replicated")
     tables = session.rows("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES", 60.0)
     kept_count = 0

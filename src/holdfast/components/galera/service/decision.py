@@ -26,7 +26,7 @@ RUNS, READY, BUSY, RESTORES = "runs", "ready", "busy", "restores"
 NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
 # How long a joiner waits without a donor: while another member waits for it, and while none does. A donor that is
 # merely slow to answer must not abort a transfer that takes hours.
-STRANDED_S, UNHEARD_S = 15.0, 120.0
+STRANDED_S, NO_DONOR_S = 15.0, 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,20 +78,20 @@ class Decision:
 
 def decide(host: str, order: Iterable[str], answers: Mapping[str, Answer]) -> Decision:
     """Return the next action of the ready member on ``host``. ``answers`` has all that answered, including it."""
-    names, reported, answers = tuple(order), answers, valid(answers)
+    names, reported, answers = tuple(order), answers, discount_ended_histories(answers)
     if restoring := [name for name in names if name in answers and answers[name].phase == RESTORES]:
         return Decision("wait", f"waits for {restoring[0]}, which is restoring a backup")
     if running := [name for name in names if name in answers and answers[name].phase == RUNS]:
         return Decision("join", f"{', '.join(running)} runs the cluster")
     ready = {name: answers[name] for name in names if name in answers and answers[name].phase == READY}
-    last_primary = last_together(ready)
-    if not last_primary and (missing := missed(names, answers)):
+    last_primary = find_last_primary(ready)
+    if not last_primary and (missing := describe_missing(names, answers)):
         return Decision("wait", f"waits for {'; '.join(missing)}")
     candidates = {name: answer for name, answer in ready.items() if name in last_primary or not last_primary}
     if len({answer.cluster for answer in candidates.values() if not answer.is_empty}) > 1:
         clusters = ", ".join(f"{name} {answer.cluster}" for name, answer in candidates.items() if not answer.is_empty)
         return Decision("wait", f"waits for a person: the members have data of different clusters ({clusters})")
-    bootstrapper = newest(names, candidates)
+    bootstrapper = find_newest(names, candidates)
     if candidates[bootstrapper].is_empty and (
         outdated := [name for name in names if name in candidates and not reported[name].is_empty]
     ):
@@ -103,19 +103,19 @@ def decide(host: str, order: Iterable[str], answers: Mapping[str, Answer]) -> De
         for name, other in ready.items():
             if other.cluster == ready[host].cluster and other.position > ready[host].position:
                 return Decision("forget", f"{name} has newer data than the last primary component on this disk")
-        return Decision("start", _reason(host, candidates))
+        return Decision("start", _explain_choice(host, candidates))
     return Decision(
-        "wait", f"waits for {bootstrapper}, which bootstraps the cluster: {_reason(bootstrapper, candidates)}"
+        "wait", f"waits for {bootstrapper}, which bootstraps the cluster: {_explain_choice(bootstrapper, candidates)}"
     )
 
 
-def valid(answers: Mapping[str, Answer]) -> Mapping[str, Answer]:
+def discount_ended_histories(answers: Mapping[str, Answer]) -> Mapping[str, Answer]:
     """Return the answers, with data of a history that a restore has ended treated as no data."""
-    ended = ended_by(answers.values())
+    ended = ended_histories(answers.values())
     return {name: _without_data(answer) if answer.cluster in ended else answer for name, answer in answers.items()}
 
 
-def ended_by(answers: Iterable[Answer]) -> frozenset[str]:
+def ended_histories(answers: Iterable[Answer]) -> frozenset[str]:
     """Return the histories that were ended by a restore."""
     return frozenset(name for answer in answers for name in answer.ended)
 
@@ -126,24 +126,24 @@ def _without_data(answer: Answer) -> Answer:
     return replace(answer, cluster=NO_CLUSTER, position=-1, last_view=None)
 
 
-def last_together(ready: Mapping[str, Answer]) -> frozenset[str]:
+def find_last_primary(ready: Mapping[str, Answer]) -> frozenset[str]:
     """Return the members of the last primary component if all are ready and one was synced, else an empty set."""
     for answer in (candidate for candidate in ready.values() if candidate.was_synced and not candidate.is_empty):
         same_view = {
             other.last_view.own: name
             for name, other in ready.items()
-            if other.last_view and _same(other.last_view, answer.last_view)
+            if other.last_view and _is_same_view(other.last_view, answer.last_view)
         }
         if answer.last_view and len(same_view) > 1 and same_view.keys() == answer.last_view.members:
             return frozenset(same_view.values())
     return frozenset()
 
 
-def _same(view: LastView, other: LastView | None) -> bool:
+def _is_same_view(view: LastView, other: LastView | None) -> bool:
     return other is not None and (view.view, view.members) == (other.view, other.members)
 
 
-def missed(order: Iterable[str], answers: Mapping[str, Answer]) -> list[str]:
+def describe_missing(order: Iterable[str], answers: Mapping[str, Answer]) -> list[str]:
     """Describe each member that a start must wait for. Only a member that does not answer can count as lost."""
     lost = frozenset(name for answer in answers.values() for name in answer.without)
     silent = [f"{name}, which does not answer" for name in order if name not in answers and name not in lost]
@@ -155,7 +155,7 @@ def missed(order: Iterable[str], answers: Mapping[str, Answer]) -> list[str]:
     return silent + busy
 
 
-def newest(order: Iterable[str], answers: Mapping[str, Answer]) -> str:
+def find_newest(order: Iterable[str], answers: Mapping[str, Answer]) -> str:
     """Return the member with the newest data, the first in order among equals. Members without data come last."""
     present = [name for name in order if name in answers]
     # A corrupt member with later commits still goes first: the others get them by IST, which reads no page.
@@ -164,7 +164,7 @@ def newest(order: Iterable[str], answers: Mapping[str, Answer]) -> str:
     )
 
 
-def _reason(name: str, ready: Mapping[str, Answer]) -> str:
+def _explain_choice(name: str, ready: Mapping[str, Answer]) -> str:
     if ready[name].is_empty:
         return "nobody has data yet"
     others = ", ".join(f"{other} {answer.position}" for other, answer in ready.items() if other != name)
@@ -176,7 +176,7 @@ def is_stranded(phases: Collection[str], no_donor_s: float) -> bool:
 
     ``phases``: those of the other members that answer. ``no_donor_s``: the time since any of them reported `RUNS`.
     """
-    return no_donor_s > (STRANDED_S if READY in phases else UNHEARD_S)
+    return no_donor_s > (STRANDED_S if READY in phases else NO_DONOR_S)
 
 
 def read_last_view(text: str) -> LastView | None:

@@ -14,14 +14,14 @@ from typing import Any
 from holdfast.host import commands, records
 from holdfast.host.errors import Failed, TimedOut
 
-from .accounts import REPLICATION, REPLICATOR, hashed, patterns
+from .accounts import REPLICATION_PRIVILEGES, REPLICATOR, grant_patterns, hash_password
 from .decision import RUNS
 from .facts import USER, Facts, read_facts, read_options
 from .peers import state_of
 from .session import Disconnected, Session, quoted
 from .state import Drift
 
-MOST_NAMED = 10
+MAX_REPORTED_ACCOUNTS = 10
 MAX_FAILURES = 5
 # The variables that durability, consistency, backups or encryption depend on. The option files set the first group.
 _CONFIGURED = (
@@ -71,7 +71,7 @@ def compare_settings(facts: Facts, session: Session) -> dict[str, tuple[str, str
     return {name: (actual[name], value) for name, value in expected.items() if actual.get(name, value) != value}
 
 
-def describe_account(account: str, passwords: Mapping[str, list[str]]) -> tuple[set[str] | None, set[str]] | None:
+def allowed_access(account: str, passwords: Mapping[str, list[str]]) -> tuple[set[str] | None, set[str]] | None:
     """Return the logins (None: any) and the grants that ``user@host`` may have; None if it should not exist."""
     user, _, host = account.rpartition("@")
     owner, _, purpose = user.partition("-")
@@ -80,20 +80,22 @@ def describe_account(account: str, passwords: Mapping[str, list[str]]) -> tuple[
     if account == _VIEW_OWNER:
         return set(), {"table mysql.global_priv"}
     if host == "%" and user in passwords:
-        grants = {f"access to {pattern}" for pattern in patterns(user)} | {f"routines of {user}"}
-        return set(map(hashed, passwords[user])), grants.union(REPLICATION.split(", ") if user == REPLICATOR else ())
+        grants = {f"access to {pattern}" for pattern in grant_patterns(user)} | {f"routines of {user}"}
+        return set(map(hash_password, passwords[user])), grants.union(
+            REPLICATION_PRIVILEGES.split(", ") if user == REPLICATOR else ()
+        )
     # An import and `convert.py` use these, each confined to one database.
     if host == "%" and (owner in passwords or _APPLICATION.fullmatch(owner)) and purpose in ("import", "trial"):
-        return None, {f"access to {patterns(user)[0]}"}
+        return None, {f"access to {grant_patterns(user)[0]}"}
     if host == "localhost" and user.startswith("holdfast_"):
-        return {"unix_socket"}, {f"access to {pattern}" for name in passwords for pattern in patterns(name)}
+        return {"unix_socket"}, {f"access to {pattern}" for name in passwords for pattern in grant_patterns(name)}
     return None
 
 
 def is_former_application(account: str, grants: set[str]) -> bool:
     """Return whether an account has exactly an application's grants. Such accounts outlive their application."""
     user, _, host = account.rpartition("@")
-    application_grants = {"USAGE", *(f"access to {pattern}" for pattern in patterns(user))}
+    application_grants = {"USAGE", *(f"access to {pattern}" for pattern in grant_patterns(user))}
     return host == "%" and bool(_APPLICATION.fullmatch(user)) and grants == application_grants
 
 
@@ -114,7 +116,7 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
         grants.setdefault(account, set()).add(grant)
     for account in sorted(grants):
         # The role PUBLIC cannot be dropped, only emptied.
-        allowed = (None, set[str]()) if account == "PUBLIC@" else describe_account(account, passwords)
+        allowed = (None, set[str]()) if account == "PUBLIC@" else allowed_access(account, passwords)
         if allowed is None and is_former_application(account, grants[account]):
             continue
         if allowed is None:
@@ -134,7 +136,7 @@ def find_drift(facts: Facts) -> Drift:
         changes = compare_settings(facts, session).items()
         settings = [f"{name} is {actual or 'empty'} instead of {expected}" for name, (actual, expected) in changes]
         accounts = list(compare_accounts(session, records.read(dict[str, list[str]], facts.accounts)))
-    return Drift(tuple(settings), tuple(accounts[:MOST_NAMED]))
+    return Drift(tuple(settings), tuple(accounts[:MAX_REPORTED_ACCOUNTS]))
 
 
 class DriftCheck:

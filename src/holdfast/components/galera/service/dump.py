@@ -11,9 +11,9 @@ from holdfast.host.errors import Failed
 from holdfast.host.restored_copies import begin_dump
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .catalog import base_of
-from .facts import COPIES, LARGE_PACKETS, Facts, facts_for_root
-from .restored_copy import sql, temporary_copy
+from .catalog import choose_base_backup
+from .facts import COPIES, LARGE_PACKETS, Facts, read_facts_as_root
+from .restored_copy import run_sql, temporary_copy
 from .state import RecoveryTarget
 from .store import AS_SERVER, read_catalog
 
@@ -21,10 +21,10 @@ from .store import AS_SERVER, read_catalog
 def dump(facts: Facts, target: RecoveryTarget, database: str) -> None:
     """Recover a copy, and print a dump of one of its databases, without events. Raises Failed."""
     catalog, output = read_catalog(facts, target.folder)[0], sys.stdout
-    begin_dump(COPIES, base_of(catalog, target).data_bytes)
+    begin_dump(COPIES, choose_base_backup(catalog, target).data_bytes)
     with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as (socket, _):
         # An import may have changed the collation, and tables with different collations cannot be joined.
-        collation = sql(socket, f"USE `{database}`; SELECT @@collation_database")
+        collation = run_sql(socket, f"USE `{database}`; SELECT @@collation_database")
         print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
         options = (
             "--no-defaults",
@@ -41,6 +41,6 @@ def dump(facts: Facts, target: RecoveryTarget, database: str) -> None:
 
 if __name__ == "__main__":
     try:
-        dump(facts_for_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), sys.argv[3])
+        dump(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), sys.argv[3])
     except Failed as error:
         sys.exit(str(error))

@@ -111,7 +111,7 @@ class Forced:
     without: frozenset[str] = frozenset()
 
 
-def last_view() -> LastView | None:
+def load_last_view() -> LastView | None:
     """Return Galera's record of the last primary component, or None if it is missing or unreadable."""
     try:
         return read_last_view(LAST_VIEW.read_text(errors="replace"))
@@ -133,14 +133,14 @@ def read_options(parameters: Path) -> dict[str, str]:
     return {name.replace("-", "_"): value for name, value in re.findall(r"(?m)^([\w-]+) = (.*)$", text)}
 
 
-def facts_for_root(path: str) -> Facts:
+def read_facts_as_root(path: str) -> Facts:
     """Read the facts and remain root, for programs that open the backup repositories. Raises OSError, Malformed."""
     return records.read(Facts, Path(path))
 
 
 def read_facts(path: str) -> Facts:
     """Read the facts, and drop privileges to the server's user. Raises OSError, Malformed."""
-    facts = facts_for_root(path)
+    facts = read_facts_as_root(path)
     # Root must not work in folders that the server can write to.
     commands.become(USER)
     return facts

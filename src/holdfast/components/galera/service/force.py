@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from holdfast.host import records
 from holdfast.host.waiting import holds_within
 
-from .decision import READY, RUNS, valid
+from .decision import READY, RUNS, discount_ended_histories
 from .facts import FORCED, Facts, Forced, Seen, read_facts
 from .guard import kill_server, server_pid
 from .peers import state_of, states
@@ -33,9 +33,11 @@ def main(facts: Facts, lost_hosts: list[str]) -> None:
     if running := [name for name, state in member_states.items() if state.phase == RUNS]:
         sys.exit(f"{', '.join(running)} runs the cluster: there is nothing to force")
     last_seen = records.read_or(Seen, facts.seen, Seen()).last
-    answers = valid({name: state.answer for name, state in member_states.items()})
+    answers = discount_ended_histories({name: state.answer for name, state in member_states.items()})
     for name in missing:
-        print(cost(name, last_seen, others_have_data=not all(answer.is_empty for answer in answers.values())))
+        print(
+            describe_loss(name, last_seen, others_have_data=not all(answer.is_empty for answer in answers.values()))
+        )
     if sorted(lost_hosts) != sorted(missing):
         sys.exit(f"nothing was done. To give up what they alone have, name them: force {' '.join(missing)}")
     if local_state.phase != READY:
@@ -51,7 +53,7 @@ def main(facts: Facts, lost_hosts: list[str]) -> None:
     )
 
 
-def cost(name: str, last_seen: dict[str, float], *, others_have_data: bool) -> str:
+def describe_loss(name: str, last_seen: dict[str, float], *, others_have_data: bool) -> str:
     """Describe the data that is lost with a member. ``last_seen``: when each was last in the cluster (Unix time)."""
     if not others_have_data:
         return f"{name} does not answer, and no member that does has any data: ALL DATA that it has would be lost"

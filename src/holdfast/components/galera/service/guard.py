@@ -19,7 +19,7 @@ from .facts import DATA, GCACHE_PAGES, Facts
 from .peers import states
 from .roles import ServerStatus
 from .session import Session
-from .stuck import PAUSING_TOLD_S, Act, Signs, is_spare, pausing, remedy
+from .stuck import PAUSING_REPORTED_S, Act, Signs, choose_remedy, is_spare, update_pausing
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
@@ -52,7 +52,7 @@ class Guard:
 
     def trouble(self) -> str:
         """Return why the other members must not rely on this one, or ""."""
-        flow_control = "holds up all writes (flow control)" if self._pausing_s >= PAUSING_TOLD_S else ""
+        flow_control = "holds up all writes (flow control)" if self._pausing_s >= PAUSING_REPORTED_S else ""
         return ", and ".join(filter(None, (self._disk.fault(DOUBT_S), flow_control)))
 
     def _watch(self) -> None:
@@ -64,7 +64,7 @@ class Guard:
             if server is None:
                 self._pausing_s, self._caught_up_s, self._aside_s = 0.0, 0.0, None
                 continue
-            action, reason = remedy(self._signs(server, elapsed_s))
+            action, reason = choose_remedy(self._signs(server, elapsed_s))
             if action is not Act.NOTHING and now_s >= next_s:
                 next_s = now_s + RETRY_S
                 # The server does not answer, certificates are being replaced, or there are too many threads.
@@ -76,7 +76,7 @@ class Guard:
         # Measured: a slow member requests a pause only a third of the time, although the cluster is nearly always
         # paused. Its queue stays at the limit.
         pauses = server.pauses or (server.queue >= FC_LIMIT and not server.stands_aside)
-        self._pausing_s = pausing(self._pausing_s, pauses, elapsed_s)
+        self._pausing_s = update_pausing(self._pausing_s, pauses, elapsed_s)
         self._caught_up_s = self._caught_up_s + elapsed_s if server.queue < FC_LIMIT else 0.0
         # Counted only while it pauses the others, because it may lag for hours.
         held_s = (self._aside_s or 0.0) + elapsed_s if server.pauses else 0.0

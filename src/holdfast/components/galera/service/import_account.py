@@ -14,7 +14,7 @@ from contextlib import closing
 
 from holdfast.host.errors import Failed
 
-from .accounts import hashed, patterns
+from .accounts import grant_patterns, hash_password
 from .session import Session, identifier, quoted
 
 TRIAL = "-trial"
@@ -25,13 +25,13 @@ LOCAL_ONLY = "SET SESSION wsrep_on = OFF, sql_log_bin = OFF"
 def create(session: Session, name: str, password: str) -> None:
     """Create the login and its database, replacing the remains of an interrupted import. Raises Failed."""
     user, database = f"{quoted(name)}@'%'", identifier(name)
-    login = f"{user} IDENTIFIED BY PASSWORD {quoted(hashed(password))}"
+    login = f"{user} IDENTIFIED BY PASSWORD {quoted(hash_password(password))}"
     if name.endswith(TRIAL):
         if session.query("SELECT @@event_scheduler", TIMEOUT_S) == ["ON"]:
             raise Failed("event_scheduler is on, and would run the dump's events outside of the trial")
         statements = [
             f"CREATE USER {login}",
-            f"GRANT ALL ON {identifier(patterns(name)[0])}.* TO {user}",
+            f"GRANT ALL ON {identifier(grant_patterns(name)[0])}.* TO {user}",
             f"CREATE DATABASE {database}",
             f"CREATE PROCEDURE {database}.stop_replicating() {LOCAL_ONLY}",
         ]

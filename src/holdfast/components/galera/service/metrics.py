@@ -5,7 +5,7 @@ MariaDB's own counters have the names that its usual exporter gives them, so rea
 
 from collections.abc import Iterable
 
-_COUNTED = (
+_STATUS_VARIABLES = (
     "aborted_connects",
     "connection_errors_max_connections",
     "innodb_buffer_pool_read_requests",
@@ -27,7 +27,7 @@ _COUNTED = (
     "wsrep_local_state",
     "wsrep_replicated_bytes",
 )
-_NAMES = ", ".join(f"'{name}'" for name in _COUNTED)
+_NAMES = ", ".join(f"'{name}'" for name in _STATUS_VARIABLES)
 # Each row of the result is one line of the metrics page.
 QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VARIABLE_VALUE)
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_NAMES})
@@ -37,7 +37,7 @@ QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VAR
     FROM information_schema.INNODB_TRX"""  # noqa: S608
 
 
-def page(lines: Iterable[str], *, serves: bool, writes: bool) -> str:
+def render_metrics(lines: Iterable[str], *, serves: bool, writes: bool) -> str:
     """Return the metrics page. ``lines`` are the rows of `QUERY`, and are empty if the server does not answer."""
     role_lines = (f"galera_serves {serves:d}", f"galera_writer {writes:d}")
     return "\n".join((*role_lines, *lines))

@@ -12,21 +12,21 @@ from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .archive_progress import record
+from .archive_progress import update_progress
 from .binlog_files import LOADING
-from .convert import confined, safe_form
-from .facts import LARGE_PACKETS, SOCKET, Facts, facts_for_root
-from .restored_copy import sql, temporary_copy
+from .convert import confined_user, safe_form_clauses
+from .facts import LARGE_PACKETS, SOCKET, Facts, read_facts_as_root
+from .restored_copy import run_sql, temporary_copy
 from .session import Session, identifier, quoted
 from .state import RecoveryTarget
 from .store import AS_SERVER, read_catalog
 from .stored_objects import create_all, dump_options, stored_objects
 from .survey import unsafe_tables
 
-LIVE = Path(SOCKET)
+LIVE_SOCKET = Path(SOCKET)
 SYSTEM_SCHEMAS = ("information_schema", "performance_schema", "sys", "mysql")
 # An empty table that marks a database until it is completely restored.
-HALF = f"{LOADING}_database"
+INCOMPLETE_MARKER = f"{LOADING}_database"
 
 
 def partial_restore(facts: Facts, target: RecoveryTarget, database: str, table: str) -> None:
@@ -37,21 +37,21 @@ def partial_restore(facts: Facts, target: RecoveryTarget, database: str, table: 
             location = f"in {', '.join(names)}: say which by --database" if names else "in no database at that time"
             raise Failed(f"{table or database} was {location}")
         print(restore_table(copy_socket, names[0], table) if table else restore_database(copy_socket, names[0]))
-    record(given=time.time())
+    update_progress(given=time.time())
 
 
 def restore_database(copy_socket: Path, database: str) -> str:
     """Load a database from the copy, unless the live database already has tables. Raises Failed."""
-    if has_tables(database, HALF):
+    if has_tables(database, INCOMPLETE_MARKER):
         # Not dropped here: the application may have written to it since.
         remedy = "save what was written to it since, drop it, and give the recovery target with --to"
         raise Failed(f"only a part of {database} is there, from a restore that was cut off: {remedy}")
     if has_tables(database):
         raise Failed(f"there is a database {database} with tables: nothing was changed")
-    sql(LIVE, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
-    sql(LIVE, f"CREATE TABLE {identifier(database, HALF)} (id INT PRIMARY KEY)")
+    run_sql(LIVE_SOCKET, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
+    run_sql(LIVE_SOCKET, f"CREATE TABLE {identifier(database, INCOMPLETE_MARKER)} (id INT PRIMARY KEY)")
     load(copy_socket, database)
-    sql(LIVE, f"DROP TABLE {identifier(database, HALF)}")
+    run_sql(LIVE_SOCKET, f"DROP TABLE {identifier(database, INCOMPLETE_MARKER)}")
     return f"{database} is back"
 
 
@@ -61,17 +61,17 @@ def restore_table(copy_socket: Path, database: str, table: str) -> str:
     if name != table and has_tables(database, name):
         raise Failed(f"there is a table {database}.{name} already: rename or drop it")
     old, loading, new = (identifier(database, table_name) for table_name in (table, LOADING, name))
-    sql(LIVE, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
+    run_sql(LIVE_SOCKET, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
     # The table gets its name only when complete, so that a power cut leaves no partial table under that name.
-    sql(copy_socket, f"SET foreign_key_checks = 0; RENAME TABLE {old} TO {loading}")
+    run_sql(copy_socket, f"SET foreign_key_checks = 0; RENAME TABLE {old} TO {loading}")
     if name != table:
         drop_foreign_keys(copy_socket, database, LOADING)
     if has_tables(database, LOADING):
-        sql(LIVE, f"DROP TABLE {loading}")
+        run_sql(LIVE_SOCKET, f"DROP TABLE {loading}")
     load(copy_socket, database, LOADING)
-    sql(LIVE, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
+    run_sql(LIVE_SOCKET, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
     # Counted in the copy: in the live database the application could have replaced the table with a view by now.
-    rows = sql(copy_socket, f"SELECT count(*) FROM {loading}")  # noqa: S608
+    rows = run_sql(copy_socket, f"SELECT count(*) FROM {loading}")  # noqa: S608
     return f"{database}.{name} is there, with {rows} rows"
 
 
@@ -79,8 +79,8 @@ def drop_foreign_keys(copy_socket: Path, database: str, table: str) -> None:
     """Drop a table's foreign keys in the copy. Their names are unique per database, and the live table uses them."""
     where = f"CONSTRAINT_SCHEMA = {quoted(database)} AND TABLE_NAME = {quoted(table)}"
     query = f"SELECT CONSTRAINT_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE {where}"  # noqa: S608
-    for key in sql(copy_socket, query).splitlines():
-        sql(copy_socket, f"ALTER TABLE {identifier(database, table)} DROP FOREIGN KEY {identifier(key)}")
+    for key in run_sql(copy_socket, query).splitlines():
+        run_sql(copy_socket, f"ALTER TABLE {identifier(database, table)} DROP FOREIGN KEY {identifier(key)}")
 
 
 def load(copy_socket: Path, database: str, table: str = "") -> None:
@@ -100,8 +100,8 @@ def load(copy_socket: Path, database: str, table: str = "") -> None:
         *options,
         *selection,
     )
-    with closing(Session()) as live, confined(live, database) as user:
-        login = (f"--socket={LIVE}", f"--user={user}", LARGE_PACKETS)
+    with closing(Session()) as live, confined_user(live, database) as user:
+        login = (f"--socket={LIVE_SOCKET}", f"--user={user}", LARGE_PACKETS)
         client = (*AS_SERVER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
         result = commands.pipe(dump, client, DATA_TIMEOUT_S, cwd="/")
     if not result.ok:
@@ -113,21 +113,23 @@ def make_safe(copy: Session, database: str, table: str) -> None:
     """Give the tables of a copy the engine and the primary key that the running server requires."""
     for schema, name, *_ in unsafe_tables(copy):
         if schema == database and table in ("", name):
-            copy.query(f"ALTER TABLE {identifier(schema, name)} {safe_form(copy, schema, name)}", DATA_TIMEOUT_S)
+            copy.query(
+                f"ALTER TABLE {identifier(schema, name)} {safe_form_clauses(copy, schema, name)}", DATA_TIMEOUT_S
+            )
 
 
 def has_tables(database: str, table: str = "") -> bool:
     """Return whether the running server has ``table``, or without one any table, in a database. Raises Failed."""
     only = f" AND TABLE_NAME = {quoted(table)}" if table else ""
     where = f"TABLE_SCHEMA = {quoted(database)}{only}"
-    return bool(sql(LIVE, f"SELECT 1 FROM information_schema.TABLES WHERE {where} LIMIT 1"))  # noqa: S608
+    return bool(run_sql(LIVE_SOCKET, f"SELECT 1 FROM information_schema.TABLES WHERE {where} LIMIT 1"))  # noqa: S608
 
 
 def databases_with(copy_socket: Path, database: str, table: str) -> list[str]:
     """Return the copy's databases that match ``database`` and contain ``table``. An empty name matches all."""
     # Views are excluded: they are the application's code, and this runs as the superuser.
     tables = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW'"
-    lines = sql(copy_socket, tables).splitlines()
+    lines = run_sql(copy_socket, tables).splitlines()
     pairs = [tuple(line.split("\t")) for line in lines]
     matching = {schema for schema, name in pairs if table in ("", name) and database in ("", schema)}
     return sorted(matching.difference(SYSTEM_SCHEMAS))
@@ -135,6 +137,6 @@ def databases_with(copy_socket: Path, database: str, table: str) -> list[str]:
 
 if __name__ == "__main__":
     try:
-        partial_restore(facts_for_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), *sys.argv[3:])
+        partial_restore(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), *sys.argv[3:])
     except Failed as error:
         sys.exit(str(error))

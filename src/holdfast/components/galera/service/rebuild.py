@@ -4,7 +4,7 @@ import sys
 
 from holdfast.host.errors import Failed
 
-from .facts import Facts, facts_for_root
+from .facts import Facts, read_facts_as_root
 from .peers import states
 from .restore import start_server, stop_server
 from .store import FACTS, TOOL, as_server
@@ -30,6 +30,6 @@ def main(facts: Facts) -> None:
 
 if __name__ == "__main__":
     try:
-        main(facts_for_root(sys.argv[1]))
+        main(read_facts_as_root(sys.argv[1]))
     except Failed as error:
         sys.exit(str(error))

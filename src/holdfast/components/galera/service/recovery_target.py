@@ -14,14 +14,14 @@ from datetime import UTC, datetime
 from holdfast.host.errors import Failed
 
 from .catalog import history_at
-from .decision import NO_CLUSTER, ended_by
-from .facts import Facts, facts_for_root
+from .decision import NO_CLUSTER, ended_histories
+from .facts import Facts, read_facts_as_root
 from .peers import states
-from .state import DAMAGED, DONE, PREPARED, SEED, MemberState, RecoveryTarget, Restore, sparse
-from .store import ask, read_catalog
+from .state import DAMAGED, DONE, PREPARED, SEED, MemberState, RecoveryTarget, Restore, dump_without_none
+from .store import query_tool, read_catalog
 
 
-def choices(facts: Facts, wanted: str) -> list[Restore]:
+def list_choices(facts: Facts, wanted: str) -> list[Restore]:
     """Return the restores that can run now for the target ``wanted``, given those already begun. Raises Failed."""
     member_states = states(facts, facts.members)
     begun = {name: state.restore for name, state in member_states.items() if state.restore}
@@ -39,32 +39,36 @@ def choices(facts: Facts, wanted: str) -> list[Restore]:
             )
         # No member has stopped for it yet. The new restore replaces its copy, on the same host.
         return [
-            replace(planned(facts, wanted, last_restore.past or Restore(), member_states), host=last_restore.host)
+            replace(
+                plan_restore(facts, wanted, last_restore.past or Restore(), member_states), host=last_restore.host
+            )
         ]
     if last_restore.wanted != wanted:
-        return [planned(facts, wanted, last_restore, member_states)]
+        return [plan_restore(facts, wanted, last_restore, member_states)]
     try:
-        return [last_restore, planned(facts, wanted, last_restore, member_states)]
+        return [last_restore, plan_restore(facts, wanted, last_restore, member_states)]
     except Failed:
         # The earlier restore can continue even if no new one is possible.
         return [last_restore]
 
 
-def present_history(facts: Facts, member_states: Collection[MemberState]) -> str:
+def current_history(facts: Facts, member_states: Collection[MemberState]) -> str:
     """Return the history that a restore must end, or else a member with its data would bootstrap the cluster.
 
     Falls back on the backups if the members' states do not determine it. Raises Failed.
     """
     if serving := [state.cluster for state in member_states if state.role]:
         return serving[0]
-    ended = ended_by(state.answer for state in member_states)
+    ended = ended_histories(state.answer for state in member_states)
     histories = {state.cluster for state in member_states} - {"", NO_CLUSTER, *ended}
     return histories.pop() if len(histories) == 1 else history_at(*read_catalog(facts), time.time())
 
 
-def planned(facts: Facts, wanted: str, last_restore: Restore, member_states: Mapping[str, MemberState]) -> Restore:
+def plan_restore(
+    facts: Facts, wanted: str, last_restore: Restore, member_states: Mapping[str, MemberState]
+) -> Restore:
     """Return a new restore to the target ``wanted``. Raises Failed."""
-    history = present_history(facts, member_states.values())
+    history = current_history(facts, member_states.values())
     restore = Restore(wanted, since=str(time.time()), left=history)
     moment, _, folder = wanted.partition("@")
     if folder:
@@ -78,7 +82,7 @@ def planned(facts: Facts, wanted: str, last_restore: Restore, member_states: Map
             raise Failed("nothing was restored here yet, so there is nothing to undo")
         return replace(restore, at=float(last_restore.until), goal=RecoveryTarget(last_restore.left))
     if wanted == "before-drop":
-        drop = ask("binlog_files", "drop")
+        drop = query_tool("binlog_files", "drop")
         if not drop:
             raise Failed("no dropped table or database was found in the binlog: give the time with --to")
         return replace(
@@ -89,10 +93,10 @@ def planned(facts: Facts, wanted: str, last_restore: Restore, member_states: Map
 
 
 if __name__ == "__main__":
-    facts = facts_for_root(sys.argv[1])
+    facts = read_facts_as_root(sys.argv[1])
     if not facts.store:
         sys.exit("this database has no backups: add backup: {} under layers, and apply")
     try:
-        print(json.dumps([sparse(restore) for restore in choices(facts, sys.argv[2])]))
+        print(json.dumps([dump_without_none(restore) for restore in list_choices(facts, sys.argv[2])]))
     except Failed as error:
         sys.exit(str(error))

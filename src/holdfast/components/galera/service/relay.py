@@ -21,27 +21,27 @@ async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
 
     The client does not count that request, so the server's sequence numbers are one ahead until the login ends.
     """
-    client.writer.write(packet(*await read(server)))
-    number, login = await read(client.reader)
+    client.writer.write(encode_packet(*await read_packet(server)))
+    number, login = await read_packet(client.reader)
     if len(login) < SSL_REQUEST_BYTES:
         raise Failed("the client speaks another protocol")
     if login[1] & CLIENT_SSL:
         # The greeting still offers TLS, because newer clients require it by default.
-        await server.send(packet(number, login))
+        await server.send(encode_packet(number, login))
         return await server.unchanged()
     login = bytes((login[0], login[1] | CLIENT_SSL)) + login[2:]
-    await server.send(packet(number, login[:SSL_REQUEST_BYTES]))
+    await server.send(encode_packet(number, login[:SSL_REQUEST_BYTES]))
     secure = await server.encrypted()
     while True:
-        secure.writer.write(packet(number + 1, login))
-        number, answer = await read(secure.reader)
-        client.writer.write(packet(number - 1, answer))
+        secure.writer.write(encode_packet(number + 1, login))
+        number, answer = await read_packet(secure.reader)
+        client.writer.write(encode_packet(number - 1, answer))
         if answer.startswith((OK, ERROR)):
             return secure
-        number, login = await read(client.reader)
+        number, login = await read_packet(client.reader)
 
 
-async def read(source: asyncio.StreamReader | relay.Server) -> tuple[int, bytes]:
+async def read_packet(source: asyncio.StreamReader | relay.Server) -> tuple[int, bytes]:
     """Return the sequence number and the payload of the next packet. Raises EOFError, Failed."""
     header = await source.readexactly(4)
     if (size_bytes := int.from_bytes(header[:3], "little")) > LOGIN_MAX_BYTES:
@@ -49,7 +49,7 @@ async def read(source: asyncio.StreamReader | relay.Server) -> tuple[int, bytes]
     return header[3], await source.readexactly(size_bytes)
 
 
-def packet(number: int, payload: bytes) -> bytes:
+def encode_packet(number: int, payload: bytes) -> bytes:
     """Return a packet in its wire format."""
     return len(payload).to_bytes(3, "little") + bytes((number % 256,)) + payload
 

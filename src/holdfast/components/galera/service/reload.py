@@ -12,15 +12,15 @@ from .session import Disconnected, Session, quoted
 from .sizing import measure_variables
 
 TIMEOUT_S = 10.0
-_CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
+_RELOAD_CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
 # The variables that the file set at the start, and those changed by SQL: by a reload, or by hand, which is undone.
 # The variables that Galera and `site.py` set are excluded.
-_GIVEN = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
+_CHANGED_VARIABLES = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
     WHERE READ_ONLY = 'NO' AND VARIABLE_NAME NOT RLIKE '^(wsrep|read_only|gtid_slave_pos|replicate_)'
         AND (GLOBAL_VALUE_PATH = {} OR GLOBAL_VALUE_ORIGIN = 'SQL')"""
 
 
-def changes(text: str, changed_variables: Iterable[str], options: Mapping[str, str]) -> tuple[str, ...]:
+def reload_statements(text: str, changed_variables: Iterable[str], options: Mapping[str, str]) -> tuple[str, ...]:
     """Return the statements that put the option file ``text`` into effect.
 
     ``changed_variables`` are not at their default, and are reset if the file lacks them. ``options`` has the values
@@ -38,10 +38,10 @@ def main(session: Session, path: Path, computed: Mapping[str, str]) -> None:
     Raises SystemExit if the server refuses or times out: it still has the old values.
     """
     try:
-        changed_variables = session.query(_GIVEN.format(quoted(str(path))), TIMEOUT_S)
+        changed_variables = session.query(_CHANGED_VARIABLES.format(quoted(str(path))), TIMEOUT_S)
         for statement in (
-            *_CERTIFICATES,
-            *changes(path.read_text(), changed_variables, {**computed, **read_options(path)}),
+            *_RELOAD_CERTIFICATES,
+            *reload_statements(path.read_text(), changed_variables, {**computed, **read_options(path)}),
         ):
             session.query(statement, TIMEOUT_S)
     except Disconnected as error:

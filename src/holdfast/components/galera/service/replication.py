@@ -20,13 +20,13 @@ from .survey import unsafe_tables
 
 CONNECTION = quoted(SITE_CONNECTION)
 # Each site has its own accounts and its own writer.
-LOCAL = ("mysql", "sys", "holdfast")
+LOCAL_DATABASES = ("mysql", "sys", "holdfast")
 LOCAL_LOGIN = (f"--socket={SOCKET}",)
 # Table locks do not reach the other members.
-DUMP = (
+DUMP_OPTIONS = (
     *("--all-databases", "--add-drop-database", "--routines", "--events", "--hex-blob", LARGE_PACKETS),
     *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys"),
-    *(f"--ignore-database={name}" for name in LOCAL),
+    *(f"--ignore-database={name}" for name in LOCAL_DATABASES),
 )
 BINLOG_PURGED = 1236
 TIMEOUT_S, SOURCE_TIMEOUT_S = 30.0, 5.0
@@ -40,7 +40,7 @@ _STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class ReplicationLink:
     """The state of this member's replication from ``address``.
 
     ``busy``: it has changes left to apply. ``broken``: the number of the error that ended it, or 0.
@@ -84,14 +84,14 @@ class Source:
                 raise Failed(
                     f"{unsafe[0]} at the other site cannot be copied until it is converted: see status there"
                 )
-            databases = [name for name in session.query(_DATABASES, TIMEOUT_S) if name not in LOCAL]
+            databases = [name for name in session.query(_DATABASES, TIMEOUT_S) if name not in LOCAL_DATABASES]
             return tuple(
                 stored_object for database in databases for stored_object in stored_objects(session, database)
             )
 
 
 @dataclass(frozen=True, slots=True)
-class Fetched:
+class FetchedDump:
     """A source's data as of its transaction ``start``: a dump ``file``, and the stored ``objects`` that it omits."""
 
     file: Path
@@ -103,24 +103,24 @@ def _environment(password: str = "") -> dict[str, str]:
     return {"PATH": "/usr/bin", "MYSQL_PWD": password}
 
 
-def number_in(position: str, domain: int) -> int:
+def last_number_in_position(position: str, domain: int) -> int:
     """Return the last transaction of a domain in a position such as ``1-1-70,101-101-4``; 0 when it has none."""
     return next((int(gtid.rpartition("-")[2]) for gtid in position.split(",") if gtid.startswith(f"{domain}-")), 0)
 
 
-def logged(session: Session, domain: int) -> int:
+def last_logged(session: Session, domain: int) -> int:
     """Return the last transaction of a domain in this member's binlog."""
-    return number_in(session.query("SELECT @@gtid_binlog_pos")[0], domain)
+    return last_number_in_position(session.query("SELECT @@gtid_binlog_pos")[0], domain)
 
 
-def link_of(session: Session) -> Link:
+def read_link(session: Session) -> ReplicationLink:
     """Return the state of this member's replication."""
-    return next((Link(**json.loads(row)) for row in session.query(_STATUS)), Link())
+    return next((ReplicationLink(**json.loads(row)) for row in session.query(_STATUS)), ReplicationLink())
 
 
 def disconnect(session: Session) -> None:
     """End this member's replication, if it has any."""
-    if link_of(session).address:
+    if read_link(session).address:
         session.query(f"STOP SLAVE {CONNECTION}", TIMEOUT_S)
         session.query(f"RESET SLAVE {CONNECTION} ALL", TIMEOUT_S)
 
@@ -129,7 +129,9 @@ def connect(session: Session, source: Source, after: int) -> None:
     """Start replicating from a source, beginning ``after`` one of its transactions."""
     # For a domain that is missing from the position, the source would look for the very first transaction.
     other_domains = [
-        gtid for gtid in source.query("SELECT @@gtid_binlog_pos").split(",") if not number_in(gtid, source.domain)
+        gtid
+        for gtid in source.query("SELECT @@gtid_binlog_pos").split(",")
+        if not last_number_in_position(gtid, source.domain)
     ]
     position = ",".join((*other_domains, f"{source.domain}-{source.domain}-{after}"))
     for statement in (
@@ -139,7 +141,7 @@ def connect(session: Session, source: Source, after: int) -> None:
             MASTER_SSL_CA = '{source.facts.tls}/ca.crt', MASTER_SSL_VERIFY_SERVER_CERT = 1,
             MASTER_USE_GTID = slave_pos, DO_DOMAIN_IDS = ({source.domain})""",
         f"SET default_master_connection = {CONNECTION}",
-        f"SET GLOBAL replicate_wild_ignore_table = '{','.join(f'{name}.%' for name in LOCAL)}'",
+        f"SET GLOBAL replicate_wild_ignore_table = '{','.join(f'{name}.%' for name in LOCAL_DATABASES)}'",
         "START SLAVE",
     ):
         session.query(statement, TIMEOUT_S)
@@ -152,7 +154,7 @@ def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "")
     temporary_file = file.with_name(f"{file.name}.new")
     try:
         with temporary_file.open("wb") as output:
-            dump_command = ("mariadb-dump", "--no-defaults", *DUMP, *options)
+            dump_command = ("mariadb-dump", "--no-defaults", *DUMP_OPTIONS, *options)
             commands.pipe(
                 dump_command, ("gzip", "-1"), DATA_STALL, stdout=output, env=_environment(password)
             ).checked()
@@ -161,7 +163,7 @@ def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "")
         files.discard(temporary_file)
 
 
-def fetch(source: Source, file: Path) -> Fetched:
+def fetch(source: Source, file: Path) -> FetchedDump:
     """Dump a source into a file. Raises Failed, OSError."""
     objects = source.stored_objects()
     dump(file, (*source.login, *dump_options(objects)), source.password)
@@ -170,10 +172,10 @@ def fetch(source: Source, file: Path) -> Fetched:
     with gzip.open(file, "rt", errors="replace") as text:
         name, offset = re.findall(r"MASTER_LOG_FILE='([\w.]+)', MASTER_LOG_POS=(\d+)", text.read(8192))[0]
     position = source.query(f"SELECT BINLOG_GTID_POS('{name}', {offset})")
-    return Fetched(file, objects, number_in(position, source.domain))
+    return FetchedDump(file, objects, last_number_in_position(position, source.domain))
 
 
-def load(fetched: Fetched) -> None:
+def load(fetched: FetchedDump) -> None:
     """Replace this site's databases by those of a dump. Raises Failed, OSError."""
     # A failed statement contains user data, which must stay out of the journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")

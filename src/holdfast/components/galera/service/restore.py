@@ -19,13 +19,13 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import holds_within
 
 from .archive import archive_binlogs, upload_backup
-from .catalog import Entry, base_of
+from .catalog import Entry, choose_base_backup
 from .decision import RESTORES, RUNS
-from .facts import COPIES, DATA, LAST_VIEW, Facts, facts_for_root
+from .facts import COPIES, DATA, LAST_VIEW, Facts, read_facts_as_root
 from .peers import state_of, states
-from .restore_journal import ARCHIVED, ENDED, RESTORE, UNSAVED, ended_here, last_restore, write_ended
+from .restore_journal import ARCHIVED, ENDED, RESTORE, UNSAVED, read_ended_histories, read_last_restore, write_ended
 from .restored_copy import copy_in, recover, stop
-from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, sparse
+from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, dump_without_none
 from .store import FACTS, TOOL, as_server, read_catalog
 
 UNIT = "mariadb.service"
@@ -34,19 +34,19 @@ COPY, FORMER = COPIES / "restored", COPIES / "former"
 STOP_TIMEOUT_S, START_TIMEOUT_S = 600.0, 180.0
 
 
-def mark(job: Restore, phase: str) -> None:
+def record_phase(job: Restore, phase: str) -> None:
     """Record a phase in the journal. The last finished restore is kept there, for a rollback to reinstate."""
-    journal = last_restore()
+    journal = read_last_restore()
     past = replace(journal, past=None) if journal.phase == DONE and journal.since != job.since else journal.past
     until = str(time.time()) if phase == DONE else job.until
     # The journal must not reach the disk before the data that it describes.
     files.flush(DATA)
-    records.write(RESTORE, sparse(replace(job, phase=phase, past=past, until=until)))
+    records.write(RESTORE, dump_without_none(replace(job, phase=phase, past=past, until=until)))
 
 
-def phase_of(job: Restore) -> str:
+def read_phase(job: Restore) -> str:
     """Return the phase of ``job`` on this host, or "" if it has not begun here."""
-    journal = last_restore()
+    journal = read_last_restore()
     return journal.phase if journal.since == job.since else ""
 
 
@@ -66,18 +66,18 @@ def prepare(facts: Facts, job: Restore) -> None:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
         archive_binlogs(facts, job.left, relist=True)
     catalog, errors = read_catalog(facts, job.goal.folder)
-    number = get_data(facts, job.goal, catalog, check_sites=bool(facts.report))
+    number = recover_beside_database(facts, job.goal, catalog, check_sites=bool(facts.report))
     # Unless the copy has just replayed the whole binlog, nothing proves that it leads back to the current data.
     if serves and job.goal != RecoveryTarget(job.left):
-        save_present(facts, job, [repository for repository in facts.places if repository not in errors])
+        back_up_current_data(facts, job, [repository for repository in facts.places if repository not in errors])
     elif not serves:
         # The current data cannot be backed up, and its last binlog may reach no repository.
         records.write(UNSAVED, job.since)
-    mark(job, PREPARED)
+    record_phase(job, PREPARED)
     print(f"restored up to transaction {number}; the database keeps running until all members stop")
 
 
-def save_present(facts: Facts, job: Restore, repositories: Iterable[str]) -> None:
+def back_up_current_data(facts: Facts, job: Restore, repositories: Iterable[str]) -> None:
     """Back up the data for --undo in the first repository that accepts it. If none does, `finish` keeps the data."""
     for repository in repositories:
         try:
@@ -90,12 +90,14 @@ def save_present(facts: Facts, job: Restore, repositories: Iterable[str]) -> Non
     records.write(UNSAVED, job.since)
 
 
-def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...], *, check_sites: bool = False) -> int:
+def recover_beside_database(
+    facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...], *, check_sites: bool = False
+) -> int:
     """Recover a copy beside the database, and return its last transaction. Raises as `prepare`."""
-    if last_restore().phase not in (RESTORES, RESTORED):
+    if read_last_restore().phase not in (RESTORES, RESTORED):
         # Left by a power cut at the end of the last restore. It would be mistaken for the current data.
         as_server("rm", "-rf", "--", str(FORMER))
-    with copy_in(COPY).restoring(base_of(catalog, target).data_bytes):
+    with copy_in(COPY).restoring(choose_base_backup(catalog, target).data_bytes):
         number = recover(facts, COPY, target, catalog)
         if check_sites:
             as_server(TOOL, "site_restore", FACTS, str(COPY / "socket"))
@@ -107,15 +109,15 @@ def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...], *
 def put_in_place(facts: Facts, job: Restore) -> None:
     """Stop this member, and replace its data with the restored data. Raises Failed."""
     stop_server()
-    in_copies(PUT_IN_PLACE)
+    run_in_copies_folder(PUT_IN_PLACE_SCRIPT)
     # Only data of an ended history gets a new UUID (`run.py`), and no restore here has ended the other site's.
-    write_ended(ENDED, ended_here(facts) | {job.left, job.goal.history})
+    write_ended(ENDED, read_ended_histories(facts) | {job.left, job.goal.history})
 
 
 def hold(facts: Facts, job: Restore) -> None:
     """Stop this member, and restart it to wait for the restore. The last one archives its binlog. Raises Failed."""
     if job.host == facts.own:
-        mark(job, RESTORES)
+        record_phase(job, RESTORES)
     stop_server()
     # The last primary component no longer matters.
     as_server("rm", "-f", str(LAST_VIEW))
@@ -137,11 +139,11 @@ def others_running(facts: Facts) -> str:
 
 def finish(facts: Facts, job: Restore) -> None:
     """Put the data in place, and bootstrap the cluster with it; roll back if it does not start. Raises Failed."""
-    if phase_of(job) == RESTORES:
+    if read_phase(job) == RESTORES:
         if serving := others_running(facts):
             raise Failed(f"{serving} still serves: run the same command again")
         put_in_place(facts, job)
-        mark(job, RESTORED)
+        record_phase(job, RESTORED)
         start_server()
     if not holds_within(lambda: state_of(facts, facts.own).role, START_TIMEOUT_S, 0.5):
         raise Failed(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
@@ -149,16 +151,16 @@ def finish(facts: Facts, job: Restore) -> None:
     as_server(TOOL, "accounts", FACTS, "apply")
     unarchived = any(state.unarchived == job.since for state in states(facts, facts.members).values())
     if unarchived or records.read_or(str, UNSAVED, "") == job.since:
-        in_copies(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
+        run_in_copies_folder(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
         print(f"--undo may lack some of the former data, so they stay in {COPIES}/before-*")
-    mark(job, DONE)
+    record_phase(job, DONE)
     as_server("rm", "-rf", "--", str(FORMER))
     print("the database runs with the restored data; the other members get a state transfer")
 
 
 # Both scripts run in the folder of the copies. They resume after an interruption: folder names record the progress.
 # `.sst` marks the data beside it as incomplete (`run.py`), so it moves with that data.
-PUT_IN_PLACE = """
+PUT_IN_PLACE_SCRIPT = """
 set -eu
 if [ -d restored ]; then
     mkdir -p former
@@ -171,7 +173,7 @@ fi
 rm -rf fresh
 sync -f .
 """
-TAKE_BACK = """
+ROLL_BACK_SCRIPT = """
 set -eu
 if [ -d former ]; then
     # Else a part of the former data is in its place yet.
@@ -186,31 +188,31 @@ sync -f .
 """
 
 
-def in_copies(script: str) -> None:
+def run_in_copies_folder(script: str) -> None:
     """Run a shell script as the server's user in the folder of the copies. Raises Failed."""
     as_server("sh", "-c", f'mkdir -p "$0" && cd "$0"\n{script}', str(COPIES))
 
 
 def undo(facts: Facts, job: Restore) -> None:
     """Roll a restore back, unless it has finished. Raises Failed."""
-    if phase_of(job) == RESTORED and (serving := others_running(facts)):
+    if read_phase(job) == RESTORED and (serving := others_running(facts)):
         # This member would join them again, and lose the former data in the state transfer.
         remedy = "finish the restore by running its command again, and then give --undo"
         raise Failed(f"the restored data are on {serving} already: {remedy}")
-    if phase_of(job) != DONE:
+    if read_phase(job) != DONE:
         print(roll_back(facts, job))
 
 
 def roll_back(facts: Facts, job: Restore) -> str:
     """Start the cluster with the data that it had, and return a message for the operator. Raises Failed."""
-    journal = last_restore()
+    journal = read_last_restore()
     stopped = journal.phase in (RESTORES, RESTORED)
     if stopped:
         stop_server()
-        in_copies(TAKE_BACK)
-        write_ended(ENDED, ended_here(facts) - {job.left})
+        run_in_copies_folder(ROLL_BACK_SCRIPT)
+        write_ended(ENDED, read_ended_histories(facts) - {job.left})
     if journal.past and journal.past.phase:
-        records.write(RESTORE, sparse(journal.past))
+        records.write(RESTORE, dump_without_none(journal.past))
     else:
         files.remove(RESTORE)
     if stopped:
@@ -221,7 +223,7 @@ def roll_back(facts: Facts, job: Restore) -> str:
 
 if __name__ == "__main__":
     try:
-        act = {"prepare": prepare, "hold": hold, "finish": finish, "undo": undo}[sys.argv[2]]
-        act(facts_for_root(sys.argv[1]), records.parse(Restore, sys.argv[3]))
+        action = {"prepare": prepare, "hold": hold, "finish": finish, "undo": undo}[sys.argv[2]]
+        action(read_facts_as_root(sys.argv[1]), records.parse(Restore, sys.argv[3]))
     except (Failed, OSError) as error:
         sys.exit(str(error))

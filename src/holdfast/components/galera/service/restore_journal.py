@@ -21,13 +21,13 @@ UNSAVED = Path("/var/lib/galera-archive/unsaved.json")
 ENDED = Path("/var/lib/galera-archive/ended.json")
 
 
-def last_restore() -> Restore:
+def read_last_restore() -> Restore:
     """Return the last restore that began on this host. Raises Failed."""
     phases = (PREPARED, RESTORES, RESTORED, DONE)
     return _read(Restore, RESTORE, lambda restore: restore.since and restore.phase in phases) or Restore()
 
 
-def ended_here(facts: Facts) -> frozenset[str]:
+def read_ended_histories(facts: Facts) -> frozenset[str]:
     """Return the histories that this host has recorded as ended by a restore. Raises Failed."""
     by_local_restores = _read(dict[str, frozenset[str]], ENDED, lambda record: "ended" in record) or {}
     # This file may be lost or damaged: the other members report its contents again.
@@ -36,7 +36,7 @@ def ended_here(facts: Facts) -> frozenset[str]:
 
 
 def write_ended(path: Path, histories: frozenset[str]) -> None:
-    """Write one of the two files of `ended_here`."""
+    """Write one of the two files of `read_ended_histories`."""
     records.write(path, {"ended": histories})
 
 

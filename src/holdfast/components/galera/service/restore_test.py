@@ -15,13 +15,13 @@ from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest
 from holdfast.host.waiting import polls
 
-from .accounts import patterns
+from .accounts import grant_patterns
 from .archive import archive_binlogs, last_transaction
-from .archive_progress import progress, record
-from .catalog import Entry, base_of, is_cut, without_newest_backup
-from .facts import COPIES, USER, Facts, facts_for_root
+from .archive_progress import read_progress, update_progress
+from .catalog import Entry, choose_base_backup, has_gap_after, without_newest_backup
+from .facts import COPIES, USER, Facts, read_facts_as_root
 from .peers import state_of
-from .restored_copy import copy_in, recover, sql
+from .restored_copy import copy_in, recover, run_sql
 from .roles import WRITER
 from .session import identifier
 from .state import RecoveryTarget
@@ -32,9 +32,9 @@ UNIT, READER = "galera-proof.service", "holdfast_reader"
 GAP_TIMEOUT_S = 90.0
 
 
-def results() -> list[tuple[str, RestoreTest]]:
+def list_results() -> list[tuple[str, RestoreTest]]:
     """Return the last test of every repository, each with its subject."""
-    return [(f"the backup on {repository}", result) for repository, result in progress().proofs.items()]
+    return [(f"the backup on {repository}", result) for repository, result in read_progress().proofs.items()]
 
 
 def run_restore_test(facts: Facts) -> None:
@@ -46,13 +46,13 @@ def run_restore_test(facts: Facts) -> None:
         print(restore_tests.ON_LEADER)
     else:
         # The failure of a repository that has left the cluster file would be reported forever.
-        earlier = {name: result for name, result in progress().proofs.items() if name in facts.places}
+        earlier = {name: result for name, result in read_progress().proofs.items() if name in facts.places}
         catalog, errors = read_catalog(facts)
         # A repository that cannot be listed may have backups, so it gets its turn too, and fails.
         testable = sorted({*errors, *(entry.repository for entry in catalog if entry.full)})
         test = partial(restore_and_read, facts, state.cluster)
-        record(proofs=restore_tests.run_next(testable, earlier, test))
-    restore_tests.report(results(), begun)
+        update_progress(proofs=restore_tests.run_next(testable, earlier, test))
+    restore_tests.report(list_results(), begun)
 
 
 def restore_and_read(facts: Facts, history: str, repository: str) -> str:
@@ -61,14 +61,14 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
         raise Failed("the database does not run on this host")
     committed = last_transaction()
     archive_binlogs(facts, history, relist=True)
-    catalog = settled_catalog(facts, history, repository)
+    catalog = wait_for_catalog(facts, history, repository)
     # Tests run soon after the daily backup, so every second test starts from the previous one and replays a day.
-    replay_next = progress().replay_next
+    replay_next = read_progress().replay_next
     if repository in replay_next:
         catalog = list(without_newest_backup(catalog, history))
-        record(replay_next=replay_next - {repository})
+        update_progress(replay_next=replay_next - {repository})
     target = RecoveryTarget(history)
-    base = base_of(catalog, target)
+    base = choose_base_backup(catalog, target)
     publish = partial(record_test_result, facts, base)
     with copy_in(COPIES / "proof").temporary(base.data_bytes) as folder, restore_tests.publishing_result(publish):
         socket, number = folder / "socket", recover(facts, folder, target, catalog)
@@ -76,10 +76,10 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
             raise Failed(f"the restored data end at transaction {number}, but {committed} were committed")
         tables = check_tables(socket)
         for database, query in facts.questions.items():
-            answer = ask_as_reader(socket, database, query)
+            answer = query_as_reader(socket, database, query)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
                 raise Failed(f"in {database}, {query} answers {answer or 'nothing'}")
-    record(replay_next=replay_next ^ {repository})
+    update_progress(replay_next=replay_next ^ {repository})
     return f"{tables} tables read, up to transaction {number}"
 
 
@@ -90,7 +90,7 @@ def record_test_result(facts: Facts, backup: Entry, passed: bool) -> None:
     upload(facts, backup.repository, "test", backup.id, tags, "echo")
 
 
-def settled_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
+def wait_for_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
     """Return a repository's catalog, once a gap after its newest backup has had time to close. Raises Failed.
 
     After an SST this member lacks the earlier binlog. The archivist has it, and uploads it in its next run.
@@ -101,17 +101,17 @@ def settled_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
             raise Failed(errors[repository])
         # Unlike a restore, a test must not avoid flagged backups.
         catalog = [replace(entry, fault="") for entry in listed if entry.repository == repository]
-        if not is_cut(catalog, base_of(catalog, RecoveryTarget(history))):
+        if not has_gap_after(catalog, choose_base_backup(catalog, RecoveryTarget(history))):
             break
     return catalog
 
 
-def ask_as_reader(socket: Path, database: str, query: str) -> str:
+def query_as_reader(socket: Path, database: str, query: str) -> str:
     """Query a copy as a user who may read only one database, since its views are untrusted code. Raises Failed."""
     user = f"{READER}@localhost"
-    grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(patterns(database)[0])}.* TO {user}"
-    sql(socket, f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS '{USER}'; {grant}")
-    return sql(socket, f"USE {identifier(database)}; {query}", user=READER)
+    grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(grant_patterns(database)[0])}.* TO {user}"
+    run_sql(socket, f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS '{USER}'; {grant}")
+    return run_sql(socket, f"USE {identifier(database)}; {query}", user=READER)
 
 
 def check_tables(socket: Path) -> int:
@@ -126,8 +126,8 @@ def check_tables(socket: Path) -> int:
 if __name__ == "__main__":
     try:
         if sys.argv[2] == "now":
-            sys.exit(not restore_tests.run_now(UNIT, results))
+            sys.exit(not restore_tests.run_now(UNIT, list_results))
         # The probe reports a bad backup, with the reason. The unit fails only if there is no result at all.
-        run_restore_test(facts_for_root(sys.argv[1]))
+        run_restore_test(read_facts_as_root(sys.argv[1]))
     except Failed as error:
         sys.exit(str(error))

@@ -16,14 +16,14 @@ from holdfast.host.restored_copies import RestoredCopy
 from holdfast.host.waiting import polls, wait_until
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
 
-from .archive_progress import FOLDER, record
-from .catalog import Entry, base_of, binlogs_after, lacks_binlog, restorable_until
-from .facts import COPIES, LARGE_PACKETS, USER, Facts, facts_for_root
+from .archive_progress import FOLDER, update_progress
+from .catalog import Entry, binlogs_after, choose_base_backup, lacks_binlog, restorable_until
+from .facts import COPIES, LARGE_PACKETS, USER, Facts, read_facts_as_root
 from .state import RecoveryTarget
-from .store import as_server, ask, download, read_catalog
+from .store import as_server, download, query_tool, read_catalog
 
 UNIT = "galera-copy.service"
-SERVER = (
+SERVER_COMMAND = (
     "/usr/sbin/mariadbd",
     "--no-defaults",
     "--skip-networking",
@@ -43,7 +43,7 @@ SERVER = (
     "--innodb-flush-log-at-trx-commit=0",
 )
 # The server prints its last transaction only if it is configured as a cluster member. It joins no cluster.
-RECOVER = (
+RECOVER_COMMAND = (
     "/usr/sbin/mariadbd",
     "--no-defaults",
     "--skip-networking",
@@ -73,18 +73,18 @@ def copy_in(folder: Path) -> RestoredCopy:
 
 def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequence[Entry]) -> int:
     """Recover into an empty folder, and leave a server running there; return its last transaction. Raises Failed."""
-    base = base_of(catalog, target)
+    base = choose_base_backup(catalog, target)
     if base.fault:
         print(f"backup {base.id} {base.fault}, but no clean one leads to the recovery target", flush=True)
     download(facts, base, "mbstream", "--extract", "--directory", str(folder), folder=target.folder)
     as_server("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
-    number = position_of(facts, folder)
+    number = read_position(facts, folder)
     print(f"restored the backup of {utc(base.begun)} from {base.repository}", flush=True)
     start(facts, folder)
     for binlog in binlogs_after(catalog, base, number):
         file = folder / binlog.name
         download(facts, binlog, "dd", f"of={file}", "status=none", folder=target.folder)
-        result = ask("binlog_files", "replay", str(file), str(folder), str(number), records.text(target))
+        result = query_tool("binlog_files", "replay", str(file), str(folder), str(number), records.text(target))
         as_server("rm", "--", str(file))
         if "failed" in result:
             raise ReplayError(result["failed"], result["at"], result["why"])
@@ -97,16 +97,16 @@ def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequenc
     return number
 
 
-def position_of(facts: Facts, folder: Path) -> int:
+def read_position(facts: Facts, folder: Path) -> int:
     """Return the last transaction in the files of a copy. Raises Failed."""
-    output = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER, *facts.copy_options, *own_files(folder))
+    output = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER_COMMAND, *facts.copy_options, *path_options(folder))
     match = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", output)
     if not match:
         raise Failed("the backup does not say which transaction is its last one")
     return int(match[1])
 
 
-def own_files(folder: Path) -> tuple[str, ...]:
+def path_options(folder: Path) -> tuple[str, ...]:
     """Return the options that keep a copy's data, socket and pid file in its folder, apart from the live server's."""
     return (f"--datadir={folder}", f"--socket={folder / 'socket'}", f"--pid-file={folder / 'pid'}")
 
@@ -115,10 +115,12 @@ def start(facts: Facts, folder: Path) -> None:
     """Start a server on a copy, reachable only through its socket. Raises Failed."""
     log = f"--log-error={folder / 'server.log'}"
     # Detached, so that it leaves no zombie and `stop` sees it exit.
-    as_server("sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER, *facts.copy_options, *own_files(folder), log)
+    as_server(
+        "sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER_COMMAND, *facts.copy_options, *path_options(folder), log
+    )
     for _ in polls(START_TIMEOUT_S, 0.2):
         with suppress(Failed):
-            sql(folder / "socket", "SELECT 1", START_TIMEOUT_S)
+            run_sql(folder / "socket", "SELECT 1", START_TIMEOUT_S)
             return
     raise Failed(f"the copy does not start: {as_server('tail', '-n', '3', str(folder / 'server.log'))}")
 
@@ -141,7 +143,7 @@ def is_server_of(pid: str, folder: Path) -> bool:
     return f"--datadir={folder}".encode() in arguments
 
 
-def sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, user: str = USER) -> str:
+def run_sql(socket: Path, statement: str, timeout_s: float = DATA_TIMEOUT_S, user: str = USER) -> str:
     """Run a statement on the server at ``socket``, and return the client's output. Raises Failed."""
     options = ("--no-defaults", f"--socket={socket}", f"--user={user}", "--skip-column-names", "--batch")
     return as_server("mariadb", *options, "--execute", statement, timeout_s=timeout_s)
@@ -152,22 +154,22 @@ def temporary_copy(
     facts: Facts, name: str, target: RecoveryTarget, catalog: Sequence[Entry]
 ) -> Iterator[tuple[Path, int]]:
     """Run a copy for the duration of the block; yield its socket and its last transaction. Raises Failed."""
-    with copy_in(COPIES / name).temporary(base_of(catalog, target).data_bytes) as folder:
+    with copy_in(COPIES / name).temporary(choose_base_backup(catalog, target).data_bytes) as folder:
         yield folder / "socket", recover(facts, folder, target, catalog)
 
 
 def open_copy(facts: Facts, target: RecoveryTarget) -> None:
     """Recover a copy, and leave it running. Raises Failed."""
     copy, catalog = copy_in(COPIES / "open"), read_catalog(facts, target.folder)[0]
-    server = (*SERVER, *facts.copy_options, *own_files(copy.folder))
-    with copy.opening(base_of(catalog, target).data_bytes, UNIT, server, f"User={USER}") as folder:
+    server = (*SERVER_COMMAND, *facts.copy_options, *path_options(copy.folder))
+    with copy.opening(choose_base_backup(catalog, target).data_bytes, UNIT, server, f"User={USER}") as folder:
         recover(facts, folder, target, catalog)
         stop(folder)
-    record(opened=time.time())
+    update_progress(opened=time.time())
 
 
 if __name__ == "__main__":
     try:
-        open_copy(facts_for_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]))
+        open_copy(read_facts_as_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]))
     except Failed as error:
         sys.exit(str(error))

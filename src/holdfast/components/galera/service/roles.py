@@ -40,7 +40,7 @@ class ServerStatus:
         return self.primary and self.ready and self.state in (DONOR, SYNCED)
 
 
-def server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
+def parse_server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
     """Parse the status variables of a server. ``members`` are the members of its cluster."""
     return ServerStatus(
         primary=status.get("wsrep_cluster_status") == "Primary",
@@ -66,12 +66,12 @@ def role_of(host: str, server: ServerStatus) -> str:
     return "" if server.stands_aside else REPLICA
 
 
-def takes_part(state: MemberState) -> bool:
+def has_current_binlog(state: MemberState) -> bool:
     """Return whether a member's binlog keeps up with the cluster. One that stands aside is synced but has no role."""
     return bool(state.role) or state.state == SYNCED
 
 
-def archivist(members: Sequence[str], writer: str, corrupt: Collection[str] = ()) -> str:
+def choose_archivist(members: Sequence[str], writer: str, corrupt: Collection[str] = ()) -> str:
     """Return the member that makes the backups: preferably the last sound one that takes no writes; "" if none."""
     return max(members, key=lambda name: (name not in corrupt, name != writer, members.index(name)), default="")
 

@@ -19,7 +19,7 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
 from .datadir import CLEARED, check_space, clear, has_databases, list_contents
-from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by
+from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_histories
 from .facts import (
     ABANDONED,
     DATA,
@@ -37,16 +37,16 @@ from .facts import (
     Facts,
     Forced,
     Seen,
-    last_view,
+    load_last_view,
     read_damage,
     read_facts,
     read_options,
 )
 from .peers import states
-from .restore_journal import ended_here, last_restore, write_ended
+from .restore_journal import read_ended_histories, read_last_restore, write_ended
 from .roles import REPLICA
 from .sizing import measure_variables, server_options
-from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, sparse, state_from
+from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, dump_without_none, state_from_answer
 
 SERVER = "/usr/sbin/mariadbd"
 LOG_FILTER = "/usr/local/lib/holdfast/galera-log-filter"
@@ -66,32 +66,32 @@ INSTALL = (
 INSTALL_TIMEOUT_S = 3600.0
 POLL_S, RETRY_S = 0.5, 10.0
 # A server that exits this soon after its start has not joined the cluster. `status` reports so many in a row.
-SOON_S, TOO_OFTEN = 60.0, 3
+EARLY_EXIT_S, MAX_FAILED_STARTS = 60.0, 3
 # A message that does not change is repeated after this time.
 REMIND_S = 60.0
 
 
 def main(facts: Facts) -> None:
     """Wait for this member's turn, and exec the server to join or bootstrap. Raises Failed, OSError."""
-    failed = failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
-    starting = MemberState(BUSY, why=starting_words(failed))
-    publish(facts, starting)
+    failed = count_failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
+    starting = MemberState(BUSY, why=describe_start(failed))
+    publish_state(facts, starting)
     # The marker files of an earlier start do not apply to this one.
     for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED, OBSOLETE):
         path.unlink(missing_ok=True)
     wait_for_restore(facts)
-    wait_for_room(facts)
-    publish(facts, starting)
-    make_whole(DATA)
+    wait_for_free_space(facts)
+    publish_state(facts, starting)
+    initialize_if_incomplete(DATA)
     reset_replication(DATA)
     sizes = server_options(measure_variables(facts), read_options(facts.parameters))
-    cluster, position = recovered(*sizes)
-    start_position, ended = f"{cluster}:{position}", ended_here(facts)
-    if cluster in ended and is_restored(cluster, restore := last_restore()):
+    cluster, position = recover_position(*sizes)
+    start_position, ended = f"{cluster}:{position}", read_ended_histories(facts)
+    if cluster in ended and is_restored(cluster, restore := read_last_restore()):
         # The restored data becomes a new cluster, which gets its UUID when it starts.
         cluster, start_position = f"restored {restore.since}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
-    view = last_view()
+    view = load_last_view()
     was_synced = view is not None and view.view == records.read_or(Seen, facts.seen, Seen()).synced_in
     answer = Answer(READY, cluster, position, view, ended=ended, was_synced=was_synced, corrupt=read_damage())
     options = wait_for_turn(facts, answer)
@@ -99,16 +99,16 @@ def main(facts: Facts) -> None:
     LAST_VIEW.unlink(missing_ok=True)
     # A joiner writes its pid file only after the state transfer.
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
-    publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
+    publish_state(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
     # `restore --survivor` brings only the Python modules to a host of version 1.0.0.
     command = [LOG_FILTER, SERVER] if Path(LOG_FILTER).exists() else [SERVER]
     os.execv(command[0], [*command, f"--wsrep-start-position={start_position}", *sizes, *options])  # noqa: S606
 
 
-def publish(facts: Facts, state: MemberState) -> None:
+def publish_state(facts: Facts, state: MemberState) -> None:
     """Write the state that `status.py` serves until the server answers."""
-    records.write(facts.starting, sparse(state))
+    records.write(facts.starting, dump_without_none(state))
 
 
 def is_restored(cluster: str, restore: Restore) -> bool:
@@ -122,15 +122,15 @@ def is_restored(cluster: str, restore: Restore) -> bool:
 def wait_for_restore(facts: Facts) -> None:
     """Wait while this member restores a backup. There is no timeout: only the operator can judge the duration."""
     for _ in polls(FOREVER, POLL_S):
-        if (restore := last_restore()).phase != RESTORES:
+        if (restore := read_last_restore()).phase != RESTORES:
             return
         if restore.wanted == SEED:
             # After a power cut there may be no operator to resume the seeding.
             SEED_WANTED.touch()
-        publish(facts, MemberState(RESTORES, why="is restoring a backup"))
+        publish_state(facts, MemberState(RESTORES, why="is restoring a backup"))
 
 
-def wait_for_room(facts: Facts) -> None:
+def wait_for_free_space(facts: Facts) -> None:
     """Wait until an operator frees a full disk. Otherwise the server would join, and block the other members."""
     # The temporary tables of a killed server, and the changes that it had yet to apply.
     for path in (DATA / "ibtmp1", *DATA.glob(GCACHE_PAGES)):
@@ -140,22 +140,22 @@ def wait_for_room(facts: Facts) -> None:
     for _ in polls(FOREVER, 2 * POLL_S):
         if not (reason := disks.lacks_room(DATA, disks.ROOM_MIB - freed_mib)):
             return
-        publish(facts, MemberState(BUSY, why=f"waits for room, as {reason}"))
+        publish_state(facts, MemberState(BUSY, why=f"waits for room, as {reason}"))
 
 
-def failed_starts(previous: MemberState, now_s: float) -> int:
+def count_failed_starts(previous: MemberState, now_s: float) -> int:
     """Return how many starts in a row have failed. ``previous`` is the state that the last start published."""
-    return previous.failed + 1 if previous.begun_s is not None and now_s - previous.begun_s < SOON_S else 0
+    return previous.failed + 1 if previous.begun_s is not None and now_s - previous.begun_s < EARLY_EXIT_S else 0
 
 
-def starting_words(failed: int) -> str:
+def describe_start(failed: int) -> str:
     """Describe a server that does not answer yet, after ``failed`` failed starts."""
-    if failed < TOO_OFTEN:
+    if failed < MAX_FAILED_STARTS:
         return "starts, and gets what it lacks from the others"
     return f"exits soon after each start, {failed} times in a row now"
 
 
-def make_whole(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:
+def initialize_if_incomplete(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:
     """Install an empty database until the SST, if the data is incomplete or missing. Raises OSError, TimedOut."""
     marker = data_dir / UNFINISHED
     # After a boot another process may have that pid, and no transfer would begin until it has exited.
@@ -168,7 +168,7 @@ def make_whole(data_dir: Path, install: tuple[str, ...] = INSTALL) -> None:
     if not (data_dir / "ibdata1").exists():
         files.make_folder(marker, 0o700)
         installed = commands.run(install, INSTALL_TIMEOUT_S, stdout=None, stderr=None)
-        # `recovered` reports any other failure, with the server's own message.
+        # `recover_position` reports any other failure, with the server's own message.
         if installed.timed_out:
             raise TimedOut(installed.failure)
         files.flush(data_dir)
@@ -194,16 +194,16 @@ def reset_replication(data_dir: Path) -> None:
             files.remove(path)
 
 
-def recovered(*options: str) -> tuple[str, int]:
+def recover_position(*options: str) -> tuple[str, int]:
     """Return the cluster and the position of the data on this host, after a crash too. Raises Failed."""
     result = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
     match = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", result.stderr)
     if not result.ok or not match:
-        raise Failed(f"the data cannot be read: {complaint(result.stderr)}")
+        raise Failed(f"the data cannot be read: {extract_error(result.stderr)}")
     return match[1], int(match[2])
 
 
-def complaint(stderr: str) -> str:
+def extract_error(stderr: str) -> str:
     """Return the server's first error message without its timestamp, or else its last line of output."""
     errors = [line.partition("[ERROR] ")[2] for line in stderr.splitlines() if "[ERROR] " in line]
     messages = [error for error in errors if error != "Aborting"] or stderr.splitlines()[-1:] or ["it says nothing"]
@@ -227,7 +227,7 @@ def wait_for_turn(facts: Facts, own_answer: Answer) -> list[str]:
         if decision.act == "start" and own_answer.is_empty and facts.store and not EMPTY.exists():
             SEED_WANTED.touch()
             seed = records.read_or(Seeding, SEED_NOTE, Seeding())
-            decision = Decision("wait", seed_words(seed, facts.own))
+            decision = Decision("wait", describe_seeding(seed, facts.own))
         else:
             SEED_WANTED.unlink(missing_ok=True)
         if decision.why != logged_reason or time.monotonic() - logged_s > REMIND_S:
@@ -235,15 +235,15 @@ def wait_for_turn(facts: Facts, own_answer: Answer) -> list[str]:
             logged_reason, logged_s = decision.why, time.monotonic()
         if decision.act != "wait":
             break
-        publish(facts, state_from(replace(own_answer, why=decision.why), seed))
+        publish_state(facts, state_from_answer(replace(own_answer, why=decision.why), seed))
     SST_REFUSED.unlink(missing_ok=True)
     if decision.act == "join":
         # Only now is it certain that the cluster continues with the restored data.
         running = [answer for answer in answers.values() if answer.phase == RUNS]
-        write_ended(facts.ended, own_answer.ended | ended_by(running))
-        if own_answer.cluster in ended_by(running):
+        write_ended(facts.ended, own_answer.ended | ended_histories(running))
+        if own_answer.cluster in ended_histories(running):
             OBSOLETE.touch()
-        return donors(member_states)
+        return donor_options(member_states)
     # The operator may have forced the start on another host.
     forced = any(answer.without for answer in answers.values())
     forced = forced or (ABANDONED.exists() and ABANDONED.read_text() == own_answer.cluster)
@@ -251,7 +251,7 @@ def wait_for_turn(facts: Facts, own_answer: Answer) -> list[str]:
     return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
 
 
-def seed_words(seed: Seeding, host: str) -> str:
+def describe_seeding(seed: Seeding, host: str) -> str:
     """Describe the wait of a member that is to bootstrap a cluster without data."""
     if seed.failed is not None:
         remedy = f"to give its backups up and start empty, run this on {host}: touch {EMPTY}"
@@ -259,7 +259,7 @@ def seed_words(seed: Seeding, host: str) -> str:
     return f"restores {seed.restores}" if seed.restores else "has no data, and looks for backups"
 
 
-def donors(member_states: Mapping[str, MemberState]) -> list[str]:
+def donor_options(member_states: Mapping[str, MemberState]) -> list[str]:
     """Return the option that prefers replicas as donors, and rules out corrupt members if a sound one serves."""
     sound = [name for name, state in member_states.items() if state.role and not state.corrupt]
     if sound and any(state.corrupt for state in member_states.values()):
@@ -283,7 +283,7 @@ def allow_bootstrap(*, new_uuid: bool) -> None:
 
 def give_up(facts: Facts, reason: str) -> NoReturn:
     """Publish why this member cannot start, and exit after a pause, so that the reason can be read before a retry."""
-    publish(facts, MemberState(BUSY, why=f"cannot start: {reason}"))
+    publish_state(facts, MemberState(BUSY, why=f"cannot start: {reason}"))
     print(reason, flush=True)
     time.sleep(RETRY_S)
     sys.exit(1)

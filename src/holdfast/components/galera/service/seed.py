@@ -19,12 +19,12 @@ from holdfast.model.backup_schedule import utc
 
 from .catalog import binlogs_after, lacks_binlog, last_backup, restorable_until
 from .decision import READY, RESTORES
-from .facts import EMPTY, SEED_BEFORE, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root
+from .facts import EMPTY, SEED_BEFORE, SEED_NOTE, SEED_WANTED, SEEDED, Facts, read_facts_as_root
 from .peers import state_of
-from .restore import FORMER, get_data, mark, put_in_place, start_server
-from .restore_journal import last_restore
+from .restore import FORMER, put_in_place, record_phase, recover_beside_database, start_server
+from .restore_journal import read_last_restore
 from .restored_copy import ReplayError
-from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, sparse
+from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, dump_without_none
 from .store import FACTS, TOOL, as_server, read_catalog
 
 PAUSE_S = 1.0
@@ -34,10 +34,10 @@ SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 
 def main(facts: Facts, standby: str = "", other_folder: str = "") -> None:
     """Take the next step of seeding this member. Raises Failed."""
-    restore = last_restore()
+    restore = read_last_restore()
     if (restore.wanted, restore.phase) == (SEED, RESTORES):
-        start_with(facts, restore)
-    elif not is_wanted(facts):
+        start_with_restored_data(facts, restore)
+    elif not is_seed_wanted(facts):
         # The member's state does not show the request yet. systemd reruns this program while the file exists.
         time.sleep(PAUSE_S)
     elif standby and Path(standby).exists():
@@ -46,7 +46,7 @@ def main(facts: Facts, standby: str = "", other_folder: str = "") -> None:
         seed(facts, other_folder)
 
 
-def is_wanted(facts: Facts) -> bool:
+def is_seed_wanted(facts: Facts) -> bool:
     """Return whether this member is waiting to be seeded."""
     state = state_of(facts, facts.own)
     return state.phase == READY and state.seed is not None
@@ -73,20 +73,22 @@ def seed(facts: Facts, other_folder: str) -> None:
         print("no repository has a backup: this is a new database")
         allow_empty()
         return
-    records.write(SEED_NOTE, sparse(Seeding(restores=f"the backup of {utc(base.begun)} from {base.repository}")))
+    records.write(
+        SEED_NOTE, dump_without_none(Seeding(restores=f"the backup of {utc(base.begun)} from {base.repository}"))
+    )
     # Stop at a gap in the binlog: nothing better is left, and there may be no operator to choose.
     usable = (base, *binlogs_after(catalog, base, base.after))
     has_gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable[-1].upto))
     target = RecoveryTarget(base.history, before=records.read_or(int, SEED_BEFORE, 0))
     try:
-        get_data(facts, target, usable if has_gap else catalog)
+        recover_beside_database(facts, target, usable if has_gap else catalog)
     except ReplayError as error:
         # Unlike a gap this may be transient, such as a full disk. So only an operator may give up the rest.
         remedy = (
             f"to start without it and all later ones, run this on {facts.own}: echo {error.number} > {SEED_BEFORE}"
         )
         raise Failed(f"{error}; {remedy}") from None
-    if not is_wanted(facts):
+    if not is_seed_wanted(facts):
         raise Failed("this member does not wait for data any more")
     extent = f"it has all that was written until {utc(restorable_until(catalog, base))}"
     extent += "; later changes are lost behind a gap in the binlog" if has_gap else ""
@@ -95,15 +97,15 @@ def seed(facts: Facts, other_folder: str) -> None:
     caveats = "".join(f"; {name} did not answer, and may have newer data" for name in errors)
     files.replace(SEEDED, f"the database comes from its backups: {extent}{caveats}\n")
     job = Restore(SEED, since=str(time.time()), left=base.history, goal=target)
-    mark(job, RESTORES)
-    start_with(facts, job)
+    record_phase(job, RESTORES)
+    start_with_restored_data(facts, job)
 
 
-def start_with(facts: Facts, job: Restore) -> None:
+def start_with_restored_data(facts: Facts, job: Restore) -> None:
     """Put the data in place, and start the member. Seeding is never rolled back, since there was no data before."""
     put_in_place(facts, job)
     as_server(TOOL, "datadir", FACTS, "seeded")
-    mark(job, DONE)
+    record_phase(job, DONE)
     files.remove(SKIP_UNREACHABLE)
     start_server()
     as_server("rm", "-rf", "--", str(FORMER))
@@ -111,7 +113,7 @@ def start_with(facts: Facts, job: Restore) -> None:
 
 if __name__ == "__main__":
     try:
-        main(facts_for_root(sys.argv[1]), *sys.argv[2:])
+        main(read_facts_as_root(sys.argv[1]), *sys.argv[2:])
     except (Failed, OSError) as error:
-        records.write(SEED_NOTE, sparse(Seeding(failed=str(error))))
+        records.write(SEED_NOTE, dump_without_none(Seeding(failed=str(error))))
         sys.exit(str(error))

@@ -16,11 +16,11 @@ from holdfast.host.errors import Failed, TimedOut
 from .facts import SOCKET
 
 # A partitioned member must answer too, and no parameter of the cluster file may change what our statements mean.
-_OPENING = (
+_INIT_COMMAND = (
     "SET SESSION wsrep_dirty_reads = ON, autocommit = ON, sql_mode = '', time_zone = 'SYSTEM', max_statement_time = 0"
 )
 # Errors that end a session: the client's own, and a server that shuts down or has killed it.
-_LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
+_CONNECTION_LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
 # Errors that are unrelated to the data: no quorum, a lock, a deadlock, a shutdown.
 TRANSIENT = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 # No such table, no such database.
@@ -83,7 +83,7 @@ class Session:
         with self._connected(timeout_s) as connection:
             connection._execute_command(pymysql.constants.COMMAND.COM_QUERY, statement)
             connection._execute_command(pymysql.constants.COMMAND.COM_INIT_DB, sentinel)
-            if error := first_error(connection._read_bytes, sentinel.encode()):
+            if error := read_first_error(connection._read_bytes, sentinel.encode()):
                 pymysql.err.raise_mysql_exception(error)
 
     @contextmanager
@@ -94,7 +94,7 @@ class Session:
             self._connection._read_timeout = self._connection._write_timeout = timeout_s
             yield self._connection
         except pymysql.Error as error:
-            failure = _failure(error, timeout_s)
+            failure = _translate_error(error, timeout_s)
             if not isinstance(failure, SqlError):
                 self.close()
             raise failure from error
@@ -105,7 +105,7 @@ class Session:
             user=self._user or pwd.getpwuid(os.geteuid()).pw_name,
             # A socket needs no TLS, and a server with an expired certificate must stay reachable for a reload.
             ssl_disabled=True,
-            **_options(timeout_s),
+            **_connection_options(timeout_s),
         )
         unix_socket = socket.socket(socket.AF_UNIX)
         unix_socket.settimeout(timeout_s)
@@ -141,10 +141,10 @@ class RemoteSession(Session):
         self._login = {"host": address, "port": port, "user": user, "password": password, "ssl": {"ca": authority}}
 
     def _connect(self, timeout_s: float) -> Any:
-        return _TlsConnection(**self._login, connect_timeout=timeout_s, **_options(timeout_s))
+        return _TlsConnection(**self._login, connect_timeout=timeout_s, **_connection_options(timeout_s))
 
 
-def first_error(read: Callable[[int], bytes], sentinel: bytes) -> bytes:
+def read_first_error(read: Callable[[int], bytes], sentinel: bytes) -> bytes:
     """Read packets up to the error that quotes ``sentinel``. Return the first other error, or b""."""
     error, is_continuation = b"", False
     while True:
@@ -156,17 +156,17 @@ def first_error(read: Callable[[int], bytes], sentinel: bytes) -> bytes:
         is_continuation = len(packet) == _FULL_PACKET_BYTES
 
 
-def _options(timeout_s: float) -> dict[str, Any]:
+def _connection_options(timeout_s: float) -> dict[str, Any]:
     as_bytes = {"conv": {}, "use_unicode": False}
     timeouts = {"read_timeout": timeout_s, "write_timeout": timeout_s}
-    return {"init_command": _OPENING, "autocommit": None, **as_bytes, **timeouts}
+    return {"init_command": _INIT_COMMAND, "autocommit": None, **as_bytes, **timeouts}
 
 
-def _failure(error: Exception, timeout_s: float) -> Failed:
+def _translate_error(error: Exception, timeout_s: float) -> Failed:
     if isinstance(error.__context__, TimeoutError):
         return TimedOut(f"no answer within {timeout_s:g} s")
     code, message = error.args if len(error.args) == 2 else (0, str(error))
-    return Disconnected(f"ERROR {code}: {message}") if code in _LOST else SqlError(code, message)
+    return Disconnected(f"ERROR {code}: {message}") if code in _CONNECTION_LOST else SqlError(code, message)
 
 
 def quoted(text: str) -> str:
@@ -185,12 +185,12 @@ def change_writer(session: Session, former: str, new: str) -> None:
     session.query(change, timeout_s=10.0)
 
 
-def clients(session: Session) -> dict[str, bool]:
+def list_client_sessions(session: Session) -> dict[str, bool]:
     """Return the id of each client's session, and whether it is in a statement or a transaction."""
     return {session_id: busy != "0" for session_id, busy in map(str.split, session.query(_SESSIONS))}
 
 
-def kill(session: Session, session_id: str) -> None:
+def kill_session(session: Session, session_id: str) -> None:
     """Kill a session. It is no error if the session has already ended."""
     try:
         session.query(f"KILL {session_id}")

@@ -20,8 +20,8 @@ from . import replication
 from .accounts import REPLICATOR
 from .datadir import move_to_quarantine
 from .facts import COPIES, OPENED, Facts, read_facts
-from .replication import TIMEOUT_S, Source, disconnect, link_of, logged
-from .session import MISSING, Session, SqlError, clients, kill, quoted
+from .replication import TIMEOUT_S, Source, disconnect, last_logged, read_link
+from .session import MISSING, Session, SqlError, kill_session, list_client_sessions, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
 POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
@@ -29,7 +29,7 @@ POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
 ALL_ROUTERS_S = 2.5
 HEARTBEAT, LINEAGE = f"{REPLICATOR}.heartbeat", "holdfast.lineage"
 # The details in the other site's reports are untyped.
-TROUBLE = (Failed, OSError, ValueError, LookupError, TypeError)
+RECONCILE_ERRORS = (Failed, OSError, ValueError, LookupError, TypeError)
 _CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
     JSON_ARRAYAGG(node_name)) FROM mysql.wsrep_cluster_members"""
 
@@ -87,12 +87,12 @@ def lead(member: Member, view: SiteView) -> None:
     step = leading_step(member.site, view.term, heartbeat, lineage, remote_reports)
     if step is Step.FOLLOW:
         follow(member, view, lineage)
-    elif step is Step.OPEN and not link_of(member.session).busy:
+    elif step is Step.OPEN and not read_link(member.session).busy:
         disconnect(member.session)
         if not heartbeat.site:
             member.put(HEARTBEAT, heartbeat)
         heartbeat, _ = member.rows()
-        member.put(LINEAGE, Lineage(logged(member.session, member.facts.domain), heartbeat.token))
+        member.put(LINEAGE, Lineage(last_logged(member.session, member.facts.domain), heartbeat.token))
         member.beat(heartbeat, view.term.number)
         print("this site may write")
     elif step is Step.BEAT and abs(time.time() - heartbeat.at) > BEAT_S - POLL_S:
@@ -121,25 +121,25 @@ def stand_by(member: Member, view: SiteView, present: set[str]) -> None:
         member.beat(heartbeat, view.term.number, final=True)
         print("this site has stopped writing")
     elif step is Step.TURN:
-        begin(member, lineage, remote_reports[host], remote_reports[host].details["opened"])
+        record_source(member, lineage, remote_reports[host], remote_reports[host].details["opened"])
     elif step is Step.COPY:
-        copy(member, host, remote_reports[host])
-    elif step is Step.FOLLOW and (error := link_of(member.session).broken):
+        copy_other_site(member, host, remote_reports[host])
+    elif step is Step.FOLLOW and (error := read_link(member.session).broken):
         print(f"replication has ended with error {error}")
-        copy(member, host, remote_reports[host])
+        copy_other_site(member, host, remote_reports[host])
     elif step is Step.FOLLOW:
         follow(member, view, lineage)
 
 
-def begin(member: Member, lineage: Lineage, writer: Report, start: int) -> None:
+def record_source(member: Member, lineage: Lineage, writer: Report, start: int) -> None:
     """Record that this site's data equals that of ``writer`` as of its transaction ``start``."""
-    stale = logged(member.session, member.far_domain)
+    stale = last_logged(member.session, member.far_domain)
     member.put(LINEAGE, replace(lineage, source=writer.details["history"], start=start, stale=stale, copying=False))
 
 
 def follow(member: Member, view: SiteView, lineage: Lineage) -> None:
     """Replicate from a member of the other site that has the history which this site follows."""
-    remote_reports, link = view.reports(member.layer, member.far), link_of(member.session)
+    remote_reports, link = view.reports(member.layer, member.far), read_link(member.session)
     sources = {
         member.far[host]: host
         for host, report in remote_reports.items()
@@ -148,14 +148,14 @@ def follow(member: Member, view: SiteView, lineage: Lineage) -> None:
     if not sources or link.busy or (link.runs and link.address in sources):
         return
     disconnect(member.session)
-    host, last_number = max(sources.values()), logged(member.session, member.far_domain)
+    host, last_number = max(sources.values()), last_logged(member.session, member.far_domain)
     replication.connect(
         member.session, member.source(host), lineage.start if last_number == lineage.stale else last_number
     )
     print(f"this site follows {host}")
 
 
-def copy(member: Member, host: str, writer: Report) -> None:
+def copy_other_site(member: Member, host: str, writer: Report) -> None:
     """Replace this site's data with that of ``writer``. The old data stays until then, and is kept as a dump."""
     heartbeat, lineage = member.rows()
     if heartbeat.origin not in ("", writer.details["origin"]):
@@ -171,7 +171,7 @@ def copy(member: Member, host: str, writer: Report) -> None:
     if sites.view().term.site != member.site:
         member.put(LINEAGE, Lineage(copying=True))
         replication.load(fetched)
-        begin(member, Lineage(), writer, fetched.start)
+        record_source(member, Lineage(), writer, fetched.start)
     fetched.file.unlink()
 
 
@@ -191,11 +191,11 @@ def demote(session: Session) -> None:
     set_writable(session, False)
     # A client that is killed earlier would reconnect at once.
     time.sleep(ALL_ROUTERS_S)
-    for session_id in clients(session):
-        kill(session, session_id)
+    for session_id in list_client_sessions(session):
+        kill_session(session, session_id)
 
 
-def membership(session: Session) -> tuple[str | None, str, list[str]]:
+def read_membership(session: Session) -> tuple[str | None, str, list[str]]:
     """Return the writer, the cluster's UUID and its members, after catching up. Raises Failed without a quorum."""
     session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
     try:
@@ -209,11 +209,11 @@ def membership(session: Session) -> tuple[str | None, str, list[str]]:
 
 
 def reconcile(member: Member) -> Report:
-    """Take one step, and return this member's report. Raises one of `TROUBLE`."""
+    """Take one step, and return this member's report. Raises one of `RECONCILE_ERRORS`."""
     session, view = member.session, sites.view()
     if view.term.site != member.site and is_writable(session):
         demote(session)
-    writer, cluster, present = membership(session)
+    writer, cluster, present = read_membership(session)
     if writer != member.facts.own:
         disconnect(session)
     elif view.in_charge:
@@ -224,7 +224,9 @@ def reconcile(member: Member) -> Report:
     writes = view.in_charge and may_write(member.site, view.term, heartbeat, lineage)
     set_writable(session, writes)
     is_own_heartbeat = heartbeat.site == member.site
-    follows = bool(lineage.source and not is_own_heartbeat and (writer != member.facts.own or link_of(session).runs))
+    follows = bool(
+        lineage.source and not is_own_heartbeat and (writer != member.facts.own or read_link(session).runs)
+    )
     history = f"{cluster}/{lineage.opened}" if is_own_heartbeat else None
     details = {"history": history, "origin": heartbeat.origin, "opened": lineage.opened, "token": lineage.token}
     until = 0.0 if lineage.copying else heartbeat.at
@@ -241,7 +243,7 @@ def main(member: Member) -> None:
                 if report.details["opened"] not in (0, records.read_or(int, OPENED, 0)):
                     files.replace(OPENED, str(report.details["opened"]))
                 logged_error = ""
-        except TROUBLE as error:
+        except RECONCILE_ERRORS as error:
             if logged_error != str(error):
                 print(logged_error := str(error))
 

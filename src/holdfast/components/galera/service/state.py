@@ -150,7 +150,7 @@ class MemberState:
         )
 
 
-def state_from(answer: Answer, seed: Seeding | None) -> MemberState:
+def state_from_answer(answer: Answer, seed: Seeding | None) -> MemberState:
     """Return the state of a member that waits for the others."""
     view = answer.last_view
     return MemberState(
@@ -167,9 +167,11 @@ def state_from(answer: Answer, seed: Seeding | None) -> MemberState:
     )
 
 
-def sparse(record: object) -> Any:
+def dump_without_none(record: object) -> Any:
     """Return a record as JSON data without the fields that are None, because its readers test for keys."""
     data = record if isinstance(record, dict) else records.dump(record)
     return {
-        key: sparse(value) if isinstance(value, dict) else value for key, value in data.items() if value is not None
+        key: dump_without_none(value) if isinstance(value, dict) else value
+        for key, value in data.items()
+        if value is not None
     }

@@ -24,14 +24,14 @@ from .corruption import Detector
 from .datadir import list_quarantines
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
 from .drift import DriftCheck
-from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, last_view, read_damage, read_facts
+from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, load_last_view, read_damage, read_facts
 from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
-from .metrics import QUERY, page
+from .metrics import QUERY, render_metrics
 from .peers import states
-from .restore_journal import ARCHIVED, ended_here, last_restore
-from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim, sound_replicas
+from .restore_journal import ARCHIVED, read_ended_histories, read_last_restore
+from .roles import WRITER, ServerStatus, is_left_out, parse_server_status, role_of, should_claim, sound_replicas
 from .session import MISSING, NotRunning, Session, SqlError, change_writer, quoted
-from .state import DAMAGED, NO_QUORUM, MemberState, Restore, sparse
+from .state import DAMAGED, NO_QUORUM, MemberState, Restore, dump_without_none
 from .survey import Survey
 
 REQUEST_TIMEOUT_S = 5.0
@@ -40,14 +40,14 @@ POLL_S = 0.2
 # and routers end all sessions of a writer that seems dead. (A server that has exited is noticed at once.)
 FRESH_S = 3.0
 # How often the cluster's members are recorded.
-REMEMBER_S = 20.0
+RECORD_MEMBERS_S = 20.0
 # The shortest interval at which Prometheus scrapes.
 METRICS_S = 5.0
 # How long a member without a quorum waits for the others to return, before it checks whether they wait for it.
 ALONE_S = 5.0
 # After so many checks in a row show the others serving without it, the server is killed. After a partition it is
 # back sooner; after a failed state transfer, or an inconsistency vote against it, it never is.
-LEFT_OUT = 3
+MAX_LEFT_OUT_CHECKS = 3
 _VARIABLES = (
     "wsrep_cluster_status",
     "wsrep_ready",
@@ -57,14 +57,14 @@ _VARIABLES = (
     "wsrep_flow_control_requested",
     "wsrep_local_recv_queue",
 )
-_CHOSEN = ", ".join(map(quoted, _VARIABLES))
+_VARIABLE_NAMES = ", ".join(map(quoted, _VARIABLES))
 _STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE),
     '$.read_only', IF(@@read_only, 'ON', 'OFF'),
     '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
-    FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_CHOSEN})"""  # noqa: S608
+    FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_VARIABLE_NAMES})"""  # noqa: S608
 # Not `wsrep_incoming_addresses`: when two members join together, one may never list the other there.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
-_TABLE = (
+_CREATE_WRITER_TABLE = (
     "CREATE DATABASE IF NOT EXISTS holdfast",
     "CREATE TABLE IF NOT EXISTS holdfast.writer (id TINYINT PRIMARY KEY, name VARCHAR(255) NOT NULL) ENGINE=InnoDB",
     "INSERT IGNORE INTO holdfast.writer VALUES (1, '')",
@@ -90,7 +90,7 @@ class Member:
     def reconcile(self) -> None:
         """Poll the server's status, and act on it."""
         # Read before the query, so that the status is no older than this view.
-        view = last_view()
+        view = load_last_view()
         try:
             self._server = server = self._ask()
             self.guard.heard(server)
@@ -125,9 +125,9 @@ class Member:
             except SqlError as error:
                 if error.code not in MISSING:
                     raise
-                for statement in _TABLE:
+                for statement in _CREATE_WRITER_TABLE:
                     self._session.query(statement, timeout_s=10.0)
-        return server_status(status, members, writer)
+        return parse_server_status(status, members, writer)
 
     def _claim(self, server: ServerStatus) -> None:
         """Become the writer, unless another member claimed first: all members apply only the first claim."""
@@ -155,7 +155,7 @@ class Member:
         self._left_out = self._left_out + 1 if is_left_out(self.facts.own, others) else 0
         if READY in phases and RUNS not in phases:
             kill_server(server_pid(), "has no quorum, and others wait to start")
-        elif self._left_out >= LEFT_OUT:
+        elif self._left_out >= MAX_LEFT_OUT_CHECKS:
             kill_server(server_pid(), "has left the cluster, which goes on")
 
     def _watch_joiner(self) -> None:
@@ -182,7 +182,7 @@ class Member:
             return
         seen = records.read_or(Seen, self.facts.seen, Seen())
         unchanged = (server.members, view) == (seen.members, seen.synced_in)
-        if unchanged and time.monotonic() - self._remembered_s < REMEMBER_S:
+        if unchanged and time.monotonic() - self._remembered_s < RECORD_MEMBERS_S:
             return
         self._remembered_s = time.monotonic()
         seen = Seen(server.members, seen.last | dict.fromkeys(server.members, time.time()), view)
@@ -197,7 +197,7 @@ class Member:
         """
         with suppress(Failed), closing(Session()) as session:
             session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
-            session.query(_MEMBERS, REMEMBER_S)
+            session.query(_MEMBERS, RECORD_MEMBERS_S)
             records.write(self.facts.seen, seen)
 
     def role(self) -> str:
@@ -217,12 +217,12 @@ class Member:
     def metrics(self) -> str:
         """Return this member's metrics page."""
         role = self.role()
-        return page(self._metrics, serves=bool(role), writes=role == WRITER)
+        return render_metrics(self._metrics, serves=bool(role), writes=role == WRITER)
 
     def state(self) -> MemberState:
         """Return the state that is served at ``/state``."""
         try:
-            restore, ended = last_restore(), ended_here(self.facts)
+            restore, ended = read_last_restore(), read_ended_histories(self.facts)
         except Failed as error:
             # Answer anyway: an operator may give up a member that does not answer.
             restore, ended = Restore(phase=DAMAGED, what=str(error)), frozenset()
@@ -259,7 +259,7 @@ class Member:
         )
 
 
-class Page(BaseHTTPRequestHandler):
+class StatusHandler(BaseHTTPRequestHandler):
     """The handler of one HTTP request."""
 
     server_version, sys_version = "holdfast", ""
@@ -275,7 +275,7 @@ class Page(BaseHTTPRequestHandler):
             state = self.member.state()
             if state.phase == RUNS and "Holdfast-Drift" in self.headers:
                 state = replace(state, drift=self.member.drift.run(), quarantines=list_quarantines(DATA))
-            self._end(200, json.dumps(sparse(state)))
+            self._end(200, json.dumps(dump_without_none(state)))
         elif self.path == "/metrics":
             self._end(200, self.member.metrics())
         else:
@@ -302,7 +302,7 @@ class Page(BaseHTTPRequestHandler):
 def main(facts: Facts) -> None:
     """Poll the server and answer requests, until systemd stops this daemon."""
     member = Member(facts, Session())
-    server = peers.Server(facts.tls, partial(Page, member), REQUEST_TIMEOUT_S, mutual=False)
+    server = peers.Server(facts.tls, partial(StatusHandler, member), REQUEST_TIMEOUT_S, mutual=False)
     server.listen((facts.members[facts.own], facts.status_port))
     member.guard.start()
     member.survey.start()

@@ -9,7 +9,7 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.restored_copies import run
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .catalog import Entry, entry_of
+from .catalog import Entry, entry_from_stream
 from .facts import USER, Facts
 
 # setpriv opens no login session, which the journal would report each time.
@@ -24,7 +24,7 @@ def as_server(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
     return run(*AS_SERVER, *argv, timeout_s=timeout_s)
 
 
-def ask(*argv: str) -> Any:
+def query_tool(*argv: str) -> Any:
     """Run a subcommand of galera-tool as the server's user, and parse its JSON output. Raises Failed."""
     return json.loads(as_server(TOOL, argv[0], FACTS, *argv[1:]))
 
@@ -36,17 +36,17 @@ def upload(facts: Facts, repository: str, kind: str, name: str, tags: Iterable[s
 
 def download(facts: Facts, entry: Entry, *command: str, folder: str | None = None) -> None:
     """Feed a backup or binlog file to a command that runs as the server's user. Raises Failed."""
-    source = (facts.store, "bring", entry.repository, entry.id, entry.name, *_from(folder))
+    source = (facts.store, "bring", entry.repository, entry.id, entry.name, *_folder_options(folder))
     commands.pipe(source, (*AS_SERVER, *command), DATA_STALL, cwd="/").checked()
 
 
 def read_catalog(facts: Facts, folder: str | None = None) -> tuple[tuple[Entry, ...], dict[str, str]]:
     """Return the entries of all repositories, and the error of each repository that failed. Raises Failed."""
-    answers = json.loads(run(facts.store, "kept", OWNER, *_from(folder)))
-    catalog = tuple(entry_of(answer["place"], stored) for answer in answers for stored in answer["kept"])
+    answers = json.loads(run(facts.store, "kept", OWNER, *_folder_options(folder)))
+    catalog = tuple(entry_from_stream(answer["place"], stored) for answer in answers for stored in answer["kept"])
     return catalog, {answer["place"]: answer["error"] for answer in answers if answer["error"]}
 
 
-def _from(folder: str | None) -> tuple[str, ...]:
+def _folder_options(folder: str | None) -> tuple[str, ...]:
     """Return the options that select another site's folder in the storages."""
     return ("--from", folder) if folder else ()

@@ -15,8 +15,8 @@ from .session import MISSING, Session, SqlError, identifier, quoted
 
 VIEW, TRIGGER, EVENT = "VIEW", "TRIGGER", "EVENT"
 # Error codes for a missing table, database, column or function, and for an invalid view.
-_GONE = (*MISSING, 1054, 1305, 1356)
-_LISTS = (
+_MISSING_DEPENDENCY = (*MISSING, 1054, 1305, 1356)
+_LIST_QUERIES = (
     "SELECT ROUTINE_TYPE, ROUTINE_NAME FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {} ORDER BY 1, 2",
     "SELECT 'VIEW', TABLE_NAME FROM information_schema.VIEWS WHERE TABLE_SCHEMA = {} ORDER BY 2",
     # The triggers of a table fire in the order of their creation.
@@ -47,7 +47,7 @@ class StoredObject:
 
 def stored_objects(source: Session, database: str) -> Iterator[StoredObject]:
     """Yield the stored objects of a database. Raises Failed."""
-    listed = [row for query in _LISTS for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)]
+    listed = [row for query in _LIST_QUERIES for row in source.rows(query.format(quoted(database)), DATA_TIMEOUT_S)]
     for kind, name in listed:
         show = f"SET STATEMENT character_set_results = binary FOR SHOW CREATE {kind} {identifier(database, name)}"
         (_, *row), columns = source.run(show, DATA_TIMEOUT_S)[0], _COLUMNS.get(kind, _OTHER_COLUMNS)
@@ -81,7 +81,7 @@ def create_all(objects: Sequence[StoredObject]) -> None:
         message = (
             f"{stored_object.kind.lower()} {stored_object.database}.{stored_object.name} cannot be created: {error}"
         )
-        if stored_object.kind != VIEW or error.code not in _GONE:
+        if stored_object.kind != VIEW or error.code not in _MISSING_DEPENDENCY:
             raise Failed(message)
         print(message, flush=True)
 

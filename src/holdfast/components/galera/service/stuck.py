@@ -15,9 +15,9 @@ from enum import Enum
 from .state import MemberState
 
 # A member reports its pauses before it stands aside, so that two members never stand aside for the same change.
-PAUSING_TOLD_S, PAUSING_S = 1.0, 3.0
+PAUSING_REPORTED_S, PAUSING_S = 1.0, 3.0
 # The bucket drains this many times faster than it fills: it rises only with pauses for over 3/4 of the time.
-RELIEF = 3
+LEAK_FACTOR = 3
 # The pause ends with the change being applied. A kill during a schema change costs an SST, so this is long.
 STILL_PAUSING_S = 30.0
 # How long the receive queue must stay short before the member serves again.
@@ -32,8 +32,8 @@ Act = Enum("Act", "NOTHING STAND_ASIDE RETURN KILL")
 class Signs:
     """Observations of a member's server. Each time is the duration for which a condition has held.
 
-    ``disk``: the disk's problem, or "". ``pausing_s``: see `pausing`. ``aside_s``: None unless the member stands
-    aside. ``caught_up_s``: how long the receive queue has been short.
+    ``disk``: the disk's problem, or "". ``pausing_s``: see `update_pausing`. ``aside_s``: None unless the member
+    stands aside. ``caught_up_s``: how long the receive queue has been short.
     """
 
     disk: str = ""
@@ -43,12 +43,12 @@ class Signs:
     caught_up_s: float = 0.0
 
 
-def pausing(level_s: float, pauses: bool, elapsed_s: float) -> float:
+def update_pausing(level_s: float, pauses: bool, elapsed_s: float) -> float:
     """Return the next level of a leaky bucket that fills while the member requests flow control."""
-    return min(max(0.0, level_s + (elapsed_s if pauses else -RELIEF * elapsed_s)), 2 * PAUSING_S)
+    return min(max(0.0, level_s + (elapsed_s if pauses else -LEAK_FACTOR * elapsed_s)), 2 * PAUSING_S)
 
 
-def remedy(signs: Signs) -> tuple[Act, str]:
+def choose_remedy(signs: Signs) -> tuple[Act, str]:
     """Return the action that a member takes if the cluster can spare it, and the reason."""
     if signs.disk:
         return Act.KILL, signs.disk

@@ -21,17 +21,19 @@ from .state import NO_TABLES, Tables
 
 POLL_S, TIMEOUT_S = 5.0, 60.0
 # A scan opens every table, so it runs only after a schema change, and at most this often.
-TABLES_S = 30.0
-MOST_NAMED = 20
+TABLE_SCAN_INTERVAL_S = 30.0
+MAX_LISTED_TABLES = 20
 # The limit for temporary files is a multiple of this, so that it seldom changes.
 TEMPORARY_STEP_BYTES = 32 * 2**20
 _TEMPORARY = """SELECT @@max_tmp_total_space_usage, VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME = 'TMP_SPACE_USED'"""
-_OWN = "TABLE_SCHEMA NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys')"
+_USER_SCHEMAS = "TABLE_SCHEMA NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys')"
 _TABLES = f"""SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE, COALESCE(TABLE_ROWS, 0) FROM information_schema.TABLES
-    WHERE {_OWN} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND ENGINE IS NOT NULL ORDER BY 1, 2"""  # noqa: S608
+    WHERE {_USER_SCHEMAS} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND ENGINE IS NOT NULL ORDER BY 1, 2"""  # noqa: S608
 # A unique key on NOT NULL columns also counts as a primary key.
-_KEYED = f"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE {_OWN} AND COLUMN_KEY = 'PRI'"  # noqa: S608
+_KEYED = (
+    f"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE {_USER_SCHEMAS} AND COLUMN_KEY = 'PRI'"  # noqa: S608
+)
 _COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
     SUM(IF(VARIABLE_NAME LIKE 'COM%', VARIABLE_VALUE, 0)) FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME IN ('WSREP_LAST_COMMITTED', 'COM_CREATE_TABLE', 'COM_ALTER_TABLE', 'COM_RENAME_TABLE',
@@ -55,7 +57,7 @@ def unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
     ]
 
 
-def named(tables: Sequence[tuple[str, str, str, str]]) -> Tables:
+def summarize_tables(tables: Sequence[tuple[str, str, str, str]]) -> Tables:
     """Format the result of `unsafe_tables` for `status`."""
     unreplicated = [
         f"{database}.{name} ({engine}, {rows} rows here)"
@@ -63,10 +65,10 @@ def named(tables: Sequence[tuple[str, str, str, str]]) -> Tables:
         if engine != "InnoDB"
     ]
     keyless = [f"{database}.{name}" for database, name, engine, _ in tables if engine == "InnoDB"]
-    return Tables(tuple(unreplicated[:MOST_NAMED]), tuple(keyless[:MOST_NAMED]))
+    return Tables(tuple(unreplicated[:MAX_LISTED_TABLES]), tuple(keyless[:MAX_LISTED_TABLES]))
 
 
-def long_change(appliers: Collection[str]) -> str:
+def describe_long_change(appliers: Collection[str]) -> str:
     """Describe the change that is being applied; "" if none. Each applier is given as "ID STATEMENT"."""
     statements = (match[1] for applier in sorted(appliers) if (match := _CHANGE.match(applier)))
     return next(statements, "a large change" if appliers else "")
@@ -92,7 +94,8 @@ def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
 class Survey:
     """The background thread and its results.
 
-    ``applying``: the change that the server has been applying since the previous poll. ``tables``: see `named`.
+    ``applying``: the change that the server has been applying since the previous poll.
+    ``tables``: see `summarize_tables`.
     """
 
     def __init__(self, parameters: Path) -> None:
@@ -119,8 +122,8 @@ class Survey:
         ((position, schema),) = self._session.rows(_COUNTERS, TIMEOUT_S)
         is_stalled, self._position = position == self._position, position
         previous_appliers, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
-        self.applying = long_change(previous_appliers & self._appliers) if is_stalled else ""
+        self.applying = describe_long_change(previous_appliers & self._appliers) if is_stalled else ""
         is_due = schema != self._schema or self.tables.unreplicated
-        if is_due and time.monotonic() - self._tables_s > TABLES_S:
+        if is_due and time.monotonic() - self._tables_s > TABLE_SCAN_INTERVAL_S:
             self._tables_s = time.monotonic()
-            self.tables, self._schema = named(unsafe_tables(self._session)), schema
+            self.tables, self._schema = summarize_tables(unsafe_tables(self._session)), schema

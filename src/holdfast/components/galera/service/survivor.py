@@ -10,9 +10,9 @@ from holdfast.host.errors import Failed
 from .archive import local_binlogs
 from .catalog import Entry
 from .decision import NO_CLUSTER
-from .facts import ABANDONED, DATA, LAST_VIEW, UNFINISHED, USER, Facts, Seen, facts_for_root
+from .facts import ABANDONED, DATA, LAST_VIEW, UNFINISHED, USER, Facts, Seen, read_facts_as_root
 from .peers import state_of
-from .run import recovered
+from .run import recover_position
 from .store import read_catalog
 
 # A member may consider itself synced this long after the others have continued without it (evs.inactive_timeout).
@@ -38,12 +38,16 @@ def assess(facts: Facts) -> None:
     if state.corrupt:
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     catalog, errors = read_catalog(facts) if facts.store else ((), {})
-    print(compare(catalog, state.cluster, max((binlog.upto for binlog in local_binlogs()), default=0), synced_at))
+    print(
+        compare_with_archive(
+            catalog, state.cluster, max((binlog.upto for binlog in local_binlogs()), default=0), synced_at
+        )
+    )
     for repository, reason in errors.items():
         print(f"not compared with the repository on {repository}: {reason}")
 
 
-def compare(catalog: Sequence[Entry], history: str, last_transaction: int, synced_at: float) -> str:
+def compare_with_archive(catalog: Sequence[Entry], history: str, last_transaction: int, synced_at: float) -> str:
     """Describe whether the archive has later transactions of this copy's history, or a later history."""
     if not catalog:
         return "there is no archived binlog to compare with"
@@ -66,12 +70,12 @@ def detach(_facts: Facts) -> None:
     # The directory of the server's socket was removed when its unit stopped.
     commands.output(("systemd-tmpfiles", "--create", "mariadb.conf"), 60.0)
     commands.become(USER)
-    files.replace(ABANDONED, recovered()[0])
+    files.replace(ABANDONED, recover_position()[0])
     files.remove(LAST_VIEW)
 
 
 if __name__ == "__main__":
     try:
-        {"assess": assess, "detach": detach}[sys.argv[2]](facts_for_root(sys.argv[1]))
+        {"assess": assess, "detach": detach}[sys.argv[2]](read_facts_as_root(sys.argv[1]))
     except (Failed, OSError) as error:
         sys.exit(str(error))

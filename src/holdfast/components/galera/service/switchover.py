@@ -16,7 +16,7 @@ from holdfast.host.waiting import polls, wait_until
 from .facts import Facts, Leaving, read_facts
 from .peers import state_of, states
 from .roles import REPLICA, SYNCED, WRITER
-from .session import Session, change_writer, clients, kill
+from .session import Session, change_writer, kill_session, list_client_sessions
 from .state import MemberState
 
 TIMEOUT_S = 20.0
@@ -32,7 +32,7 @@ def switch_over(facts: Facts, session: Session, target: str) -> str:
     """Make ``target`` the writer ("" for the best replica), and return a message for the operator. Raises Failed."""
     if state_of(facts, facts.own).role != WRITER:
         return "this member is not the writer: no switchover is needed"
-    new_writer = successor(states(facts, facts.others), target)
+    new_writer = choose_successor(states(facts, facts.others), target)
     try:
         persistent = persistent_sessions(session)
         records.write(facts.leaving, Leaving(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
@@ -50,7 +50,7 @@ def switch_over(facts: Facts, session: Session, target: str) -> str:
     return f"{new_writer} is the writer now" + (f"; {busy} busy sessions were cut off" if busy else "")
 
 
-def successor(others: Mapping[str, MemberState], target: str) -> str:
+def choose_successor(others: Mapping[str, MemberState], target: str) -> str:
     """Return the next writer: ``target``, or else the most advanced replica. Raises Failed unless it is synced."""
     synced = [name for name, member in others.items() if member.role == REPLICA and member.state == SYNCED]
     if target and target not in synced:
@@ -64,10 +64,10 @@ def successor(others: Mapping[str, MemberState], target: str) -> str:
 
 def persistent_sessions(session: Session) -> set[str]:
     """Return the sessions that outlast a request. The server does not report their age, so this polls them."""
-    session_ids = set(clients(session))
+    session_ids = set(list_client_sessions(session))
     for elapsed_s in polls(DRAIN_S, POLL_S):
         if elapsed_s:
-            session_ids &= clients(session).keys()
+            session_ids &= list_client_sessions(session).keys()
         if not session_ids:
             break
     return session_ids
@@ -76,10 +76,10 @@ def persistent_sessions(session: Session) -> set[str]:
 def drain(session: Session, persistent: set[str]) -> int:
     """Kill ``persistent`` sessions when they are idle, and wait for the others; return how many are left."""
     for _ in polls(DRAIN_S, POLL_S):
-        is_busy_by_id = clients(session)
+        is_busy_by_id = list_client_sessions(session)
         idle = [session_id for session_id in persistent & is_busy_by_id.keys() if not is_busy_by_id[session_id]]
         for session_id in idle:
-            kill(session, session_id)
+            kill_session(session, session_id)
         if not (busy := len(is_busy_by_id) - len(idle)):
             break
     return busy

@@ -29,17 +29,17 @@ from .admission import require_comparison
 from .glusterd import prepare, reload, revive, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
-from .status import has_room, status
+from .status import has_free_space, status
 from .volume import (
-    brick_is_made,
     expel,
     has_brick,
     has_folder,
+    is_brick_ready,
+    is_volume_ready,
     make_brick,
     make_folder,
     make_volume,
     mount,
-    volume_is_made,
 )
 
 
@@ -52,7 +52,7 @@ def upkeep(unit: str) -> None:
     if has_brick() and (cause := scrubbing.next_cause()):
         scrubbing.request(cause)
     # On a full disk every create fails, and the brick would be walked again and again.
-    if handles.DUE.exists() and has_brick() and has_room():
+    if handles.DUE.exists() and has_brick() and has_free_space():
         scrubbing.restore_handles()
         handles.DUE.unlink()
 
@@ -71,11 +71,11 @@ def main(*arguments: str) -> None:
             case ("volume",):
                 make_volume()
             case ("volume", "--is-made"):
-                sys.exit(not volume_is_made())
+                sys.exit(not is_volume_ready())
             case ("copy",):
                 make_brick()
             case ("copy", "--is-made"):
-                sys.exit(not brick_is_made())
+                sys.exit(not is_brick_ready())
             case ("expel", host):
                 expel(host)
             case ("survivor", "assess"):

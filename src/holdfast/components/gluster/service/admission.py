@@ -24,7 +24,7 @@ from .healing import INDEX, MARK_PREFIX, Pending, mark_of
 from .preserving import preserve
 from .staleness import choose_sources
 from .volume import brick_hosts, has_volume_id, is_serving
-from .witness import Request, Witness, ask
+from .witness import Request, Witness, ask_witness
 
 # Missing during an update from 1.0.0, until another server can answer; or removed by an operator.
 REQUIRED = STATE / "comparison-required"
@@ -34,7 +34,7 @@ TIMEOUT_S, GRACE_S, RETRY_S = 30.0, 10.0, 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class Stale:
+class StaleEntry:
     """An outdated entry: this brick's version, the other bricks' versions, and the mark each source must set."""
 
     own: Entry
@@ -69,7 +69,9 @@ def admit() -> None:
 def require_comparison() -> None:
     """Make the comparison mandatory for later starts, as soon as another server can answer."""
     if not REQUIRED.exists():
-        answers, _ = peers.ask_all(facts().servers.keys() - {facts().own}, lambda host: ask(host, Request(host)))
+        answers, _ = peers.ask_all(
+            facts().servers.keys() - {facts().own}, lambda host: ask_witness(host, Request(host))
+        )
         if answers:
             files.replace(REQUIRED, "")
 
@@ -85,7 +87,7 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
         local_entry = read_entry(brick, locate(brick, gfid))
         others = {peer: entries[gfid] for peer, entries in listings.items() if gfid in entries}
         if sources := choose_sources(local_entry, others):
-            stale.append(Stale(local_entry, others, sources))
+            stale.append(StaleEntry(local_entry, others, sources))
     replaced = _replaced_paths(brick, stale)
     if not preserve(brick, {facts().own: (brick, replaced)}):
         stale = [entry for entry in stale if entry.is_superseded()]
@@ -98,7 +100,7 @@ def _compare(brick: Path, hosts: Collection[str], grace_deadline: float) -> None
     files.flush(brick)
     for host, (peer, _) in answers.items():
         lacks = {entry.own.gfid: entry.sources[peer] for entry in stale if peer in entry.sources}
-        if lacks and not ask(host, Request(facts().own, lacks=lacks)).brick:
+        if lacks and not ask_witness(host, Request(facts().own, lacks=lacks)).brick:
             raise Failed(f"{host} has lost its brick")
     print(f"the brick was compared with {' and '.join(sorted(answers))}: {len(stale)} entries were out of date")
 
@@ -113,10 +115,10 @@ def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
             if entry != local_entry or entry.children is not None:
                 entries[entry.gfid] = entry
 
-    return ask(host, Request(facts().own, last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
+    return ask_witness(host, Request(facts().own, last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
 
 
-def _replaced_paths(brick: Path, stale: Collection[Stale]) -> list[Path]:
+def _replaced_paths(brick: Path, stale: Collection[StaleEntry]) -> list[Path]:
     """Return the files that self-heal will overwrite, and the files and directories that it will delete."""
     present = {gfid for entry in stale for peer in entry.sources for gfid in _child_gfids(entry.others[peer])}
     replaced = {gfid for entry in stale for gfid in _child_gfids(entry.own)} - present
@@ -140,7 +142,7 @@ def _unlist_deleted(brick: Path, folder: Path) -> None:
             (brick / INDEX / gfid_of(path)).unlink()
 
 
-def _request_heal(brick: Path, entry: Stale) -> None:
+def _request_heal(brick: Path, entry: StaleEntry) -> None:
     """Clear this brick's marks against the other bricks, and add the entry to this server's self-heal index.
 
     A running brick process never drops an index entry that it has not created, so the sources get none.

@@ -38,7 +38,7 @@ THROTTLED_READERS, REST_FACTOR = 2, 1.0
 # At most this many differences are held in memory. They are healed before the comparison continues.
 MAX_DIFFERENCES = 10_000
 # A file is given up after this many failed heals, or after changing this many times.
-ATTEMPTS, CHANGES = 3, 5
+MAX_ATTEMPTS, MAX_CHANGES = 3, 5
 # Heals are retried at least this long: they do nothing while a brick restarts, or self-heal has locked the file.
 HEAL_TIMEOUT_S = 120.0
 # Holes cost an application no disk space, and terabytes of them would take the scrub days. A file of at least this
@@ -79,20 +79,20 @@ class Mounts:
 
 
 def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str], list[str]]:
-    """Compare and heal these paths, or everything at a throttled pace. Returns and raises as `settle`."""
+    """Compare and heal these paths, or everything at a throttled pace. Returns and raises as `heal_differences`."""
     is_full = paths is None
     differing = _compare(
         mounts, children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full
     )
     healed, failed = set[str](), set[str]()
     while batch := dict(islice(differing, MAX_DIFFERENCES)):
-        batch_healed, batch_failed = settle(mounts, batch)
+        batch_healed, batch_failed = heal_differences(mounts, batch)
         healed |= batch_healed
         failed |= batch_failed
     return sorted(healed), sorted(failed)
 
 
-def settle(mounts: Mounts, differing: dict[Path, Versions]) -> tuple[set[str], set[str]]:
+def heal_differences(mounts: Mounts, differing: dict[Path, Versions]) -> tuple[set[str], set[str]]:
     """Heal differences; return the paths that were healed, and those that still differ.
 
     Differences that the engine had already marked, such as files that a server has missed, do not count as healed. A
@@ -102,23 +102,23 @@ def settle(mounts: Mounts, differing: dict[Path, Versions]) -> tuple[set[str], s
     attempts, changes = Counter[Path](), Counter[Path]()
     unmarked, failed = set[Path](), set[Path]()
     preserved = dict[Path, Versions]()
-    # No timeout of its own: each file is given up after `ATTEMPTS` or `CHANGES`.
+    # No timeout of its own: each file is given up after `MAX_ATTEMPTS` or `MAX_CHANGES`.
     pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
     while differing:
         is_overdue = next(pauses) > HEAL_TIMEOUT_S
-        previous, differing = differing, differences(mounts, differing)
+        previous, differing = differing, find_differences(mounts, differing)
         due = dict[Path, Versions]()
         for path, versions in list(differing.items()):
             if versions != previous.get(path):
                 changes[path] += 1
-            elif attempts[path] >= ATTEMPTS and is_overdue:
+            elif attempts[path] >= MAX_ATTEMPTS and is_overdue:
                 failed.add(path)
             else:
-                if not attempts[path] and not is_known(mounts, path, versions):
+                if not attempts[path] and not is_marked_by_engine(mounts, path, versions):
                     unmarked.add(path)
                 due[path] = versions
                 attempts[path] += 1
-            if path in failed or changes[path] > CHANGES:
+            if path in failed or changes[path] > MAX_CHANGES:
                 del differing[path]
         repair(mounts, due, preserved)
     return set(map(str, unmarked - failed)), set(map(str, failed))
@@ -135,9 +135,9 @@ def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, V
         holders = [brick for brick, version in versions.items() if version != MISSING]
         if holders == [mounts.own] and handles.is_unfinished(own_brick / path):
             handles.remove(own_brick, own_brick / path)
-        elif is_known(mounts, path, versions):
+        elif is_marked_by_engine(mounts, path, versions):
             heal(mounts, path)
-        elif losing_bricks := outvoted(versions):
+        elif losing_bricks := find_outvoted(versions):
             losers[path] = losing_bricks
     copies = dict[str, tuple[Path, list[Path]]]()
     for path, losing_bricks in losers.items():
@@ -148,11 +148,11 @@ def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, V
         preserved.update({path: due[path] for path in losers})
     # The copies took time, in which an application may have written. Removals come first: a directory whose rename
     # was cut off cannot have both names.
-    current = differences(mounts, losers, descend=False)
+    current = find_differences(mounts, losers, descend=False)
     for path in sorted(losers, key=lambda path: due[path][losers[path][0]] == MISSING):
         versions = due[path]
         is_safe = preserved.get(path) == versions or not any(_has_contents(versions[brick]) for brick in losers[path])
-        if is_safe and current.get(path) == versions and not is_known(mounts, path, versions):
+        if is_safe and current.get(path) == versions and not is_marked_by_engine(mounts, path, versions):
             overrule(mounts, path, versions, losers[path])
 
 
@@ -160,7 +160,7 @@ def _has_contents(version: Version) -> bool:
     return version == PRESENT or version.kind == "link" or (version.kind == "file" and version.size_bytes > 0)
 
 
-def is_known(mounts: Mounts, path: Path, versions: Versions) -> bool:
+def is_marked_by_engine(mounts: Mounts, path: Path, versions: Versions) -> bool:
     """Return whether the engine has marked a difference. Its marks take precedence over a vote. Raises OSError."""
     marked_path = path.parent if MISSING in versions.values() else path
     marks = set(map(mark_of, mounts.bricks))
@@ -173,7 +173,7 @@ def is_known(mounts: Mounts, path: Path, versions: Versions) -> bool:
         raise
 
 
-def outvoted(versions: Versions) -> list[str]:
+def find_outvoted(versions: Versions) -> list[str]:
     """Return the bricks whose version differs from that of a majority; none if there is no majority.
 
     Empty files never outvote contents: disks that lose their caches in the same power cut agree on an empty file.
@@ -215,18 +215,18 @@ def heal(mounts: Mounts, path: Path) -> None:
         os.getxattr(mounts.volume / path, HEAL_SPLIT_BRAIN, follow_symlinks=False)
 
 
-def differences(mounts: Mounts, paths: Iterable[Path], descend: bool = True) -> dict[Path, Versions]:
+def find_differences(mounts: Mounts, paths: Iterable[Path], descend: bool = True) -> dict[Path, Versions]:
     """Return the versions of the paths that differ. With ``descend``, directories are compared recursively."""
     return dict(_compare(mounts, paths, descend, throttle=False))
 
 
 def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: bool) -> Iterator[tuple[Path, Versions]]:
     """Yield the differences. Walks depth first and lists directories lazily, to keep few names in memory."""
-    list_names = lru_cache(maxsize=64)(_names)
+    list_names = lru_cache(maxsize=64)(_list_names)
 
     def read_versions(path: Path) -> Versions:
         started_at = time.monotonic()
-        versions = _versions(mounts, list_names, path)
+        versions = _read_versions(mounts, list_names, path)
         if throttle:
             time.sleep((time.monotonic() - started_at) * REST_FACTOR)
         return versions
@@ -250,7 +250,7 @@ def children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterato
 
     With ``only_uneven``, yield only the paths that some brick lacks.
     """
-    holders = Counter(name for root in mounts.bricks.values() for name in _names(root / folder))
+    holders = Counter(name for root in mounts.bricks.values() for name in _list_names(root / folder))
     for name in sorted(holders):
         if (folder.parts or not name.startswith(INTERNAL)) and not (
             only_uneven and holders[name] == len(mounts.bricks)
@@ -258,7 +258,7 @@ def children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterato
             yield folder / name
 
 
-def _names(folder: Path) -> frozenset[str]:
+def _list_names(folder: Path) -> frozenset[str]:
     try:
         return frozenset(child.name for child in folder.iterdir())
     except OSError as error:
@@ -267,16 +267,16 @@ def _names(folder: Path) -> frozenset[str]:
         raise
 
 
-def _versions(mounts: Mounts, list_names: Callable[[Path], frozenset[str]], path: Path) -> Versions:
+def _read_versions(mounts: Mounts, list_names: Callable[[Path], frozenset[str]], path: Path) -> Versions:
     is_present = {brick: path.name in list_names(root / path.parent) for brick, root in mounts.bricks.items()}
     if not all(is_present.values()):
         return {brick: PRESENT if exists else MISSING for brick, exists in is_present.items()}
     # Through the volume first: a file whose creation was interrupted has no gfid yet, and needs the same everywhere.
-    volume_version = _version(mounts.volume / path, read=False)
+    volume_version = _read_version(mounts.volume / path, read=False)
     if volume_version.kind in ("missing", "unreadable"):
         return dict.fromkeys(mounts.bricks, volume_version)
     read = not all(_is_sparse(root / path) for root in mounts.bricks.values())
-    return {brick: _version(root / path, read) for brick, root in mounts.bricks.items()}
+    return {brick: _read_version(root / path, read) for brick, root in mounts.bricks.items()}
 
 
 def _is_sparse(path: Path) -> bool:
@@ -286,7 +286,7 @@ def _is_sparse(path: Path) -> bool:
     return False
 
 
-def _version(path: Path, read: bool = True) -> Version:
+def _read_version(path: Path, read: bool = True) -> Version:
     size_bytes = 0
     try:
         status = path.lstat()

@@ -10,7 +10,7 @@ from . import scrubbing
 from .facts import facts
 from .healing import pending_heals
 from .volume import brick_hosts, is_serving
-from .witness import Request, Witness, ask
+from .witness import Request, Witness, ask_witness
 
 
 def require_current() -> None:
@@ -20,7 +20,7 @@ def require_current() -> None:
         raise Failed("this server's brick is not in service")
     if pending_heals(Path(facts().copy)) or scrubbing.due_cause() == scrubbing.UNCLEAN:
         raise Failed("this server's brick waits for a heal or a scrub")
-    answers, _ = peers.ask_all(hosts - {own_host}, lambda host: ask(host, Request(own_host)))
+    answers, _ = peers.ask_all(hosts - {own_host}, lambda host: ask_witness(host, Request(own_host)))
     if hosts != {own_host} and not is_confirmed(answers.values()):
         raise Failed("the other servers do not confirm that this server's brick is current")
 

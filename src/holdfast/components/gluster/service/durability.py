@@ -43,7 +43,7 @@ def needs_attribute(root: Path) -> bool:
     """Return whether `make_synchronous` has work to do; it has none on a file system without such attributes."""
     descriptor = os.open(root, os.O_RDONLY)
     try:
-        return _flags(descriptor) & COMPLETE != COMPLETE
+        return _read_flags(descriptor) & COMPLETE != COMPLETE
     except OSError as error:
         if error.errno in UNSUPPORTED:
             return False
@@ -52,7 +52,7 @@ def needs_attribute(root: Path) -> bool:
         os.close(descriptor)
 
 
-def file_system(path: Path) -> str:
+def file_system_type(path: Path) -> str:
     """Return the type of the file system that a path is on, "" for one without a device of its own."""
     device_id = path.stat().st_dev
     mounts = (line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines())
@@ -60,7 +60,7 @@ def file_system(path: Path) -> str:
     return next((fields[fields.index("-") + 1] for fields in mounts if fields[2] == device), "")
 
 
-def _flags(descriptor: int) -> int:
+def _read_flags(descriptor: int) -> int:
     return int(struct.unpack("i", fcntl.ioctl(descriptor, GET_FLAGS, bytes(4)))[0])
 
 
@@ -69,7 +69,7 @@ def add_flags(name: str, flags: int, dir_fd: int | None = None) -> None:
     try:
         descriptor = os.open(name, _READ, dir_fd=dir_fd)
         try:
-            if (current_flags := _flags(descriptor)) & flags != flags:
+            if (current_flags := _read_flags(descriptor)) & flags != flags:
                 fcntl.ioctl(descriptor, SET_FLAGS, struct.pack("i", current_flags | flags))
         finally:
             os.close(descriptor)

@@ -74,7 +74,9 @@ def read_entry(brick: Path, path: Path) -> Entry:
         size_bytes=status.st_size if stat.S_ISREG(status.st_mode) else None,
         children=_read_children(brick, path) if stat.S_ISDIR(status.st_mode) else None,
         marks=marks,
-        pending_names=frozenset(link.name for link in (_list(brick, brick / PENDING_NAMES / gfid) if marks else ())),
+        pending_names=frozenset(
+            link.name for link in (_list_folder(brick, brick / PENDING_NAMES / gfid) if marks else ())
+        ),
     )
 
 
@@ -83,7 +85,7 @@ def walk(brick: Path) -> Iterator[tuple[str, float]]:
     yield str(brick), brick.stat().st_ctime
     folders = [brick]
     while folders:
-        for child in _list(brick, folders.pop()):
+        for child in _list_folder(brick, folders.pop()):
             with unless_gone():
                 yield child.path, child.stat(follow_symlinks=False).st_ctime
                 if child.is_dir(follow_symlinks=False):
@@ -113,14 +115,14 @@ def locate(brick: Path, gfid: str) -> Path:
     return folder
 
 
-def _list(brick: Path, folder: Path) -> Iterator[os.DirEntry[str]]:
+def _list_folder(brick: Path, folder: Path) -> Iterator[os.DirEntry[str]]:
     with unless_gone(), os.scandir(folder) as children:
         yield from (child for child in children if not (child.name.startswith(INTERNAL) and folder == brick))
 
 
 def _read_children(brick: Path, folder: Path) -> dict[str, str]:
     gfids = {}
-    for child in _list(brick, folder):
+    for child in _list_folder(brick, folder):
         with unless_gone():
             gfids[child.name] = gfid_of(child.path)
     return gfids

@@ -53,7 +53,7 @@ def gluster(*arguments: str, timeout_s: float = 60.0) -> str:
 
 def volume_info() -> dict[str, str]:
     """Return the engine's info file for the volume; empty if this server does not have the volume."""
-    return settings(STATE / "vols" / facts().volume / "info")
+    return read_engine_file(STATE / "vols" / facts().volume / "info")
 
 
 def brick_files() -> list[Path]:
@@ -64,7 +64,7 @@ def brick_files() -> list[Path]:
 
 def brick_names() -> dict[str, str]:
     """Return the engine's name for the brick of each host, such as ``uploads-client-0``."""
-    return {brick["hostname"]: brick["brick-id"] for brick in map(settings, brick_files()) if brick}
+    return {brick["hostname"]: brick["brick-id"] for brick in map(read_engine_file, brick_files()) if brick}
 
 
 def is_replicated() -> bool:
@@ -72,7 +72,7 @@ def is_replicated() -> bool:
     return len(brick_files()) > 1
 
 
-def settings(path: Path) -> dict[str, str]:
+def read_engine_file(path: Path) -> dict[str, str]:
     """Return the names and values in one of the engine's state files; empty if the file is missing."""
     lines = path.read_text().splitlines() if path.exists() else []
     return dict(line.partition("=")[::2] for line in lines)

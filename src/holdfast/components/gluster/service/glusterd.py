@@ -14,7 +14,7 @@ from holdfast.host.waiting import holds_within, wait_until
 from . import scrubbing
 from .durability import make_synchronous
 from .facts import POLL_S, STATE, brick_files, facts
-from .identity import identify
+from .identity import write_identity
 from .volume import has_brick, is_serving, is_started
 
 EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
@@ -23,7 +23,7 @@ BRICK_START_S = 10.0
 # Exists from a clean stop until the next start.
 STOPPED = STATE / "stopped"
 # The daemon exits if it cannot create the hook folders of these operations, and its unit may not write there.
-HOOKED = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
+HOOK_OPERATIONS = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
 
 def prepare() -> None:
@@ -31,14 +31,14 @@ def prepare() -> None:
 
     The daemon deletes a brick's state file before it unlists the brick, and cannot start after a crash in between.
     """
-    if any(map(is_daemon, others())):
+    if any(map(is_daemon, other_pids())):
         # A stop during a start runs no ExecStop. The leftover daemon holds the port, so no new one can start.
         stop()
     # The daemon flushes only some of its state files.
     make_synchronous(STATE)
-    for operation, phase in product(HOOKED, ("pre", "post")):
+    for operation, phase in product(HOOK_OPERATIONS, ("pre", "post")):
         (STATE / "hooks/1" / operation / phase).mkdir(parents=True, exist_ok=True)
-    identify()
+    write_identity()
     cluster = facts()
     if is_started() and not STOPPED.exists():
         scrubbing.request(scrubbing.UNCLEAN)
@@ -60,7 +60,7 @@ def reload(pid: int) -> None:
     # It sometimes crashes when asked to terminate.
     os.kill(pid, signal.SIGKILL)
     wait_until("glusterd to exit", lambda: not process.exists(), EXIT_TIMEOUT_S, POLL_S)
-    identify()
+    write_identity()
     # No pipes: the daemon that it forks would keep them open.
     if not commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None).ok:
         raise Failed("glusterd does not start again")
@@ -90,18 +90,18 @@ def stop_cleanly() -> None:
 def stop() -> None:
     """End all other processes of this unit, as systemd would with `KillMode=control-group`. Raises Failed."""
     try:
-        end(signal.SIGTERM, signal.SIGCONT)
+        signal_and_wait(signal.SIGTERM, signal.SIGCONT)
     except Failed:
-        end(signal.SIGKILL)
+        signal_and_wait(signal.SIGKILL)
 
 
-def end(*signals: signal.Signals) -> None:
+def signal_and_wait(*signals: signal.Signals) -> None:
     """Send signals to all other processes of this unit, and wait until they are gone. Raises Failed."""
-    for pid in others():
+    for pid in other_pids():
         for signal_number in signals:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal_number)
-    wait_until("the processes of glusterd to exit", lambda: not others(), EXIT_TIMEOUT_S, POLL_S)
+    wait_until("the processes of glusterd to exit", lambda: not other_pids(), EXIT_TIMEOUT_S, POLL_S)
 
 
 def is_daemon(pid: int) -> bool:
@@ -111,7 +111,7 @@ def is_daemon(pid: int) -> bool:
     return False
 
 
-def others() -> set[int]:
+def other_pids() -> set[int]:
     """Return the PIDs of the other processes in this control group."""
     group = Path("/proc/self/cgroup").read_text().strip().partition("::/")[2]
     return {int(pid) for pid in Path("/sys/fs/cgroup", group, "cgroup.procs").read_text().split()} - {os.getpid()}

@@ -26,7 +26,7 @@ NAME_AND_HANDLE = 2
 
 def restore(brick: Path) -> list[str]:
     """Give every entry that has an id its handle; return the paths that lacked one. ``brick`` must follow no link."""
-    candidates = [entry for entry in _entries(brick) if _missing_handle(brick, entry)]
+    candidates = [entry for entry in _walk_entries(brick) if _missing_handle(brick, entry)]
     if candidates:
         time.sleep(SETTLE_S)
     restored = []
@@ -42,7 +42,7 @@ def create(entry: Path, handle: Path, parent_gfid: str) -> None:
     """Create a handle as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
     handle.parent.mkdir(0o700, parents=True, exist_ok=True)
     if stat.S_ISDIR(entry.lstat().st_mode):
-        handle.symlink_to(f"../../{_place(parent_gfid)}/{entry.name}")
+        handle.symlink_to(f"../../{_relative_handle_path(parent_gfid)}/{entry.name}")
     else:
         os.link(entry, handle, follow_symlinks=False)
 
@@ -78,14 +78,14 @@ def gfid_of(entry: Path | str) -> str:
 
 def handle_of(brick: Path, gfid: str) -> Path:
     """Return the path of a handle. Raises ValueError for anything but a gfid."""
-    return brick / INTERNAL / _place(str(uuid.UUID(gfid)))
+    return brick / INTERNAL / _relative_handle_path(str(uuid.UUID(gfid)))
 
 
 def _has_gfid(entry: Path) -> bool:
     return GFID in os.listxattr(entry, follow_symlinks=False)
 
 
-def _entries(brick: Path) -> Iterator[Path]:
+def _walk_entries(brick: Path) -> Iterator[Path]:
     for folder, folders, names in os.walk(brick):
         if folder == str(brick):
             folders[:] = [name for name in folders if not name.startswith(INTERNAL)]
@@ -101,5 +101,5 @@ def _missing_handle(brick: Path, entry: Path) -> Path | None:
     return None if os.path.lexists(handle) else handle
 
 
-def _place(gfid: str) -> str:
+def _relative_handle_path(gfid: str) -> str:
     return f"{gfid[:2]}/{gfid[2:4]}/{gfid}"

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from holdfast.host import files
 
-from .facts import STATE, brick_files, facts, gluster, is_replicated, settings, volume_info
+from .facts import STATE, brick_files, facts, gluster, is_replicated, read_engine_file, volume_info
 
 OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
@@ -95,7 +95,7 @@ def index_marked(brick: Path, marks: Collection[str]) -> None:
 
 def current_marks() -> set[str]:
     """Return the names of the attributes that mark a file for the bricks that the volume has now."""
-    return {mark_of(settings(state_file)["brick-id"]) for state_file in brick_files()}
+    return {mark_of(read_engine_file(state_file)["brick-id"]) for state_file in brick_files()}
 
 
 def mark_of(brick: str) -> str:

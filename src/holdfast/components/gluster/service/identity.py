@@ -9,10 +9,10 @@ from holdfast.host.errors import Failed
 from .facts import STATE, facts
 
 # The operating version of release 11, the first that we use.
-VERSION = 110000
+OPERATING_VERSION = 110000
 
 
-def identify() -> None:
+def write_identity() -> None:
     """Write the engine's files for this server's UUID and its peers, unless they are current. Raises Failed."""
     cluster = facts()
     info_file, own_uuid = STATE / "glusterd.info", cluster.servers[cluster.own]
@@ -20,7 +20,7 @@ def identify() -> None:
         # Installing the package starts the daemon once, and it picks a random UUID.
         if any((STATE / "vols").glob("*/info")):
             raise Failed(f"{STATE} belongs to another cluster: it has volumes, and another number than {own_uuid}")
-        files.replace(info_file, f"UUID={own_uuid}\noperating-version={VERSION}\n")
+        files.replace(info_file, f"UUID={own_uuid}\noperating-version={OPERATING_VERSION}\n")
     for host, peer_uuid in cluster.servers.items():
         peer_file = STATE / "peers" / peer_uuid
         if host != cluster.own and (not peer_file.exists() or not peer_file.stat().st_size):

@@ -38,7 +38,7 @@ def load(source: Path, target: Path) -> None:
     if target.parent.parent != Path(cluster.mounted):
         raise Failed(f"{target} is not at the top of a shared folder")
     uid, hosts = target.parent.stat().st_uid, tuple(cluster.servers)
-    announcement = Load(hosts, measure(source), uid, _primary_group(uid), time.time_ns())
+    announcement = Load(hosts, measure_tree(source), uid, _primary_group(uid), time.time_ns())
     landing = Path(cluster.mounted, LANDING)
     with _connect(hosts) as links:
         for link in links.values():
@@ -59,7 +59,7 @@ def load(source: Path, target: Path) -> None:
                 files.discard(landing)
 
 
-def measure(source: Path) -> int:
+def measure_tree(source: Path) -> int:
     """Return the bytes that a tree needs on a brick. Raises Failed if a load could not reproduce it."""
     disk_bytes = 0
     for _, path, status in _walk(source):
@@ -131,7 +131,7 @@ def _connect(hosts: tuple[str, ...]) -> Iterator[Links]:
     with ExitStack() as stack:
         links = {}
         for host in hosts:
-            with _naming(host):
+            with _errors_for_host(host):
                 connection = peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S)
                 links[host] = stack.enter_context(connection)
         yield links
@@ -139,20 +139,20 @@ def _connect(hosts: tuple[str, ...]) -> Iterator[Links]:
 
 def _send(links: Links, chunk: bytes) -> None:
     for host, link in links.items():
-        with _naming(host):
+        with _errors_for_host(host):
             link.sendall(chunk)
 
 
 def _await_replies(links: Links) -> None:
     for host, link in links.items():
-        with _naming(host):
+        with _errors_for_host(host):
             reply = next(peers.receive(Reply, link, STALL_TIMEOUT_S))
         if reply.error:
             raise Failed(f"host {host}: {reply.error}")
 
 
 @contextmanager
-def _naming(host: str) -> Iterator[None]:
+def _errors_for_host(host: str) -> Iterator[None]:
     """Convert connection errors into Failed, with the host's name in the message."""
     try:
         yield

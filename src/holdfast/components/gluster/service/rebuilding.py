@@ -13,7 +13,7 @@ from .facts import facts
 from .glusterd import COMMAND_TIMEOUT_S
 from .healing import INDEX
 from .volume import VOLUME_ID, has_volume_id, make_brick
-from .witness import Request, Witness, ask
+from .witness import Request, Witness, ask_witness
 
 HEAL_POLL_S = 5.0
 
@@ -45,7 +45,7 @@ def rebuild(unit: str) -> None:
 
 def _ask_donors() -> list[Witness]:
     hosts = facts().servers.keys() - {facts().own}
-    answers, _ = peers.ask_all(hosts, lambda host: ask(host, Request(host)))
+    answers, _ = peers.ask_all(hosts, lambda host: ask_witness(host, Request(host)))
     if absent := [host for host in sorted(hosts) if host not in answers or not answers[host].is_serving]:
         raise Failed(f"a rebuild needs all other bricks, and that on {absent[0]} is not in service")
     return list(answers.values())

@@ -77,7 +77,7 @@ def receive(link: socket.socket, load: Load) -> None:
     try:
         if not (has_brick() and is_serving() and brick_hosts() == set(load.hosts)):
             raise Failed("its brick is not in service, or the hosts are changing")
-        with locks.locked(brick / LOCK, 0), link.makefile("rb", CHUNK_BYTES) as stream:
+        with locks.locked(brick / LOCK, 0), link.makefile("rb") as stream:
             for _ in store(brick, load, stream, int(facts().options["storage.reserve"])):
                 peers.send(link, Reply(""))
             # The lock lasts until the sender has moved the tree to its place.

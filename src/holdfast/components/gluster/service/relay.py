@@ -11,7 +11,7 @@ from holdfast.host.errors import Failed
 
 from .facts import facts
 
-CONNECT_S = 1.0
+CONNECT_TIMEOUT_S = 1.0
 TLS = "cert=/etc/ssl/glusterfs.pem,key=/etc/ssl/glusterfs.key,cafile=/etc/ssl/glusterfs.ca"
 # A server without power does not close the connection, so drop it after 6 s.
 KEEPALIVE = "keepalive,keepidle=3,keepintvl=1,keepcnt=3"
@@ -21,16 +21,16 @@ def relay(port: int) -> None:
     """Connect stdin and stdout to the first server that answers, trying the local one first. Raises Failed."""
     cluster = facts()
     for host in sorted(cluster.servers, key=lambda name: name != cluster.own):
-        if answers(host, port):
-            server = f"OPENSSL:{host}:{port},connect-timeout={CONNECT_S},{TLS},{KEEPALIVE}"
+        if accepts_connections(host, port):
+            server = f"OPENSSL:{host}:{port},connect-timeout={CONNECT_TIMEOUT_S},{TLS},{KEEPALIVE}"
             os.execv("/usr/bin/socat", ["socat", "-d0", "STDIO", server])  # noqa: S606
     raise Failed(f"no server of the shared files answers: {', '.join(cluster.servers)}")
 
 
-def answers(host: str, port: int) -> bool:
+def accepts_connections(host: str, port: int) -> bool:
     """Return whether a host accepts connections on a port."""
     try:
-        socket.create_connection((host, port), CONNECT_S).close()
+        socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
     except OSError:
         return False
     return True

@@ -22,7 +22,7 @@ from . import comparison, handles
 from .entries import last_served_at, unless_gone, walk
 from .facts import PEERS_TIMEOUT_S, POLL_S, STATE, facts
 from .healing import is_paused
-from .volume import brick_hosts, reached
+from .volume import brick_hosts, brick_reachability
 
 UNIT = "holdfast-files-scrub.service"
 # DUE exists from the request of a scrub until a scrub has ended, and contains the cause.
@@ -32,11 +32,11 @@ TORN_SINCE, DIFFERING = STATE / "scrub-since.json", STATE / "scrub-differing.jso
 UNCLEAN, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
 # Files changed this long before an unclean stop may be torn. The kernel writes everything within 35 s.
 TORN_WITHIN_S = 600.0
-EVERY_S, RETRY_S = 7 * 24 * 3600, 3600
-NAMED = 20
+FULL_SCRUB_INTERVAL_S, RETRY_S = 7 * 24 * 3600, 3600
+MAX_LOGGED_PATHS = 20
 TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
 # The client heals only on request. Background heals would go unreported.
-HEALER = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
+HEALER_OPTIONS = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
 CLIENT = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
 COMMAND_TIMEOUT_S = 120.0
 
@@ -88,12 +88,15 @@ def next_cause() -> str:
     cluster, report = facts(), last_report()
     if DUE.exists():
         return due_cause()
-    if cluster.own == min(cluster.servers) and time.time() - (report.last_full_at() if report else 0) > EVERY_S:
+    if (
+        cluster.own == min(cluster.servers)
+        and time.time() - (report.last_full_at() if report else 0) > FULL_SCRUB_INTERVAL_S
+    ):
         return ROUTINE
     return RETRY if report and report.differing and time.time() - report.ended_at > RETRY_S else ""
 
 
-def suspects(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | None:
+def suspect_paths(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | None:
     """Return the paths that a scrub for this cause must compare; None for all. Raises OSError.
 
     After an unclean stop these are the recent changes on this brick. Entries that it lost entirely were found before
@@ -133,8 +136,8 @@ def progress() -> dict[str, object]:
 
 def restore_handles() -> None:
     """Give every entry of this server's brick its handle. It reads no contents, and needs no other server."""
-    with _own_brick() as own_brick:
-        for path in handles.restore(own_brick)[:NAMED]:
+    with _mount_own_brick() as own_brick:
+        for path in handles.restore(own_brick)[:MAX_LOGGED_PATHS]:
             print(f"handle restored: {path!a}")
 
 
@@ -158,16 +161,16 @@ def scrub() -> None:
     restore_handles()
     if len(facts().servers) == 1:
         return
-    if not holds_within(_all_are_there, PEERS_TIMEOUT_S, POLL_S):
+    if not holds_within(_are_all_bricks_ready, PEERS_TIMEOUT_S, POLL_S):
         print("the scrub is postponed: not all bricks are in reach")
         return
     cause = due_cause() or ROUTINE
     try:
-        with _mounted() as mounts:
-            paths = suspects(mounts, cause)
+        with _mount_all() as mounts:
+            paths = suspect_paths(mounts, cause)
             healed, differing = comparison.scrub(mounts, paths)
         # This server's brick is read without the engine, so the comparison does not notice when it is not served.
-        if differing and not _all_are_there():
+        if differing and not _are_all_bricks_ready():
             raise OSError(errno.ENOTCONN, "a brick is out of reach")
     except OSError as error:
         if error.errno != errno.ENOTCONN:
@@ -175,7 +178,7 @@ def scrub() -> None:
         print("the scrub is postponed: a brick went out of reach")
         return
     for label, listed_paths in {"healed": healed, "still differs": differing}.items():
-        for path in listed_paths[:NAMED]:
+        for path in listed_paths[:MAX_LOGGED_PATHS]:
             print(f"{label}: {path!a}")
     subject = "the bricks" if paths is None else "the suspect files"
     print(f"{subject} were compared: {len(healed)} files were healed, {len(differing)} still differ")
@@ -195,14 +198,14 @@ def finish(cause: str, healed: int, differing: list[str], is_full: bool) -> None
         files.remove(TORN_SINCE)
 
 
-def _all_are_there() -> bool:
+def _are_all_bricks_ready() -> bool:
     cluster = facts()
-    reachable = {host for host, connected in reached().items() if connected}
+    reachable = {host for host, connected in brick_reachability().items() if connected}
     return reachable == brick_hosts() == cluster.servers.keys() and not is_paused()
 
 
 @contextmanager
-def _mounted() -> Iterator[comparison.Mounts]:
+def _mount_all() -> Iterator[comparison.Mounts]:
     """Mount each brick and the volume, using translators from the engine's client configuration."""
     cluster = facts()
     translators = list(
@@ -210,7 +213,7 @@ def _mounted() -> Iterator[comparison.Mounts]:
     )
     clients = {translator[1]: translator[0] for translator in translators if translator[2] == "protocol/client"}
     replication = next(translator for translator in translators if translator[2] == "cluster/replicate")
-    healer_options = [f"--xlator-option={replication[1]}.{option}" for option in HEALER]
+    healer_options = [f"--xlator-option={replication[1]}.{option}" for option in HEALER_OPTIONS]
     with ExitStack() as stack:
 
         def mount_client(configuration: str, *options: str) -> Path:
@@ -220,12 +223,12 @@ def _mounted() -> Iterator[comparison.Mounts]:
 
         own_name = next(name for name, text in clients.items() if f"remote-host {cluster.own}\n" in text)
         bricks = {name: mount_client(text) for name, text in clients.items() if name != own_name}
-        bricks[own_name] = stack.enter_context(_own_brick())
+        bricks[own_name] = stack.enter_context(_mount_own_brick())
         volume = mount_client("".join((*clients.values(), replication[0])), *healer_options)
         yield comparison.Mounts(bricks, volume, own_name, Path(cluster.copy))
 
 
-def _own_brick() -> AbstractContextManager[Path]:
+def _mount_own_brick() -> AbstractContextManager[Path]:
     return _mount("mount", "--bind", facts().copy)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from . import durability, scrubbing
 from .facts import HELD_BACK, facts
 from .healing import is_paused, pending_heals
-from .volume import has_brick, reached
+from .volume import brick_reachability, has_brick
 
 
 def status() -> dict[str, object]:
@@ -22,16 +22,19 @@ def status() -> dict[str, object]:
     # Do not stat the folder: even that fails while too few bricks are reachable.
     if cluster.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
-    bricks, brick = reached(), Path(cluster.copy)
+    bricks, brick = brick_reachability(), Path(cluster.copy)
     waiting = pending_heals(brick) if cluster.own in bricks else 0
     report: dict[str, object] = {"mounted": True, "copies": bricks, "waiting": waiting, "paused": is_paused()}
     if has_brick():
-        report |= {"file_system": durability.file_system(brick), "synchronous": not durability.needs_attribute(brick)}
+        report |= {
+            "file_system": durability.file_system_type(brick),
+            "synchronous": not durability.needs_attribute(brick),
+        }
         report |= {"scrub": scrubbing.progress(), "used_percent": used_percent(brick)}
     return report
 
 
-def has_room() -> bool:
+def has_free_space() -> bool:
     """Return whether this server's brick has enough free space to accept uploads."""
     cluster = facts()
     return used_percent(Path(cluster.copy)) < 100 - int(cluster.options["storage.reserve"])

@@ -37,7 +37,7 @@ def is_started() -> bool:
     return volume_info().get("status") == STARTED
 
 
-def volume_is_made() -> bool:
+def is_volume_ready() -> bool:
     """Return whether the volume is started and has all its options."""
     return is_started() and not missing_options()
 
@@ -58,7 +58,9 @@ def make_volume() -> None:
     """Create the volume if necessary, set its options, and start it. Raises Failed."""
     cluster = facts()
     # A server that joins gets the volume from the others.
-    wait_for_peers(f"{', '.join(cluster.servers)} to answer", lambda: bool(brick_hosts()) or reaches(cluster.servers))
+    wait_for_peers(
+        f"{', '.join(cluster.servers)} to answer", lambda: bool(brick_hosts()) or is_connected_to(cluster.servers)
+    )
     if not volume_info():
         create()
     set_options()
@@ -84,7 +86,7 @@ def brick_hosts() -> set[str]:
     return {state_file.name.partition(":")[0] for state_file in brick_files()}
 
 
-def connected() -> set[str]:
+def connected_hosts() -> set[str]:
     """Return this server and its connected peers; none while its daemon does not answer."""
     try:
         lines = gluster("pool", "list").splitlines()[1:]
@@ -93,9 +95,9 @@ def connected() -> set[str]:
     return {facts().own} | {line.split()[1] for line in lines if line.split()[-1:] == ["Connected"]}
 
 
-def reaches(hosts: Iterable[str]) -> bool:
+def is_connected_to(hosts: Iterable[str]) -> bool:
     """Return whether this server is connected to all these hosts."""
-    return connected() >= set(hosts)
+    return connected_hosts() >= set(hosts)
 
 
 def has_brick() -> bool:
@@ -116,7 +118,7 @@ def is_serving() -> bool:
     return commands.run(("pidof", "glusterfsd"), PEERS_TIMEOUT_S).ok
 
 
-def brick_is_made() -> bool:
+def is_brick_ready() -> bool:
     """Return whether this server has its brick, with synchronous writes and with self-heal running."""
     return has_brick() and not durability.needs_attribute(Path(facts().copy)) and not healing.is_paused()
 
@@ -130,8 +132,8 @@ def make_brick() -> None:
         set_options()
         print("this server gets all shared files from the others")
     durability.make_synchronous(Path(facts().copy))
-    if not brick_is_made():
-        settle()
+    if not is_brick_ready():
+        wait_for_consistent_bricks()
         healing.resume()
 
 
@@ -144,8 +146,8 @@ def add_brick() -> None:
     brick = Path(cluster.copy)
     if brick_hosts() == {cluster.own}:
         raise Failed(f"{brick} was the only copy of the shared files, and it is gone: mount its disk again")
-    wait_for_peers("all servers with a brick to answer", lambda: reaches(brick_hosts()))
-    settle()
+    wait_for_peers("all servers with a brick to answer", lambda: is_connected_to(brick_hosts()))
+    wait_for_consistent_bricks()
     expel(cluster.own)
     if brick.exists() and any(brick.iterdir()):
         # Left from an earlier membership: it would bring back files that were deleted since.
@@ -164,21 +166,21 @@ def add_brick() -> None:
     )
 
 
-def settle() -> None:
+def wait_for_consistent_bricks() -> None:
     """Wait until no daemon has a brick in memory that the volume does not have. Raises Failed.
 
     Adding a brick may have failed half way. The next change would persist that brick on some servers only, and from
     then on the two groups of servers would reject each other.
     """
     for _ in polls(SETTLE_TIMEOUT_S, POLL_S):
-        hosts = sorted(connected() & {*brick_hosts(), facts().own})
-        if not (stale := [host for host in hosts if remembered(host) != brick_hosts()]):
+        hosts = sorted(connected_hosts() & {*brick_hosts(), facts().own})
+        if not (stale := [host for host in hosts if query_brick_hosts(host) != brick_hosts()]):
             return
     remedy = f"run `systemctl restart glusterd` on {', '.join(stale)}, ten seconds apart, then apply again"
     raise Failed(f"an earlier change of the hosts with shared files was cut off: {remedy}")
 
 
-def remembered(host: str) -> set[str]:
+def query_brick_hosts(host: str) -> set[str]:
     """Return the hosts with a brick according to the memory of the daemon on ``host``; none without an answer.
 
     On a busy host about one query in 150 is never sent after the TLS handshake, so the timeout is short.
@@ -195,7 +197,7 @@ def expel(host: str) -> None:
     cluster, staying = facts(), brick_hosts() - {host}
     if host not in brick_hosts():
         return
-    settle()
+    wait_for_consistent_bricks()
     healing.pause()
     try:
         gluster(
@@ -205,10 +207,10 @@ def expel(host: str) -> None:
         # This server persists the change first. A peer whose daemon crashes on it receives it after its restart.
         if host in brick_hosts():
             raise
-        wait_for_peers(f"a server to come back ({error})", lambda: reaches(staying))
+        wait_for_peers(f"a server to come back ({error})", lambda: is_connected_to(staying))
 
 
-def reached() -> dict[str, bool]:
+def brick_reachability() -> dict[str, bool]:
     """Return for each host with a brick whether the client reaches it; empty if the client cannot be queried."""
     cluster = facts()
     try:

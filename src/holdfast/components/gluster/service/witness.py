@@ -55,7 +55,7 @@ class Line:
     witness: Witness | None = None
 
 
-def ask(host: str, request: Request, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:
+def ask_witness(host: str, request: Request, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:
     """Send a request to another server, and pass on each entry of its answer. Raises one of `peers.TROUBLE`."""
     with peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S) as link:
         peers.send(link, request)

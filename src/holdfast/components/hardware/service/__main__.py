@@ -15,7 +15,7 @@ from .device import Device
 
 # A healthy disk answers within a second; the kernel's timeout for a command is 30 s.
 TIMEOUT_S = 45
-UNANSWERED = (OSError, ValueError, LookupError, Failed)
+QUERY_ERRORS = (OSError, ValueError, LookupError, Failed)
 
 
 def output(*argv: str) -> str:
@@ -28,7 +28,7 @@ def disks() -> Iterator[Device]:
     """Yield every disk that smartctl finds, also behind MegaRAID controllers."""
     try:
         scanned_disks = json.loads(output("smartctl", "--json", "--scan-open")).get("devices", ())
-    except UNANSWERED as error:
+    except QUERY_ERRORS as error:
         yield Device("disk", unreadable=str(error))
         return
     for scanned_disk in scanned_disks:
@@ -36,8 +36,8 @@ def disks() -> Iterator[Device]:
         # Disks behind a controller share its path, and differ in their type: "megaraid,3".
         name = path.removeprefix("/dev/") + (f" {kind}" if "," in kind else "")
         try:
-            yield smart.disk(name, json.loads(output("smartctl", "--json", "--all", "--device", kind, path)))
-        except UNANSWERED as error:
+            yield smart.parse_disk(name, json.loads(output("smartctl", "--json", "--all", "--device", kind, path)))
+        except QUERY_ERRORS as error:
             yield Device("disk", name, unreadable=str(error))
 
 
@@ -46,16 +46,16 @@ def clock() -> Device:
     try:
         fields = output("chronyc", "-n", "-c", "tracking").split(",")
         return Device("clock", gauges={"offset in seconds": float(fields[4]), "drift in ppm": float(fields[7])})
-    except UNANSWERED:
+    except QUERY_ERRORS:
         return Device("clock", unreadable="chrony does not answer")
 
 
 def main(report: Path) -> None:
     """Examine the devices, and write the report. A history that a power cut has damaged starts again."""
-    devices, now_s = (*disks(), *sysfs.devices(Path("/sys")), clock()), time.time()
+    devices, now_s = (*disks(), *sysfs.read_devices(Path("/sys")), clock()), time.time()
     history_file = report.with_name("history.json")
     old_history: list[Any] = records.read_or(list[Any], history_file, [])
-    new_history = history.extended(old_history, history.snapshot(devices, now_s))
+    new_history = history.add_snapshot(old_history, history.snapshot(devices, now_s))
     if new_history != old_history:
         records.write(history_file, new_history)
     records.write(report, history.report(devices, new_history, now_s))

@@ -27,6 +27,6 @@ class Device:
         return f"{self.kind} {self.serial or self.name}"
 
 
-def known(values: Mapping[str, float | None]) -> dict[str, float]:
+def drop_missing(values: Mapping[str, float | None]) -> dict[str, float]:
     """Drop the values that a device did not report: a missing value is not zero."""
     return {name: value for name, value in values.items() if value is not None}

@@ -28,7 +28,7 @@ def snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
     return {"at_s": now_s, "disks": disks, "values": values}
 
 
-def extended(history: Sequence[Snapshot], current: Snapshot) -> list[Snapshot]:
+def add_snapshot(history: Sequence[Snapshot], current: Snapshot) -> list[Snapshot]:
     """Return the history without expired snapshots, and with ``current`` added if the last one is a day old."""
     retained = [entry for entry in history if 0 <= current["at_s"] - entry["at_s"] <= RETENTION_S]
     return retained if retained and current["at_s"] - retained[-1]["at_s"] < DAY_S else [*retained, current]

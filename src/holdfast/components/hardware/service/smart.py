@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from .device import Device, known
+from .device import Device, drop_missing
 
 Json = Mapping[str, Any]
 
@@ -30,35 +30,35 @@ NVME_WARNINGS = (
 NVME_LOG = "nvme_smart_health_information_log"
 
 
-def disk(name: str, report: Json) -> Device:
+def parse_disk(name: str, report: Json) -> Device:
     """Return a disk from the output of ``smartctl --json --all``."""
     serial = report.get("serial_number", "")
     if "smart_status" not in report and not _attributes(report):
-        messages = [message["string"] for message in _at(report, "smartctl", "messages") or ()]
+        messages = [message["string"] for message in _lookup(report, "smartctl", "messages") or ()]
         return Device("disk", name, serial, unreadable=messages[0] if messages else "it offers no SMART data")
-    gauges = {"temperature": _at(report, "temperature", "current") or None, "wear": _wear_percent(report)}
-    return Device("disk", name, serial, _counters(report), known(gauges), tuple(_failures(report)))
+    gauges = {"temperature": _lookup(report, "temperature", "current") or None, "wear": _wear_percent(report)}
+    return Device("disk", name, serial, _counters(report), drop_missing(gauges), tuple(_failures(report)))
 
 
 def _counters(report: Json) -> dict[str, float]:
     scsi = [log.get("total_uncorrected_errors", 0) for log in report.get("scsi_error_counter_log", {}).values()]
     # Not NVMe's count of log entries: many healthy drives add one at every boot.
     counters = {
-        "media errors": _at(report, NVME_LOG, "media_errors"),
+        "media errors": _lookup(report, NVME_LOG, "media_errors"),
         "reallocated sectors": report.get("scsi_grown_defect_list"),
         "uncorrectable errors": sum(scsi) if scsi else None,
-        "logged errors": _at(report, "ata_smart_error_log", "summary", "count"),
-        "failed self-tests": _at(report, "ata_smart_self_test_log", "standard", "error_count_total"),
+        "logged errors": _lookup(report, "ata_smart_error_log", "summary", "count"),
+        "failed self-tests": _lookup(report, "ata_smart_self_test_log", "standard", "error_count_total"),
     }
     ata = {
-        ATA_COUNTERS[attribute["id"]]: _raw(attribute)
+        ATA_COUNTERS[attribute["id"]]: _raw_value(attribute)
         for attribute in _attributes(report)
         if attribute["id"] in ATA_COUNTERS
     }
-    return known(counters | ata)
+    return drop_missing(counters | ata)
 
 
-def _raw(attribute: Json) -> int | None:
+def _raw_value(attribute: Json) -> int | None:
     # Vendors pack several numbers into the raw value; smartctl's text separates them.
     match = re.match(r"\d+", attribute["raw"]["string"])
     return int(match.group()) if match else None
@@ -66,7 +66,7 @@ def _raw(attribute: Json) -> int | None:
 
 def _wear_percent(report: Json) -> float | None:
     candidates = (
-        _at(report, NVME_LOG, "percentage_used"),
+        _lookup(report, NVME_LOG, "percentage_used"),
         report.get("scsi_percentage_used_endurance_indicator"),
         *(
             max(0, 100 - attribute["value"])
@@ -78,22 +78,22 @@ def _wear_percent(report: Json) -> float | None:
 
 
 def _failures(report: Json) -> Iterator[str]:
-    if _at(report, "smart_status", "passed") is False:
+    if _lookup(report, "smart_status", "passed") is False:
         yield "fails its own health check"
     yield from (
         f"is past its limit of {attribute['name']}"
         for attribute in _attributes(report)
         if attribute.get("when_failed") == "now"
     )
-    bits = _at(report, NVME_LOG, "critical_warning") or 0
+    bits = _lookup(report, NVME_LOG, "critical_warning") or 0
     yield from (warning for bit, warning in enumerate(NVME_WARNINGS) if bits >> bit & 1)
 
 
 def _attributes(report: Json) -> list[Json]:
-    return _at(report, "ata_smart_attributes", "table") or []
+    return _lookup(report, "ata_smart_attributes", "table") or []
 
 
-def _at(report: Any, *keys: str) -> Any:
+def _lookup(report: Any, *keys: str) -> Any:
     for key in keys:
         report = (report or {}).get(key)
     return report

@@ -18,8 +18,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from .gateway import Gateway, Pings, Routed, Uplink
-from .peers import Lines, Peers, hears_adverts, keep_asking
+from .gateway import Gateway, Pings, RoutedGateway, Uplink
+from .peers import Peers, PeerSockets, open_advert_socket, poll_peers_forever
 
 # A killed server restarts within half a second, so two failed checks in a row indicate a longer failure.
 EDGE_EVERY_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
@@ -81,30 +81,32 @@ def edge_answers(port: int, name: str, path: str, address: str = "127.0.0.1") ->
         return False
 
 
-def is_here(address: str, routes: Path = ROUTES) -> bool:
+def is_local_address(address: str, routes: Path = ROUTES) -> bool:
     """Return whether an address is assigned to this host. (Binding is no test: it succeeds on every host.)"""
     lines = routes.read_text().splitlines()
     return any(line.split()[-1:] == [address] and "host LOCAL" in next_line for line, next_line in pairwise(lines))
 
 
-def holds(line: str) -> bool | None:
+def parse_holder_event(line: str) -> bool | None:
     """Parse an event from keepalived's pipe: whether this host is now the holder, or None for other events."""
     kind, _, state, *_ = [*line.split(), "", "", ""]
     return state == HOLDER if kind == "INSTANCE" and state in (HOLDER, *OTHER_STATES) else None
 
 
-def write(path: Path, value: bool) -> None:
+def write_flag(path: Path, value: bool) -> None:
     """Write 0 or 1 to a file that keepalived tracks; keepalived rereads it when it is closed."""
     path.write_text(f"{int(value)}\n")
 
 
-def say(text: str) -> None:
+def log_message(text: str) -> None:
     """Write a line to the journal."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-def keep(check: Callable[[], bool], streak: Streak, interval_s: float, report: Callable[[bool], None]) -> None:
+def check_forever(
+    check: Callable[[], bool], streak: Streak, interval_s: float, report: Callable[[bool], None]
+) -> None:
     """Run ``check`` forever; report the health state at the start and after every change."""
     report(streak.well)
     while True:
@@ -114,7 +116,7 @@ def keep(check: Callable[[], bool], streak: Streak, interval_s: float, report: C
         time.sleep(max(0.0, started_s + interval_s - time.monotonic()))
 
 
-class Holding:
+class HolderState:
     """Tracks whether and since when this host holds the address, according to both keepalived and the kernel.
 
     ``was_standby``: keepalived last reported standby before this program started. If the address is on this host
@@ -123,7 +125,7 @@ class Holding:
 
     def __init__(self, address: str, was_standby: bool = False) -> None:
         self._address = address
-        self._since_s = time.monotonic() if is_here(address) and not was_standby else None
+        self._since_s = time.monotonic() if is_local_address(address) and not was_standby else None
 
     def take(self, held: bool) -> None:
         """Record a state change that keepalived reported."""
@@ -131,41 +133,43 @@ class Holding:
 
     def held_s(self) -> float | None:
         """Return how long this host has held the address; None if it is gone (a killed keepalived sends no event)."""
-        return None if self._since_s is None or not is_here(self._address) else time.monotonic() - self._since_s
+        return (
+            None if self._since_s is None or not is_local_address(self._address) else time.monotonic() - self._since_s
+        )
 
 
-def listen(pipe: Path, holder_file: Path, holding: Holding) -> None:
+def track_holder(pipe: Path, holder_file: Path, holding: HolderState) -> None:
     """Write to ``holder_file`` whether this host holds the address: at the start, then for each event in order."""
     # O_RDWR avoids an end of file when keepalived restarts.
     with os.fdopen(os.open(pipe, os.O_RDWR)) as lines:
-        write(holder_file, holding.held_s() is not None)
+        write_flag(holder_file, holding.held_s() is not None)
         for line in lines:
-            if (held := holds(line)) is not None:
+            if (held := parse_holder_event(line)) is not None:
                 holding.take(held)
-                write(holder_file, held)
+                write_flag(holder_file, held)
 
 
-def verdicts(path: Path, recovery_message: str, failure_message: str) -> Callable[[bool], None]:
+def make_health_reporter(path: Path, recovery_message: str, failure_message: str) -> Callable[[bool], None]:
     """Return a callback that writes the health state for keepalived (1: failed), and logs changes."""
     reported: list[bool] = []
 
     def report(healthy: bool) -> None:
-        write(path, not healthy)
+        write_flag(path, not healthy)
         if reported or not healthy:
-            say(recovery_message if healthy else failure_message)
+            log_message(recovery_message if healthy else failure_message)
         reported.append(healthy)
 
     return report
 
 
-def yields(folder: Path, reason: str) -> None:
+def report_yield(folder: Path, reason: str) -> None:
     """Signal to keepalived that this host must yield the address (empty ``reason``: need not), and log why."""
     (folder / "why").write_text(f"{reason}\n" if reason else "")
-    write(folder / "yields", bool(reason))
-    say(f"hands off the address: {reason}" if reason else "this host may hold the address again")
+    write_flag(folder / "yields", bool(reason))
+    log_message(f"hands off the address: {reason}" if reason else "this host may hold the address again")
 
 
-def vital_thread(work: Callable[[], None]) -> None:
+def start_vital_thread(work: Callable[[], None]) -> None:
     """Run ``work`` in a thread. If it ends, the process exits and systemd restarts it."""
 
     def run() -> None:
@@ -177,36 +181,40 @@ def vital_thread(work: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-def witness(settings: Settings) -> Gateway:
+def make_witness(settings: Settings) -> Gateway:
     """Return the gateway witness that suits the network."""
     own_address, uplink = settings.hosts[settings.host], Uplink(time.monotonic()) if settings.apart else None
     if settings.moved_within_s:
-        return Routed(own_address, settings.vip, settings.moved_within_s, uplink, partial(is_here, settings.vip))
+        return RoutedGateway(
+            own_address, settings.vip, settings.moved_within_s, uplink, partial(is_local_address, settings.vip)
+        )
     return Gateway(own_address, settings.vip, settings.memory_s, uplink)
 
 
 def main(settings: Settings) -> None:
     """Check the edge, query the other edge hosts and track the holder, forever."""
     folder, port = Path(settings.folder), settings.port
-    report = verdicts(
+    report = make_health_reporter(
         folder / "front",
         "the edge of this host answers again",
         f"the edge of this host does not answer: {EDGE_FALL} requests in a row",
     )
     check = partial(edge_answers, port, settings.name, settings.path)
-    vital_thread(lambda: keep(check, Streak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
+    start_vital_thread(lambda: check_forever(check, Streak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
     holder_file = folder / "holder"
-    holding = Holding(
+    holding = HolderState(
         settings.vip, bool(settings.moved_within_s) and holder_file.exists() and holder_file.read_text() == "0\n"
     )
     own_name, hosts = settings.host, settings.hosts
     if len(hosts) > 1:
         memory_s, others = settings.memory_s, [host for host in hosts if host != own_name]
-        gateway = witness(settings)
+        gateway = make_witness(settings)
         peers = Peers(own_name, others, holding.held_s, memory_s, gateway)
-        sockets = Lines(peers, hosts, settings.peer_port, settings.router, hears_adverts(), Pings(gateway))
-        vital_thread(lambda: keep_asking(sockets, partial(yields, folder), partial(write, folder / "alone")))
-    listen(folder / "news", holder_file, holding)
+        sockets = PeerSockets(peers, hosts, settings.peer_port, settings.router, open_advert_socket(), Pings(gateway))
+        start_vital_thread(
+            lambda: poll_peers_forever(sockets, partial(report_yield, folder), partial(write_flag, folder / "alone"))
+        )
+    track_holder(folder / "news", holder_file, holding)
 
 
 if __name__ == "__main__":

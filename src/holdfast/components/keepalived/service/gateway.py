@@ -14,9 +14,9 @@ from enum import Enum
 from pathlib import Path
 
 ROUTES = Path("/proc/net/route")
-_ECHO, _ANSWER, _DATAGRAM = 8, 0, struct.Struct("!BBHHH")
+_ECHO_REQUEST, _ECHO_REPLY, _ICMP_HEADER = 8, 0, struct.Struct("!BBHHH")
 # This many replies to the floating address may be lost by chance, on top of the general packet loss.
-CHANCE = 5
+TOLERATED_LOSSES = 5
 # The reply timeout, and the ping interval in normal operation. Those pings show that the gateway answers at all.
 ANSWER_S, CALM_S = 0.5, 5.0
 # A takeover happens promptly. What happens to an isolated host after this time is no takeover.
@@ -104,12 +104,12 @@ class Gateway:
         # One reply while this host was the holder proves that the gateway answers the floating address at all.
         if held_s is not None and now_s - held_s < vip_s and now_s - max(self.alone_s, now_s - held_s) < TAKEOVER_S:
             missed = {address: asked - self.answers[address] for address, asked in self.asked.items()}
-            if missed[self.vip] > 2 * missed[self.own] + CHANCE:
+            if missed[self.vip] > 2 * missed[self.own] + TOLERATED_LOSSES:
                 self.elsewhere_s = now_s
         return Witness.ELSEWHERE if self.elsewhere_s and now_s - self.elsewhere_s < self.rest_s else Witness.WELL
 
 
-class Routed(Gateway):
+class RoutedGateway(Gateway):
     """The witness for an address that a provider routes, and takes up to ``rest_s`` to move.
 
     There, the gateway's replies to the floating address arrive late or never, but a standby can ping that address.
@@ -154,7 +154,7 @@ class Pings:
 
     def ask(self, holds: bool, silent: bool) -> None:
         """Send the pings that `Gateway.questions` returns."""
-        if (address := gateway_in(ROUTES.read_text())) != self.address:
+        if (address := parse_default_gateway(ROUTES.read_text())) != self.address:
             self.address, self.sockets = address, {}
         questions = self.gateway.questions(address, holds, silent) if address else {}
         # Late replies to pings that are no longer sent must not count.
@@ -164,7 +164,7 @@ class Pings:
             with suppress(OSError):
                 if name not in self.sockets:
                     self.sockets[name], self.targets[name] = self._open(source, target), target
-                self.sockets[name].sendto(echo(self.mark), (target, 0))
+                self.sockets[name].sendto(make_echo_request(self.mark), (target, 0))
 
     def _open(self, source: str, target: str) -> socket.socket:
         sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
@@ -181,27 +181,27 @@ class Pings:
             with suppress(OSError):
                 while data := sock.recv(512):
                     # Padded, because anyone can send a truncated packet.
-                    kind, _, _, identifier, _ = _DATAGRAM.unpack_from(
-                        data + bytes(_DATAGRAM.size), 4 * (data[0] & 15)
+                    kind, _, _, identifier, _ = _ICMP_HEADER.unpack_from(
+                        data + bytes(_ICMP_HEADER.size), 4 * (data[0] & 15)
                     )
                     sender = socket.inet_ntoa(data[12:16])
-                    if (kind, identifier) == (_ECHO, self.mark) and name == self.gateway.vip:
+                    if (kind, identifier) == (_ECHO_REQUEST, self.mark) and name == self.gateway.vip:
                         # A provider's NAT led the ping back to this host, so the reply will be its own.
                         self.returned_s = now_s
-                    elif (kind, identifier) == (_ANSWER, self.mark) and self._counts(name, sender, now_s):
+                    elif (kind, identifier) == (_ECHO_REPLY, self.mark) and self._counts(name, sender, now_s):
                         self.gateway.take(name, now_s)
 
     def _counts(self, name: str, sender: str, now_s: float) -> bool:
         return sender == self.targets[name] and (sender == self.address or now_s - self.returned_s > ANSWER_S)
 
 
-def echo(identifier: int) -> bytes:
+def make_echo_request(identifier: int) -> bytes:
     """Return an ICMP echo request."""
-    total = (_ECHO << 8) + identifier
-    return _DATAGRAM.pack(_ECHO, 0, ~(total + (total >> 16)) & 0xFFFF, identifier, 0)
+    total = (_ECHO_REQUEST << 8) + identifier
+    return _ICMP_HEADER.pack(_ECHO_REQUEST, 0, ~(total + (total >> 16)) & 0xFFFF, identifier, 0)
 
 
-def gateway_in(routes: str) -> str:
+def parse_default_gateway(routes: str) -> str:
     """Return the default gateway from the text of /proc/net/route, or "" if there is none."""
     for line in routes.splitlines()[1:]:
         _, target, gateway, *_ = line.split()

@@ -13,12 +13,12 @@ from contextlib import suppress
 from enum import Enum
 
 from .gateway import GAP_S, Gateway, Pings, Witness
-from .quorum import EdgeView, why_not
+from .quorum import EdgeView, reason_to_yield
 
-VRRP, FAREWELL = 112, 0
-ASK, TELL = b"who holds?", "holds"
+VRRP, RESIGN_PRIORITY = 112, 0
+QUERY, ANSWER_PREFIX = b"who holds?", "holds"
 # Appended to the answer by a host whose uplink is sound.
-SOUND = " +uplink"
+UPLINK_SOUND_SUFFIX = " +uplink"
 # Adverts come every 0.02 s, and the first standby takes over after 0.25 s of silence. The peers must have answered by
 # then. Adverts are read in batches, to avoid a wake-up for each: a host queries its peers when no advert came between
 # two reads (0.08 to 0.12 s), and decides 0.05 s later.
@@ -68,7 +68,7 @@ class Peers:
 
     def hear(self, holder: str, priority: int, now_s: float) -> None:
         """Record an advert. Priority 0 means that the holder resigns."""
-        if priority == FAREWELL:
+        if priority == RESIGN_PRIORITY:
             self.adverts.pop(holder, None)
         else:
             first_s, last_s = self.adverts.get(holder, (now_s, now_s))
@@ -77,8 +77,8 @@ class Peers:
     def take(self, peer: str, text: str, now_s: float) -> None:
         """Record a peer's answer."""
         self.known[peer] = now_s
-        self.answers[peer] = (now_s, read(text.removesuffix(SOUND)))
-        if text.endswith(SOUND):
+        self.answers[peer] = (now_s, parse_answer(text.removesuffix(UPLINK_SOUND_SUFFIX)))
+        if text.endswith(UPLINK_SOUND_SUFFIX):
             self.sound[peer] = now_s
         else:
             self.sound.pop(peer, None)
@@ -87,7 +87,7 @@ class Peers:
     def answer(self, now_s: float) -> str:
         """Return this host's answer to a query."""
         uplink = self.gateway.uplink
-        return written(self.holders(now_s)) + (SOUND if uplink and uplink.is_sound(now_s) else "")
+        return format_answer(self.holders(now_s)) + (UPLINK_SOUND_SUFFIX if uplink and uplink.is_sound(now_s) else "")
 
     def holders(self, now_s: float) -> dict[str, float]:
         """Return the holders that this host observes directly, including itself, with their seconds as holder."""
@@ -115,7 +115,7 @@ class Peers:
         answers = self._recent_answers(now_s)
         witness = Witness.UNKNOWN if answers else self.gateway.says(now_s, self.since_s, held_s)
         view = EdgeView(held_s, not silent, answers, self._count(now_s), witness, self._better(now_s))
-        return why_not(self.own, view)
+        return reason_to_yield(self.own, view)
 
     def _better(self, now_s: float) -> tuple[str, ...]:
         lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
@@ -141,21 +141,21 @@ class Peers:
         return any(now_s - at_s < 2 * HOLDING_S for at_s, _ in self.answers.values())
 
 
-def written(holders: Mapping[str, float]) -> str:
+def format_answer(holders: Mapping[str, float]) -> str:
     """Format an answer: the holders of the address, with their seconds as holder."""
-    return " ".join([TELL, *(f"{holder}={held_s:.3f}" for holder, held_s in sorted(holders.items()))])
+    return " ".join([ANSWER_PREFIX, *(f"{holder}={held_s:.3f}" for holder, held_s in sorted(holders.items()))])
 
 
-def read(text: str) -> dict[str, float]:
+def parse_answer(text: str) -> dict[str, float]:
     """Parse an answer; a malformed one yields no holders."""
     kind, *fields = text.split() or [""]
-    pairs = [field.partition("=") for field in fields if kind == TELL]
+    pairs = [field.partition("=") for field in fields if kind == ANSWER_PREFIX]
     with suppress(ValueError):
         return {holder: float(held_s) for holder, _, held_s in pairs}
     return {}
 
 
-class Lines:
+class PeerSockets:
     """The sockets: ``door`` answers queries, ``calls`` query the peers, ``adverts`` receives VRRP packets."""
 
     def __init__(
@@ -185,7 +185,7 @@ class Lines:
         """Query all peers. An immediate error, such as a missing route, counts as no answer."""
         for peer_socket in self.calls:
             try:
-                peer_socket.send(ASK)
+                peer_socket.send(QUERY)
             except ConnectionRefusedError:
                 self._refused(peer_socket)
             except OSError:
@@ -229,19 +229,21 @@ class Lines:
         now_s = time.monotonic()
         if ready is not self.door:
             self.peers.take(self.calls[ready], data.decode("ascii", "replace"), now_s)
-        elif data == ASK and sender[0] in self.names:
+        elif data == QUERY and sender[0] in self.names:
             with suppress(OSError):
                 self.door.sendto(self.peers.answer(now_s).encode(), sender)
 
 
-def hears_adverts() -> socket.socket:
+def open_advert_socket() -> socket.socket:
     """Return a raw socket that receives a copy of every advert that reaches this host."""
     sock = socket.socket(socket.AF_INET, socket.SOCK_RAW, VRRP)
     sock.setblocking(False)
     return sock
 
 
-def keep_asking(sockets: Lines, report: Callable[[str], None], report_alone: Callable[[bool], None]) -> None:
+def poll_peers_forever(
+    sockets: PeerSockets, report: Callable[[str], None], report_alone: Callable[[bool], None]
+) -> None:
     """Query the peers, answer them and judge the situation, forever.
 
     On a change, ``report`` gets the reason to yield the address (or ""), and ``report_alone`` whether all are silent.

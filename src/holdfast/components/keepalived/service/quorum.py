@@ -27,7 +27,7 @@ class EdgeView:
     better: tuple[str, ...] = ()
 
 
-def why_not(own_name: str, view: EdgeView) -> str:
+def reason_to_yield(own_name: str, view: EdgeView) -> str:
     """Return the reason why a host must not hold the address now, or "" if it may.
 
     While adverts arrive, keepalived decides correctly by itself, unless the uplink is dead but still has a carrier.
@@ -36,7 +36,7 @@ def why_not(own_name: str, view: EdgeView) -> str:
         return f"the gateway does not answer this host, but it answers {view.better[0]}: visitors cannot get here"
     if view.held_s is None and view.hears:
         return ""
-    if reason := _cut_off(view):
+    if reason := _isolation_reason(view):
         return reason
     for reporter, holders in sorted(view.told.items()):
         for holder, held_s in sorted(holders.items()):
@@ -48,7 +48,7 @@ def why_not(own_name: str, view: EdgeView) -> str:
     return ""
 
 
-def _cut_off(view: EdgeView) -> str:
+def _isolation_reason(view: EdgeView) -> str:
     if not view.told and view.witness is not Witness.UNKNOWN:
         return {
             Witness.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",

@@ -20,7 +20,18 @@ from . import apt, queries
 from .patch_steps import work
 from .pending import pending
 from .release_check import check_releases
-from .state import COMMAND_TIMEOUT_S, LOG, SETTINGS, Facts, GivenOrder, Outcome, forget, last_turn, load, save
+from .state import (
+    COMMAND_TIMEOUT_S,
+    LOG,
+    SETTINGS,
+    Facts,
+    GivenOrder,
+    Outcome,
+    last_turn,
+    load_state,
+    remove_state,
+    save_state,
+)
 
 UNIT = "holdfast-patch.service"
 
@@ -35,17 +46,17 @@ class Selection(NamedTuple):
 
 def begin(order: Order) -> None:
     """Save an order and start the unit that carries it out. Raises Failed."""
-    _refuse_at_work()
+    _refuse_if_patching()
     # The previous order's unit may still be exiting, and then "start" would do nothing.
     commands.output(("systemctl", "stop", UNIT), COMMAND_TIMEOUT_S)
     LOG.write_text("")
-    forget("result")
-    save("order", GivenOrder(order, time.time()))
+    remove_state("result")
+    save_state("order", GivenOrder(order, time.time()))
     commands.output(("systemctl", "start", UNIT), COMMAND_TIMEOUT_S)
 
 
-def _refuse_at_work() -> None:
-    if load(GivenOrder, "order"):
+def _refuse_if_patching() -> None:
+    if load_state(GivenOrder, "order"):
         raise Failed("it is being patched already; holdfast patch follows that to its end")
 
 
@@ -55,36 +66,36 @@ def follow(offset: int) -> None:
     commands.systemctl("start", "--no-block", UNIT)
     # The order has timeouts of its own.
     for _ in polls(FOREVER, interval_s=1.0):
-        is_finished = not load(GivenOrder, "order")
+        is_finished = not load_state(GivenOrder, "order")
         for line in LOG.read_text(errors="replace").split("\n")[offset:-1]:
             offset += 1
-            _print({"text": line})
+            _print_json({"text": line})
         if is_finished:
-            _print(load(Outcome, "result") or {})
+            _print_json(load_state(Outcome, "result") or {})
             return
         if commands.systemctl("is-failed", UNIT).stdout.strip() == "failed":
-            _print({"failure": "its patch program has crashed", "remedy": f"See journalctl -u {UNIT} there"})
+            _print_json({"failure": "its patch program has crashed", "remedy": f"See journalctl -u {UNIT} there"})
             return
         # A heartbeat: the write fails once the operator has disconnected.
-        _print({})
+        _print_json({})
 
 
-def _pending(selection: Selection) -> Pending:
-    _refuse_at_work()
+def _find_pending(selection: Selection) -> Pending:
+    _refuse_if_patching()
     if selection.back:
         return Pending(last=last_turn())
     os.nice(10)
     return pending(selection.names, selection.all)
 
 
-def _schedule() -> None:
+def _begin_scheduled() -> None:
     if last_turn().unfinished:
         raise Failed("the last turn of this host is unfinished, and waits for an operator")
     begin(Order(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
 
 
-def _work() -> None:
-    if given_order := load(GivenOrder, "order"):
+def _run_saved_order() -> None:
+    if given_order := load_state(GivenOrder, "order"):
         work(_facts(), given_order)
 
 
@@ -92,7 +103,7 @@ def _facts() -> Facts:
     return records.read(Facts, SETTINGS / "facts.json")
 
 
-def _print(record: object) -> None:
+def _print_json(record: object) -> None:
     print(records.text(record), flush=True)
 
 
@@ -100,18 +111,18 @@ def main(verb: str = "", offset: str = "0") -> None:
     """Run a verb. ``offset`` is the argument of ``follow``. Raises Failed."""
     os.environ.update(apt.ENVIRONMENT)
     verbs: dict[str, Callable[[], object]] = {
-        "order": lambda: _print(load(GivenOrder, "order") or {}),
-        "installed": lambda: _print({"packages": apt.installed(), "kernel": os.uname().release}),
-        "holes": lambda: save("holes", json.load(sys.stdin)),
-        "pending": lambda: _print(_pending(records.parse(Selection, sys.stdin.read()))),
+        "order": lambda: _print_json(load_state(GivenOrder, "order") or {}),
+        "installed": lambda: _print_json({"packages": apt.installed(), "kernel": os.uname().release}),
+        "holes": lambda: save_state("holes", json.load(sys.stdin)),
+        "pending": lambda: _print_json(_find_pending(records.parse(Selection, sys.stdin.read()))),
         "begin": lambda: begin(records.parse(Order, sys.stdin.read())),
         "follow": lambda: follow(int(offset)),
-        "look": lambda: _pending(Selection()),
-        "schedule": _schedule,
-        "work": _work,
+        "look": lambda: _find_pending(Selection()),
+        "schedule": _begin_scheduled,
+        "work": _run_saved_order,
         "check-releases": lambda: check_releases(_facts()),
         "answer": lambda: queries.serve(_facts()),
-        "look-up": lambda: queries.look_up(_facts(), socket.socket(fileno=0)),
+        "look-up": lambda: queries.answer_forwarded(_facts(), socket.socket(fileno=0)),
     }
     if verb not in verbs:
         raise Failed(__doc__)

@@ -15,15 +15,15 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.updates import Update, read_updates
 
-from .state import COMMAND_TIMEOUT_S, STATE, forget, load, save, say, unflushed
+from .state import COMMAND_TIMEOUT_S, STATE, flush_afterwards, load_state, log_progress, remove_state, save_state
 
 KEPT, LISTS = STATE / "former", Path("/var/lib/apt/lists")
 # needrestart's hook would restart sshd after every step, until systemd's start limit is hit.
 ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C.UTF-8"}
-LOCKED_S, DOWNLOAD_S = 300.0, 3600.0
+LOCK_TIMEOUT_S, DOWNLOAD_TIMEOUT_S = 300.0, 3600.0
 INSTALL = (
     *("apt-get", "install", "--quiet", "--yes", "--no-install-recommends"),
-    *("-o", f"DPkg::Lock::Timeout={LOCKED_S:.0f}", "-o", "APT::Cmd::Pattern-Only=true"),
+    *("-o", f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}", "-o", "APT::Cmd::Pattern-Only=true"),
     *("-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"),
     # With its own terminal, dpkg would leave the process group that is killed when it hangs.
     *("-o", "Dpkg::Use-Pty=0"),
@@ -55,23 +55,23 @@ def fetch_lists() -> tuple[str, ...]:
 
     Raises Failed if a Debian mirror is unreachable: stale lists would look like "no updates".
     """
-    with unflushed("fetching") as was_interrupted:
+    with flush_afterwards("fetching") as was_interrupted:
         # A power cut may leave empty lists, and apt does not refetch them while their index matches the mirror's.
         for path in LISTS.glob("*_*") if was_interrupted else ():
             files.discard(path)
         # apt can wait for the lock of dpkg, but not for that of its lists.
-        for _ in polls(LOCKED_S, interval_s=2.0):
-            result = commands.run(("apt-get", "update", "--quiet", "--error-on=any"), LOCKED_S)
+        for _ in polls(LOCK_TIMEOUT_S, interval_s=2.0):
+            result = commands.run(("apt-get", "update", "--quiet", "--error-on=any"), LOCK_TIMEOUT_S)
             if result.ok or "Could not get lock" not in result.failure:
                 break
         list_debian_argv = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian")
         debian = () if result.ok else commands.output(list_debian_argv, COMMAND_TIMEOUT_S).split()
-        if not (skipped := failed_vendors(result.stdout, debian)):
+        if not (skipped := failed_third_party_sources(result.stdout, debian)):
             result.checked()
         return skipped
 
 
-def failed_vendors(stdout: str, debian: Sequence[str]) -> tuple[str, ...]:
+def failed_third_party_sources(stdout: str, debian: Sequence[str]) -> tuple[str, ...]:
     """Return the failed sources in the output of ``apt-get update``; none if any of them is, or may be, Debian's.
 
     ``debian``: the URIs from which Debian's lists were fetched before.
@@ -83,7 +83,7 @@ def failed_vendors(stdout: str, debian: Sequence[str]) -> tuple[str, ...]:
     return tuple(sorted({uri for uri, _ in failed}))
 
 
-def upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
+def find_upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
     """Return the newer versions of installed packages, and the names of those that apt keeps back. Raises Failed."""
     text = commands.output(("apt-get", "--simulate", "dist-upgrade", "--fix-broken", *options), COMMAND_TIMEOUT_S)
     held = re.search(r"kept back:\n((?: .*\n)+)", text)
@@ -97,7 +97,7 @@ def resolve(pinned: Sequence[str]) -> tuple[Update, ...]:
     return read_updates(text.splitlines())
 
 
-def feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
+def filter_feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
     """Drop the updates that would remove a package, or add a kernel that does not fit. Raises Failed."""
     with suppress(Failed):
         _require_feasible(updates)
@@ -108,7 +108,7 @@ def feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
             _require_feasible(resolve([update.pinned]))
             pinned.append(update.pinned)
         except Failed as error:
-            say(f"leaving out {update.name}: {error}")
+            log_progress(f"leaving out {update.name}: {error}")
     return resolve(pinned)
 
 
@@ -116,35 +116,37 @@ def _require_feasible(updates: Sequence[Update]) -> None:
     if removed := [update.name for update in updates if not update.new]:
         raise Failed(f"the updates would remove {', '.join(removed)}; apt-mark hold PACKAGE leaves an update out")
     if any(_KERNEL.fullmatch(update.name) and not update.old for update in updates):
-        recover()
-        make_room_for_kernel()
+        recover_dpkg()
+        free_space_for_kernel()
 
 
 def prepare(updates: Sequence[Update]) -> None:
     """Download the new versions and save the installed ones, while the host still serves. Raises Failed."""
     _require_feasible(updates)
-    recover()
+    recover_dpkg()
     if updates:
-        say("downloading the updates, and keeping the former versions")
-        commands.output((*INSTALL, "--download-only", "--", *(update.pinned for update in updates)), DOWNLOAD_S)
+        log_progress("downloading the updates, and keeping the former versions")
+        commands.output(
+            (*INSTALL, "--download-only", "--", *(update.pinned for update in updates)), DOWNLOAD_TIMEOUT_S
+        )
     for update in updates:
-        if update.old and not _kept(update).exists():
-            _keep(update)
+        if update.old and not _rollback_package_path(update).exists():
+            _save_rollback_package(update)
 
 
-def make_room_for_kernel() -> None:
+def free_space_for_kernel() -> None:
     """Remove old kernels, as unattended-upgrades would. Raises Failed if a new kernel still does not fit."""
     automatic = commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
     names = [package.name for package in installed()]
     if removable := [name for name in old_kernels(names, os.uname().release) if name in automatic]:
-        say(f"removing old kernels: {', '.join(removable)}")
+        log_progress(f"removing old kernels: {', '.join(removable)}")
         purge = (
             "apt-get",
             "purge",
             "--quiet",
             "--yes",
             "-o",
-            f"DPkg::Lock::Timeout={LOCKED_S:.0f}",
+            f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S:.0f}",
             "--",
             *removable,
         )
@@ -152,7 +154,7 @@ def make_room_for_kernel() -> None:
         if commands.output((*purge[:2], "--simulate", *purge[2:]), COMMAND_TIMEOUT_S).count("\nPurg ") == len(
             removable
         ):
-            commands.output(purge, DOWNLOAD_S)
+            commands.output(purge, DOWNLOAD_TIMEOUT_S)
     # The new initrd briefly exists twice.
     needed_bytes = 2 * sum(path.stat().st_size for path in BOOT.glob(f"*-{os.uname().release}"))
     if (free_bytes := shutil.disk_usage(BOOT).free) < needed_bytes:
@@ -168,61 +170,63 @@ def old_kernels(packages: Sequence[str], running: str) -> list[str]:
     return sorted(others, key=lambda name: list(map(int, re.findall(r"\d+", name))))[:-1]
 
 
-def _kept(update: Update) -> Path:
+def _rollback_package_path(update: Update) -> Path:
     return KEPT / f"{update.name}_{update.old}.deb".replace(":", "_")
 
 
-def _keep(update: Update) -> None:
+def _save_rollback_package(update: Update) -> None:
     download_dir = STATE / "download"
     shutil.rmtree(download_dir, ignore_errors=True)
     download_dir.mkdir()
-    if not commands.run(("apt-get", "download", f"{update.name}={update.old}"), DOWNLOAD_S, cwd=download_dir).ok:
+    if not commands.run(
+        ("apt-get", "download", f"{update.name}={update.old}"), DOWNLOAD_TIMEOUT_S, cwd=download_dir
+    ).ok:
         # Debian's archives drop superseded versions. dpkg-repack needs Perl, so it is installed only on demand.
         if not shutil.which("dpkg-repack"):
-            commands.output((*INSTALL, "--no-remove", "dpkg-repack"), DOWNLOAD_S)
-        commands.output(("nice", "dpkg-repack", "--tag=none", update.name), DOWNLOAD_S, cwd=download_dir)
+            commands.output((*INSTALL, "--no-remove", "dpkg-repack"), DOWNLOAD_TIMEOUT_S)
+        commands.output(("nice", "dpkg-repack", "--tag=none", update.name), DOWNLOAD_TIMEOUT_S, cwd=download_dir)
     (package,) = download_dir.glob("*.deb")
     files.make_folder(KEPT)
-    files.move(package, _kept(update))
+    files.move(package, _rollback_package_path(update))
 
 
-def keep_only(updates: Sequence[Update]) -> None:
+def prune_rollback_packages(updates: Sequence[Update]) -> None:
     """Remove the saved packages that ``updates`` do not need for a rollback, and obsolete downloads."""
     commands.run(("apt-get", "autoclean"), COMMAND_TIMEOUT_S)
-    for path in set(KEPT.glob("*.deb")) - set(map(_kept, updates)):
+    for path in set(KEPT.glob("*.deb")) - set(map(_rollback_package_path, updates)):
         path.unlink()
 
 
-def recover() -> None:
+def recover_dpkg() -> None:
     """Make dpkg replay the journal of an interrupted run; until then apt refuses to work. Runs no package script."""
     commands.run(("dpkg", "--set-selections"), COMMAND_TIMEOUT_S)
 
 
 def install(updates: Sequence[Update], back: bool, silence_s: float) -> None:
     """Install the new versions, or with ``back`` the former ones; safe to repeat. Raises Failed."""
-    recover()
+    recover_dpkg()
     # apt marks every package named on its command line as manually installed, so save the "automatic" marks.
-    saved = load(dict[str, list[str]], "automatic") or {}
+    saved = load_state(dict[str, list[str]], "automatic") or {}
     automatic = saved.get("names") or commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
-    save("automatic", {"names": automatic})
+    save_state("automatic", {"names": automatic})
     if back:
         installed_names = {package.name for package in installed()}
-        former = [str(_kept(update)) for update in updates if update.old]
+        former = [str(_rollback_package_path(update)) for update in updates if update.old]
         added = [f"{update.name}-" for update in updates if not update.old and update.name in installed_names]
         arguments = ("--allow-downgrades", "--allow-change-held-packages", "--", *former, *added)
     else:
         arguments = ("--no-remove", "--", *(update.pinned for update in updates))
-    _install(arguments, silence_s)
+    _run_install(arguments, silence_s)
     if names := [update.name for update in updates if (update.name in automatic if update.old else not back)]:
         commands.output(("apt-mark", "auto", *names), COMMAND_TIMEOUT_S)
-    forget("automatic")
+    remove_state("automatic")
 
 
-def _install(arguments: Sequence[str], silence_s: float) -> None:
+def _run_install(arguments: Sequence[str], silence_s: float) -> None:
     """Run ``apt-get install``. Reinstall after a power cut, which can leave empty files. Raises Failed."""
-    with unflushed("installing") as was_interrupted:
+    with flush_afterwards("installing") as was_interrupted:
         if was_interrupted:
-            say("the installation was cut off: repeating it")
+            log_progress("the installation was cut off: repeating it")
             # --reinstall skips packages that are only unpacked. This first pass fails for half-installed ones.
             with suppress(Failed):
                 _watch((*INSTALL, *arguments), silence_s)
@@ -246,5 +250,5 @@ def _watch(argv: Sequence[str], silence_s: float) -> None:
     lines = output.decode(errors="replace").splitlines()
     print(*lines, sep="\n", flush=True)
     if process.returncode:
-        recover()
+        recover_dpkg()
         raise Failed("\n  ".join([reason, *lines[-8:]]))

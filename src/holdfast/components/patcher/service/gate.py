@@ -90,7 +90,7 @@ class ClusterHealth:
         return Counter(member.component for member in self.members if member.standby)
 
 
-def against_beginning(
+def objections_to_begin(
     view: ClusterHealth, scheduled: bool, despite: Collection[str] = (), versions: Collection[str] = ()
 ) -> list[str]:
     """Return objections to beginning a turn: vital members must be healthy, and no other change in progress.
@@ -98,20 +98,20 @@ def against_beginning(
     An unhealthy application objects only if the restart of this host, or the new ``versions``, would endanger it.
     """
     return [
-        *_absent(view),
+        *_absent_hosts(view),
         *(f"patching has stopped at {host}" for host in view.failed),
         *(["an operator is changing the cluster"] if scheduled and view.locked else []),
         *(member.complaint for member in view.sick if member.vital and not member.application),
-        *_last_server(view, despite),
+        *_last_server_objections(view, despite),
         *(
             f"since the same update, {member.complaint}"
-            for member in _at_stake(view, despite)
+            for member in _remote_app_members(view, despite)
             if any(version in versions for version in member.suspects)
         ),
     ]
 
 
-def against_leaving(view: ClusterHealth, despite: Collection[str] = ()) -> list[str]:
+def objections_to_leave(view: ClusterHealth, despite: Collection[str] = ()) -> list[str]:
     """Return objections to draining this host. It may be broken itself, but must not cover for a failed member."""
     # A local member in an unknown state may be the last one that works.
     local_members = [member for member in view.members if member.host == view.host and member.vital]
@@ -120,13 +120,13 @@ def against_leaving(view: ClusterHealth, despite: Collection[str] = ()) -> list[
         member for member in view.sick if member.host != view.host and not member.works and not member.application
     )
     return [
-        *_absent(view),
+        *_absent_hosts(view),
         *(member.complaint for member in not_serving if member.component in local_components),
-        *_last_server(view, despite),
+        *_last_server_objections(view, despite),
     ]
 
 
-def _at_stake(view: ClusterHealth, despite: Collection[str]) -> list[MemberHealth]:
+def _remote_app_members(view: ClusterHealth, despite: Collection[str]) -> list[MemberHealth]:
     """Return the other hosts' members of the applications that work on this host."""
     local_applications = {
         member.application for member in view.members if member.host == view.host and member.works
@@ -136,14 +136,14 @@ def _at_stake(view: ClusterHealth, despite: Collection[str]) -> list[MemberHealt
     ]
 
 
-def _last_server(view: ClusterHealth, despite: Collection[str]) -> list[str]:
-    others = _at_stake(view, despite)
+def _last_server_objections(view: ClusterHealth, despite: Collection[str]) -> list[str]:
+    others = _remote_app_members(view, despite)
     served = {member.application for member in others if member.works}
     unserved = (member for member in others if member.application not in served)
     return [f"only {view.host} still serves {member.application}; {member.complaint}" for member in unserved]
 
 
-def against_ending(view: ClusterHealth, turn: Turn) -> list[str]:
+def objections_to_finish(view: ClusterHealth, turn: Turn) -> list[str]:
     """Return objections to ending a turn: local and vital members, and the standbys, must be as healthy as before."""
     sick = (
         member for member in view.sick if (member.vital or member.host == view.host) and not member.is_excused(turn)
@@ -170,7 +170,7 @@ def running_jobs(view: ClusterHealth, waited_s: float) -> list[str]:
     ]
 
 
-def excused(
+def find_excused(
     view: ClusterHealth, last_turn: Turn, back: bool = False, despite: Collection[str] = ()
 ) -> tuple[str, ...]:
     """Return the members and units whose bad health is not caused by this host's updates, or is to be ignored."""
@@ -202,5 +202,5 @@ def with_suspects(members: Sequence[MemberHealth], last_turn: Turn) -> list[Memb
     return [replace(member, suspects=versions) if member in newly_sick else member for member in members]
 
 
-def _absent(view: ClusterHealth) -> list[str]:
+def _absent_hosts(view: ClusterHealth) -> list[str]:
     return [*view.silent, *(f"{host} is being patched" for host in view.patching)]

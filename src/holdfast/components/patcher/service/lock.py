@@ -13,7 +13,7 @@ from .state import SETTINGS, Facts
 def take(facts: Facts, host: str) -> str:
     """Take the lock for ``host`` if it is free; return the current holder. Raises DcsError."""
     key = {"key": encoded(facts.key)}
-    answer = _transaction(
+    answer = _run_transaction(
         facts,
         compare=[key | {"target": "CREATE", "create_revision": "0"}],
         success=[{"request_put": key | {"value": encoded(host)}}],
@@ -32,11 +32,11 @@ def take(facts: Facts, host: str) -> str:
 def release(facts: Facts, host: str) -> None:
     """Release the lock if ``host`` holds it. Raises DcsError."""
     key = {"key": encoded(facts.key)}
-    _transaction(
+    _run_transaction(
         facts, compare=[key | {"target": "VALUE", "value": encoded(host)}], success=[{"request_delete_range": key}]
     )
 
 
-def _transaction(facts: Facts, **body: list[Data]) -> Data:
+def _run_transaction(facts: Facts, **body: list[Data]) -> Data:
     gateway = Gateway([facts.dcs[facts.host]], facts.gateway, lambda: credentials(f"{SETTINGS}/dcs"), timeout_s=5.0)
     return gateway.post("/kv/txn", body)

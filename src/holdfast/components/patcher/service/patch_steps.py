@@ -21,8 +21,19 @@ from holdfast.model.updates import Order, Phase, Turn, Update
 
 from . import apt, gate, queries, restarts
 from .gate import ClusterHealth
-from .pending import note_open, pending
-from .state import CLAIM, COMMAND_TIMEOUT_S, Drain, Facts, GivenOrder, Outcome, forget, last_turn, save, say
+from .pending import pending, record_open_updates
+from .state import (
+    CLAIM,
+    COMMAND_TIMEOUT_S,
+    Drain,
+    Facts,
+    GivenOrder,
+    Outcome,
+    last_turn,
+    log_progress,
+    remove_state,
+    save_state,
+)
 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # A service that starts and then crashes is healthy for a moment.
@@ -35,8 +46,8 @@ REPORT_S = 30.0
 WINDOW_S = 4 * 3600.0
 # systemd enforces each service's own stop timeout, which for workers may be hours.
 STOP_S = 86400.0
-TOUCHED = "holdfast patch --rollback brings the former versions back; holdfast patch tries again"
-UNTOUCHED = "No update was installed on this host"
+REMEDY_AFTER_CHANGES = "holdfast patch --rollback brings the former versions back; holdfast patch tries again"
+REMEDY_WITHOUT_CHANGES = "No update was installed on this host"
 
 
 def work(facts: Facts, given_order: GivenOrder) -> None:
@@ -51,95 +62,99 @@ def work(facts: Facts, given_order: GivenOrder) -> None:
     turn = last_turn()
     if turn.unfinished:
         # The lock stays, so no other host gets the update. Members that still work rejoin their quorums.
-        _enter(turn, Phase.FAILED)
-        _resume(facts)
+        _enter_phase(turn, Phase.FAILED)
+        _start_members(facts)
     CLAIM.unlink(missing_ok=True)
     if facts.dcs and not turn.unfinished:
-        _unlock(facts, order)
+        _release_lock(facts, order)
     with suppress(Failed):
-        note_open()
-    remedy = TOUCHED if turn.unfinished else UNTOUCHED
-    save("result", Outcome(failure, remedy, order.scheduled))
-    forget("order")
+        record_open_updates()
+    remedy = REMEDY_AFTER_CHANGES if turn.unfinished else REMEDY_WITHOUT_CHANGES
+    save_state("result", Outcome(failure, remedy, order.scheduled))
+    remove_state("order")
 
 
 def _carry_out(facts: Facts, given_order: GivenOrder) -> None:
     order, turn = given_order.order, last_turn()
     if turn.phase in (Phase.DONE, Phase.FAILED):
-        turn = _begin(facts, given_order, turn)
+        turn = _begin_turn(facts, given_order, turn)
     if not turn.unfinished:
-        say("nothing to do")
+        log_progress("nothing to do")
         return
     CLAIM.touch()
     if has_left := turn.phase is Phase.INSTALLING:
-        _leave(facts, order)
+        _leave_service(facts, order)
         if turn.updates:
-            say(
+            log_progress(
                 f"{'rolling back' if turn.back else 'installing'} {', '.join(update.name for update in turn.updates)}"
             )
             apt.install(turn.updates, turn.back, order.timeout_s)
-        turn = _enter(turn, Phase.RESTARTING)
+        turn = _enter_phase(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:
         # Installing takes minutes: another host may have died meanwhile, and its roles may have come here.
-        _leave(facts, order, settled=has_left)
+        _leave_service(facts, order, settled=has_left)
         turn = _restart(facts, turn)
-    _return(facts, order, turn)
-    apt.keep_only(turn.updates)
-    _enter(turn, Phase.DONE)
-    say("healthy again")
+    _return_to_service(facts, order, turn)
+    apt.prune_rollback_packages(turn.updates)
+    _enter_phase(turn, Phase.DONE)
+    log_progress("healthy again")
 
 
-def _enter(turn: Turn, phase: Phase) -> Turn:
+def _enter_phase(turn: Turn, phase: Phase) -> Turn:
     entered = replace(turn, phase=phase)
     # The next phase relies on downloads and on files written by package scripts, which nothing else flushes.
     files.flush(*files.SYSTEM)
-    save("turn", entered)
+    save_state("turn", entered)
     return entered
 
 
-def _begin(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> Turn:
+def _begin_turn(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> Turn:
     """Do the steps that interrupt no service, and return the new turn; the previous one if there is nothing to do."""
     order = given_order.order
     earlier_updates = previous_turn.updates if order.back or previous_turn.unfinished else ()
     new_updates = (
-        () if order.back else apt.feasible(pending().updates) if order.scheduled else apt.resolve(order.pinned)
+        () if order.back else apt.filter_feasible(pending().updates) if order.scheduled else apt.resolve(order.pinned)
     )
     if not (
-        earlier_updates or new_updates or previous_turn.unfinished or restarts.outdated() or restarts.reboot_reason()
+        earlier_updates
+        or new_updates
+        or previous_turn.unfinished
+        or restarts.find_outdated_services()
+        or restarts.reboot_reason()
     ):
         return previous_turn
-    updates = merged(earlier_updates, new_updates)
+    updates = merge_updates(earlier_updates, new_updates)
     if not order.back:
         apt.prepare(updates)
     if order.scheduled:
-        _lock(facts, given_order.given_s)
+        _acquire_lock(facts, given_order.given_s)
     # Claim first, then check: of two hosts that begin at once, at least one sees the other.
     CLAIM.touch()
     versions = {update.pinned for update in updates}
 
     def objections(health: ClusterHealth) -> list[str]:
         if order.back or previous_turn.unfinished:
-            return gate.against_leaving(health, order.despite)
-        return gate.against_beginning(health, order.scheduled, order.despite, versions)
+            return gate.objections_to_leave(health, order.despite)
+        return gate.objections_to_begin(health, order.scheduled, order.despite, versions)
 
-    view = _wait(facts, order.timeout_s, objections)
+    view = _wait_for_gate(facts, order.timeout_s, objections)
     if view.ailing and not (order.back or previous_turn.unfinished):
         time.sleep(RECOVERY_S)
-        view = _wait(facts, order.timeout_s, objections)
+        view = _wait_for_gate(facts, order.timeout_s, objections)
     if order.scheduled and (rolled_back := view.rejected & versions):
         raise Failed(f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast patch installs it again")
     base = previous_turn if order.back or previous_turn.unfinished else Turn(order.run, time.time())
     standbys = previous_turn.standbys if previous_turn.unfinished else dict(view.standbys)
     ailing = previous_turn.ailing if previous_turn.unfinished else view.ailing
-    excused = gate.excused(view, previous_turn, order.back, order.despite)
+    excused = gate.find_excused(view, previous_turn, order.back, order.despite)
     turn = replace(base, updates=updates, back=order.back, excused=excused, standbys=standbys, ailing=ailing)
     for member in view.sick:
         if member.application and member.is_excused(turn):
-            say(f"going on although {member.name} is sick: {member.reason or member.state}")
-    return _enter(turn, Phase.INSTALLING)
+            log_progress(f"going on although {member.name} is sick: {member.reason or member.state}")
+    return _enter_phase(turn, Phase.INSTALLING)
 
 
-def merged(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
+def merge_updates(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> tuple[Update, ...]:
     """Merge the updates of a failed turn and of its retry, so that a rollback restores the versions before both."""
     by_name = {update.name: update for update in earlier_updates}
     return tuple(
@@ -150,7 +165,7 @@ def merged(earlier_updates: Iterable[Update], new_updates: Iterable[Update]) -> 
     )
 
 
-def _lock(facts: Facts, given_s: float) -> None:
+def _acquire_lock(facts: Facts, given_s: float) -> None:
     """Wait for the dcs lock. Raises Failed if the holder's turn has failed, or the maintenance window is over."""
     logged_reason = ""
     # Wall-clock time, because the host may have been off since the order.
@@ -170,12 +185,12 @@ def _lock(facts: Facts, given_s: float) -> None:
         if holder_failed:
             raise Failed(f"patching has stopped at {holder}")
         if reason != logged_reason:
-            say(f"waiting: {reason}")
+            log_progress(f"waiting: {reason}")
             logged_reason = reason
     raise Failed(f"its turn did not come within {WINDOW_S / 3600:g} hours: {logged_reason or 'the host was off'}")
 
 
-def _unlock(facts: Facts, order: Order) -> None:
+def _release_lock(facts: Facts, order: Order) -> None:
     """Release the dcs lock if this host holds it. If the dcs stays unreachable, the next order releases it."""
     for _ in polls(order.timeout_s, LOCK_PAUSE_S):
         with suppress(Failed):
@@ -183,20 +198,20 @@ def _unlock(facts: Facts, order: Order) -> None:
             return
 
 
-def _leave(facts: Facts, order: Order, settled: bool = False) -> None:
+def _leave_service(facts: Facts, order: Order, settled: bool = False) -> None:
     """Switch over this host's leaders and drain its traffic. ``settled``: skip the wait after each drain."""
     started_s = time.monotonic()
-    view = _wait(facts, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s))
-    against_leaving = partial(gate.against_leaving, despite=order.despite)
+    view = _wait_for_gate(facts, FOREVER, lambda health: gate.running_jobs(health, time.monotonic() - started_s))
+    against_leaving = partial(gate.objections_to_leave, despite=order.despite)
     if against_leaving(view):
-        view = _wait(facts, order.timeout_s, against_leaving)
+        view = _wait_for_gate(facts, order.timeout_s, against_leaving)
     leading = {member.component for member in view.members if member.host == facts.host and member.leads}
     for member in facts.members:
         if member.switchover and member.name in leading:
-            say(member.switchover.what)
+            log_progress(member.switchover.what)
             commands.output(member.switchover.argv, member.switchover.timeout_s)
             # Also keeps two interruptions from adding up to one long one.
-            _wait(
+            _wait_for_gate(
                 facts,
                 order.timeout_s,
                 lambda health: against_leaving(health) + gate.missing_standbys(health, view.standbys),
@@ -218,21 +233,21 @@ def _restart(facts: Facts, turn: Turn) -> Turn:
     All members stop, not only those with a replaced library: changed scripts and unit files cannot be detected that
     way, and an update that keeps a service from starting must show up at the first host.
     """
-    say("stopping the cluster's services on this host")
+    log_progress("stopping the cluster's services on this host")
     commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(facts.services):
         commands.systemctl("stop", "--", name, timeout_s=STOP_S)
     reason = "the update took a reboot, too" if turn.back and turn.rebooted else ""
     reason = reason or restarts.reboot_reason() or restarts.restart_outdated()
-    turn = _enter(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)
+    turn = _enter_phase(replace(turn, rebooted=turn.rebooted or bool(reason)), Phase.RETURNING)
     if reason:
-        say(f"rebooting: {reason}")
+        log_progress(f"rebooting: {reason}")
         commands.output(("systemctl", "reboot", "--check-inhibitors=no"), COMMAND_TIMEOUT_S)
         signal.pause()
     return turn
 
 
-def _resume(facts: Facts) -> None:
+def _start_members(facts: Facts) -> None:
     """Start all members as at boot, and undo the drains. Errors are left for the health gate to report."""
     if facts.services:
         commands.systemctl("reset-failed", "--", *facts.services)
@@ -242,7 +257,7 @@ def _resume(facts: Facts) -> None:
             commands.run(member.drain.back, COMMAND_TIMEOUT_S)
 
 
-def _return(facts: Facts, order: Order, turn: Turn) -> None:
+def _return_to_service(facts: Facts, order: Order, turn: Turn) -> None:
     """Return the host to service, and wait until it is healthy. Raises Failed with the last journal lines."""
 
     def objections(view: ClusterHealth) -> list[str]:
@@ -254,24 +269,24 @@ def _return(facts: Facts, order: Order, turn: Turn) -> None:
             if f"{member.name}@{facts.host} {name}" not in turn.excused
         ]
         return [
-            *(f"{name} does not run" for name in _idle(required_services)),
+            *(f"{name} does not run" for name in _inactive_services(required_services)),
             *_sshd(facts),
-            *gate.against_ending(view, turn),
+            *gate.objections_to_finish(view, turn),
         ]
 
-    say("starting the cluster's services")
-    _resume(facts)
+    log_progress("starting the cluster's services")
+    _start_members(facts)
     try:
-        _wait(facts, order.timeout_s, objections)
+        _wait_for_gate(facts, order.timeout_s, objections)
         time.sleep(STEADY_S)
-        _wait(facts, order.timeout_s, objections)
+        _wait_for_gate(facts, order.timeout_s, objections)
     except Failed as error:
-        units = [f"--unit={name}" for name in _idle(facts.services)]
+        units = [f"--unit={name}" for name in _inactive_services(facts.services)]
         journal = commands.run(("journalctl", "--no-pager", "--lines=12", *units), COMMAND_TIMEOUT_S).stdout
         raise Failed(f"{error}\n{journal if units else ''}".strip()) from error
 
 
-def _idle(services: Sequence[str]) -> list[str]:
+def _inactive_services(services: Sequence[str]) -> list[str]:
     states = commands.systemctl("is-active", "--", *services).stdout.split()
     return [name for name, state in zip_longest(services, states) if state != "active"]
 
@@ -283,7 +298,7 @@ def _sshd(facts: Facts) -> list[str]:
     return ["sshd does not answer"]
 
 
-def _wait(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]) -> ClusterHealth:
+def _wait_for_gate(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]) -> ClusterHealth:
     """Poll the cluster's health until no objection is left. Progress restarts the timeout. Raises Failed."""
     gate_clock, logged, logged_s = GateClock(timeout_s, time.monotonic()), "", 0.0
 
@@ -297,7 +312,7 @@ def _wait(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], 
             raise Failed(f"{gate_clock.failure}: {'; '.join(reasons)}")
         if reasons[0] != logged or (progress and now_s - logged_s >= REPORT_S):
             logged, logged_s = reasons[0], now_s
-            say(f"waiting: {logged}" + (f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else ""))
+            log_progress(f"waiting: {logged}" + (f"  {gate_clock.describe(progress)}" if timeout_s < FOREVER else ""))
         return None
 
     return wait_until("the cluster's health", poll, FOREVER, PAUSE_S)

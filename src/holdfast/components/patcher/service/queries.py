@@ -25,7 +25,7 @@ from .state import CLAIM, SETTINGS, Facts, last_turn
 
 T = TypeVar("T")
 TLS = SETTINGS / "patch"
-ANSWERS = "/run/holdfast-patch-answers.sock"
+ANSWERS_SOCKET = "/run/holdfast-patch-answers.sock"
 OPERATORS_LOCK = Path("/run/holdfast-apply.lock")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
@@ -70,7 +70,9 @@ def ask(record_type: type[T], facts: Facts, host: str, question: str) -> T:
     """Query a host, and return its answer as ``record_type``. Raises Failed."""
     try:
         response = (
-            records.dump(_answer(facts, host, question)) if host == facts.host else _call(facts, host, question)
+            records.dump(_compute_answer(facts, host, question))
+            if host == facts.host
+            else _ask_remote(facts, host, question)
         )
     except peers.TROUBLE as error:
         raise Failed(f"{host} does not answer: {error}") from error
@@ -79,7 +81,7 @@ def ask(record_type: type[T], facts: Facts, host: str, question: str) -> T:
     return records.load(record_type, response)
 
 
-def _call(facts: Facts, host: str, question: str) -> dict[str, Any]:
+def _ask_remote(facts: Facts, host: str, question: str) -> dict[str, Any]:
     address = facts.addresses[host]
     with peers.dial((address, facts.port), address, peers.credentials(TLS), CONNECT_TIMEOUT_S) as connection:
         connection.sendall(question.encode())
@@ -88,35 +90,35 @@ def _call(facts: Facts, host: str, question: str) -> dict[str, Any]:
 
 def serve(facts: Facts) -> None:
     """Serve the connection on standard input if it comes from a host of the cluster. Runs unprivileged."""
-    peers.Server(TLS, partial(_reply, facts), CONNECT_TIMEOUT_S).answer(socket.socket(fileno=0))
+    peers.Server(TLS, partial(_forward_question, facts), CONNECT_TIMEOUT_S).answer(socket.socket(fileno=0))
 
 
-def _reply(facts: Facts, connection: ssl.SSLSocket) -> None:
+def _forward_question(facts: Facts, connection: ssl.SSLSocket) -> None:
     certificate: Any = connection.getpeercert()
     for host, address in facts.addresses.items():
         if ("IP Address", address) in certificate["subjectAltName"]:
             question = connection.recv(64)
             with socket.socket(socket.AF_UNIX) as local_socket:
-                local_socket.connect(ANSWERS)
+                local_socket.connect(ANSWERS_SOCKET)
                 local_socket.sendall(host.encode() + b" " + question)
                 peers.send(connection, next(peers.receive(dict[str, Any], local_socket, ANSWER_TIMEOUT_S)))
 
 
-def look_up(facts: Facts, local_socket: socket.socket) -> None:
+def answer_forwarded(facts: Facts, local_socket: socket.socket) -> None:
     """Answer the query that `serve` forwards as ``HOST WORD``, and close the connection. Runs as root."""
     with local_socket:
         asker, _, question = local_socket.recv(256).decode(errors="replace").partition(" ")
         if asker in facts.addresses:
-            peers.send(local_socket, _answer(facts, asker, question))
+            peers.send(local_socket, _compute_answer(facts, asker, question))
 
 
-def _answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str] | dict[str, LiveRelease]:
+def _compute_answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str] | dict[str, LiveRelease]:
     try:
         match question:
             case "progress":
-                return _progress()
+                return _read_progress()
             case "health":
-                return _progress(_members(facts))
+                return _read_progress(_probe_members(facts))
             case "releases":
                 return read_live_releases()
             case "lock" if facts.host in facts.dcs:
@@ -129,7 +131,7 @@ def _answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str
     return {"error": "it does not know this question; does holdfast plan show changes?"}
 
 
-def _progress(members: Sequence[MemberHealth] = ()) -> Progress:
+def _read_progress(members: Sequence[MemberHealth] = ()) -> Progress:
     turn = last_turn()
     return Progress(
         patching=CLAIM.exists() or turn.phase not in (Phase.DONE, Phase.FAILED),
@@ -140,7 +142,7 @@ def _progress(members: Sequence[MemberHealth] = ()) -> Progress:
     )
 
 
-def _members(facts: Facts) -> list[MemberHealth]:
+def _probe_members(facts: Facts) -> list[MemberHealth]:
     probes = json.loads(Path(facts.probes).read_text())
     by_member = readings(probes, stretch=True)
     members = [
@@ -156,7 +158,7 @@ def _members(facts: Facts) -> list[MemberHealth]:
             busy=reading.busy,
             application=member.application,
             minor=reading.minor,
-            work=_measured(reading.work, [probe for probe in probes if probe["member"] == member.name]),
+            work=_with_disk_traffic(reading.work, [probe for probe in probes if probe["member"] == member.name]),
         )
         for member in facts.members
         for reading in [by_member.get(member.name, Reading(State.OK))]
@@ -164,7 +166,7 @@ def _members(facts: Facts) -> list[MemberHealth]:
     return with_suspects(members, last_turn())
 
 
-def _measured(work: DataProgress | None, probes: Sequence[dict[str, Any]]) -> DataProgress | None:
+def _with_disk_traffic(work: DataProgress | None, probes: Sequence[dict[str, Any]]) -> DataProgress | None:
     """Fill in the disk traffic of a member whose engine does not count its work."""
     if work is None or work.done_bytes is not None:
         return work

@@ -24,13 +24,13 @@ def check_releases(facts: Facts) -> None:
     """Compare releases until each one is confirmed or disabled. Raises Failed."""
     # The other hosts may be down indefinitely.
     for _ in polls(FOREVER, RETRY_S):
-        is_settled = _compare(facts)
+        is_settled = _compare_releases(facts)
         notify("READY=1")
         if is_settled:
             return
 
 
-def _compare(facts: Facts) -> bool:
+def _compare_releases(facts: Facts) -> bool:
     """Disable outdated releases. Returns False if a later answer could reveal another outdated one."""
     answers, silent = peers.ask_all(
         facts.addresses.keys() - {facts.host},
@@ -43,7 +43,7 @@ def _compare(facts: Facts) -> bool:
         if is_outvoted(local_release, others, others):
             is_settled = False
             if is_outvoted(local_release, others, _find_serving(facts, member, list(others))):
-                _disable(member, local_release)
+                _disable_release(member, local_release)
         elif silent and not others:
             is_settled = False
     return is_settled
@@ -58,7 +58,7 @@ def _find_serving(facts: Facts, member: LocalMember, hosts: list[str]) -> set[st
     }
 
 
-def _disable(member: LocalMember, release: LiveRelease) -> None:
+def _disable_release(member: LocalMember, release: LiveRelease) -> None:
     """Stop the application and point its link to /dev/null. That survives a reboot; the next apply repairs it."""
     with suppress(locks.Busy), locks.locked(APPLY_LOCK, 0):
         # An apply may have changed the release meanwhile.

@@ -10,23 +10,23 @@ from pathlib import Path
 
 from holdfast.host import commands
 
-from .state import COMMAND_TIMEOUT_S, say
+from .state import COMMAND_TIMEOUT_S, log_progress
 
 RESTART_TIMEOUT_S = 600.0
-_REPLACED = re.compile(r"^\S+ ..x. .* /usr/.* \(deleted\)$", re.MULTILINE)
+_DELETED_MAPPING = re.compile(r"^\S+ ..x. .* /usr/.* \(deleted\)$", re.MULTILINE)
 _SERVICE = re.compile(r"/system\.slice/(?:[^/\n]+\.slice/)*([^/\n]+\.service)")
 # Restarting these disconnects their clients or the network, or repeats the machine's initial setup.
-_FRAGILE = ("dbus", "systemd-logind", "networking", "ifup@", "NetworkManager", "cloud-", "rc-local")
+_UNSAFE_TO_RESTART = ("dbus", "systemd-logind", "networking", "ifup@", "NetworkManager", "cloud-", "rc-local")
 
 
-def outdated() -> tuple[str, ...]:
+def find_outdated_services() -> tuple[str, ...]:
     """Return all services on the host that run a program or library which has been replaced or deleted."""
     services = set()
     for process in Path("/proc").glob("[0-9]*"):
         # The process may have exited.
         with suppress(OSError):
             service = _SERVICE.search((process / "cgroup").read_text())
-            if service and _REPLACED.search((process / "maps").read_text(errors="replace")):
+            if service and _DELETED_MAPPING.search((process / "maps").read_text(errors="replace")):
                 services.add(service[1])
     return tuple(sorted(name for name in services if not name.startswith("holdfast-patch")))
 
@@ -41,14 +41,16 @@ def reboot_reason() -> str:
             return f"{path} is new"
     if Path("/run/reboot-required").exists():
         return "a package asks for it"
-    return next((f"{name} runs old files" for name in outdated() if name.startswith(_FRAGILE)), "")
+    return next(
+        (f"{name} runs old files" for name in find_outdated_services() if name.startswith(_UNSAFE_TO_RESTART)), ""
+    )
 
 
 def restart_outdated() -> str:
     """Restart the services that run old files; return a reason to reboot nevertheless, or "". Raises Failed."""
-    if _REPLACED.search(Path("/proc/1/maps").read_text(errors="replace")):
+    if _DELETED_MAPPING.search(Path("/proc/1/maps").read_text(errors="replace")):
         commands.output(("systemctl", "daemon-reexec"), COMMAND_TIMEOUT_S)
-    if names := outdated():
-        say(f"restarting {', '.join(names)}")
+    if names := find_outdated_services():
+        log_progress(f"restarting {', '.join(names)}")
         commands.output(("systemctl", "try-restart", "--", *names), RESTART_TIMEOUT_S)
-    return next((f"{name} still runs old files" for name in outdated()), "")
+    return next((f"{name} still runs old files" for name in find_outdated_services()), "")

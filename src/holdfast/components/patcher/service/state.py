@@ -87,51 +87,51 @@ class Outcome(NamedTuple):
     scheduled: bool
 
 
-def load(record_type: type[T], name: str) -> T | None:
+def load_state(record_type: type[T], name: str) -> T | None:
     """Read a state file; None if it does not exist. Raises Malformed."""
     with suppress(FileNotFoundError):
         return records.read(record_type, STATE / f"{name}.json")
     return None
 
 
-def save(name: str, record: object) -> None:
+def save_state(name: str, record: object) -> None:
     """Write a state file."""
     records.write(STATE / f"{name}.json", record)
 
 
-def forget(name: str) -> None:
+def remove_state(name: str) -> None:
     """Remove a state file."""
     files.remove(STATE / f"{name}.json")
 
 
 def last_turn() -> Turn:
     """Return this host's current or last turn; an empty one if it was never patched."""
-    return load(Turn, "turn") or Turn()
+    return load_state(Turn, "turn") or Turn()
 
 
 @contextmanager
-def unflushed(name: str) -> Iterator[bool]:
+def flush_afterwards(name: str) -> Iterator[bool]:
     """Flush to disk after a block whose programs do not. Yields whether a power cut interrupted the last attempt."""
     boot_id = BOOT_ID.read_text()
-    was_interrupted = (load(dict[str, str], name) or {}).get("boot", boot_id) != boot_id
+    was_interrupted = (load_state(dict[str, str], name) or {}).get("boot", boot_id) != boot_id
     if not was_interrupted:
-        save(name, {"boot": boot_id})
+        save_state(name, {"boot": boot_id})
     try:
         yield was_interrupted
     except Failed:
         # After a power cut the marker stays, because the damage is not repaired yet.
         if not was_interrupted:
-            _flushed(name)
+            _flush_and_unmark(name)
         raise
-    _flushed(name)
+    _flush_and_unmark(name)
 
 
-def _flushed(name: str) -> None:
+def _flush_and_unmark(name: str) -> None:
     files.flush(*files.SYSTEM)
-    forget(name)
+    remove_state(name)
 
 
-def say(text: str) -> None:
+def log_progress(text: str) -> None:
     """Write a line to the journal, and to the log that `holdfast patch` follows."""
     print(text, flush=True)
     with LOG.open("a") as file:

@@ -30,12 +30,12 @@ from holdfast.host.errors import Failed
 from holdfast.host.restored_copies import OutdatedError
 
 from .backups import back_up_now, upkeep
-from .engine import FOLDER
+from .engine import CONFIG_FOLDER
 from .listing import list_repositories
-from .restore_test import UNIT, results, run_restore_tests
+from .restore_test import UNIT, last_test_results, run_restore_tests
 from .restored_copy import databases, open_copy, partial_restore, print_dump
 from .restoring import archive_end, is_backed_up, restore, stanza_of, timelines_in
-from .wal import refill
+from .wal import refill_repositories
 
 # These verbs start and stop units. All others run as the owner of the databases and repositories.
 AS_ROOT = ("prove-now", "open", "give", "dump")
@@ -87,7 +87,7 @@ def main() -> None:
     """Run the verb on the command line; on failure, print the error and exit with a non-zero code."""
     arguments = parse_arguments()
     if arguments.verb not in AS_ROOT:
-        commands.become((FOLDER / "tls").owner())
+        commands.become((CONFIG_FOLDER / "tls").owner())
         os.chdir("/")
     try:
         if arguments.verb == "restore":
@@ -110,7 +110,7 @@ def main() -> None:
         elif arguments.verb == "prove":
             run_restore_tests()
         elif arguments.verb == "prove-now":
-            sys.exit(not restore_tests.run_now(UNIT, results))
+            sys.exit(not restore_tests.run_now(UNIT, last_test_results))
         elif arguments.verb in ("open", "give", "dump"):
             recovery_arguments = (
                 *arguments.wanted,
@@ -125,7 +125,7 @@ def main() -> None:
             else:
                 partial_restore(arguments.database, recovery_arguments, tuple(arguments.part))
         elif arguments.verb == "refill":
-            refill()
+            refill_repositories()
         elif arguments.verb == "run":
             back_up_now()
         elif arguments.verb == "upkeep":

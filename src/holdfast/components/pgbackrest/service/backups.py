@@ -30,10 +30,10 @@ from .engine import (
     SPOOL,
     STANZA_TIMEOUT_S,
     Info,
-    checked,
+    checked_stdout,
     current_backups,
     info,
-    newest_end,
+    newest_backup_end,
     pgbackrest,
     repositories,
     settings,
@@ -41,7 +41,7 @@ from .engine import (
 )
 from .flags import faults_of, flag_backup, newest_fault, read_test_results
 from .restoring import history_of
-from .sources import is_sound, mark_corrupt_sources, reachable_sources, write_settings
+from .sources import is_known_uncorrupted, mark_corrupt_sources, reachable_sources, write_settings
 from .wal import gaps, limit_archive, segments
 
 # The lock allows one backup at a time. The state file holds the `Upkeep` record that the probe reads.
@@ -49,17 +49,17 @@ LOCK, UPKEEP = SPOOL / "upkeep.lock", SPOOL / "note.json"
 # WAL that is still missing after this time is lost: a returning repository catches up within a minute.
 WAL_LOST_AFTER_S = 600.0
 # After this long without a backup, one may fill the disk up to the higher limit that applies to WAL.
-NEEDED_AFTER_S = 2 * DAY_S
+URGENT_AFTER_S = 2 * DAY_S
 # A flagged backup is followed by a full one, but only this often in a row: nothing expires meanwhile.
 MAX_FLAGGED_FULLS = 3
-INVALID = re.compile(r"backup: (\S+), status: invalid")
+INVALID_BACKUP = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
 # A new leader's control file names the old timeline until its first checkpoint, which the failed backup has forced.
 OLD_TIMELINE = "does not match pg_control timeline"
 NO_PRIMARY = "unable to find primary cluster"
 # A database that is down or still being created is no backup failure, and its own probes report it. Incoming WAL
 # briefly locks the repository.
-NOT_OURS = (
+IGNORED_ERRORS = (
     NO_PRIMARY,
     "archive_mode must be enabled",
     "unable to acquire lock",
@@ -120,7 +120,7 @@ def upkeep(schedule: str, term: str = "") -> None:
     limit_archives()
     with suppress(locks.Busy), locks.locked(LOCK, 0):
         upload_state()
-        previous = in_term(records.read_or(Upkeep, UPKEEP, Upkeep()), switched)
+        previous = progress_in_term(records.read_or(Upkeep, UPKEEP, Upkeep()), switched)
         results = {
             name: back_up_if_due(*target, schedule, previous.get(name, Progress()), switched)
             for name, target in served().items()
@@ -128,7 +128,7 @@ def upkeep(schedule: str, term: str = "") -> None:
         records.write(UPKEEP, Upkeep(time.time(), results))
 
 
-def in_term(last_run: Upkeep, switched: float) -> dict[str, Progress]:
+def progress_in_term(last_run: Upkeep, switched: float) -> dict[str, Progress]:
     """Return the progress without failures from before the site switch, which may have interrupted a backup."""
     return {
         name: replace(progress, why="", again=0) if last_run.at < switched else progress
@@ -166,7 +166,7 @@ def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, 
         answer = info(OWN, stanza, number)
         backups = current_backups(answer)
         # The WAL that the other site wrote is not in this archive.
-        kind = "full" if newest_end(backups) < switched else due_kind(backups, now, schedule)
+        kind = "full" if newest_backup_end(backups) < switched else due_kind(backups, now, schedule)
         if kind == "incr" and needs_new_base(backups, read_test_results(OWN, stanza, number)):
             kind = "full"
         if progress.damaged not in [backup["label"] for backup in backups]:
@@ -183,7 +183,7 @@ def back_up_if_due(stanza: str, number: int, schedule: str, progress: Progress, 
     if not kind:
         return with_newest(progress, backups)
     result = try_backup(stanza, number, kind, progress)
-    if any(message in result.why for message in NOT_OURS):
+    if any(message in result.why for message in IGNORED_ERRORS):
         # No retry delay: the timer may have fired just before the promotion that `site switch` waits for.
         return replace(result, why="", again=0)
     return result if result.why else verify_if_due(stanza, number, result)
@@ -193,7 +193,7 @@ def with_newest(progress: Progress, backups: list[Info]) -> Progress:
     """Return ``progress`` updated from a repository's ``backups``, after a run without errors."""
     faults = faults_of(backups, {})
     clean = [backup for backup in backups if backup["label"] not in faults]
-    return replace(progress, why="", newest=newest_end(clean), flagged=newest_fault(backups, {}))
+    return replace(progress, why="", newest=newest_backup_end(clean), flagged=newest_fault(backups, {}))
 
 
 def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
@@ -231,7 +231,7 @@ def verify_if_due(stanza: str, number: int, progress: Progress) -> Progress:
     try:
         # verify exits with 0 even if it finds damage.
         stdout = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL)
-        for label in INVALID.findall(stdout):
+        for label in INVALID_BACKUP.findall(stdout):
             # A backup without a readable manifest cannot be annotated, but cannot be restored either.
             with suppress(Failed):
                 flag_backup(stanza, number, label, "has damaged files in the repository")
@@ -239,13 +239,16 @@ def verify_if_due(stanza: str, number: int, progress: Progress) -> Progress:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
         return progress
     progress = replace(
-        progress, verified=now, damaged=next(iter(INVALID.findall(stdout)), ""), damaged_wal=invalid_wal(stdout)
+        progress,
+        verified=now,
+        damaged=next(iter(INVALID_BACKUP.findall(stdout)), ""),
+        damaged_wal=count_invalid_wal(stdout),
     )
     # An incremental backup on top of a damaged one is useless.
     return try_backup(stanza, number, "full", progress) if progress.damaged else progress
 
 
-def invalid_wal(stdout: str) -> int:
+def count_invalid_wal(stdout: str) -> int:
     """Return the number of damaged WAL segments in the output of `verify`."""
     return sum(int(total) - int(valid) for total, valid in WAL_CHECKED.findall(stdout))
 
@@ -282,7 +285,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     pgbackrest(OWN, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
 
 
-def within_room(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
+def run_within_disk_limit(config_path: Path, stanza: str, number: int, *arguments: str) -> str:
     """Run a backup, and return its warnings. One that would fill this host's disk is removed. Raises Failed."""
     folder = local_folders().get(number)
     argv, limit = (PGBACKREST, f"--config={config_path}", f"--stanza={stanza}", *arguments), BACKUPS_REFUSED_PERCENT
@@ -293,7 +296,7 @@ def within_room(config_path: Path, stanza: str, number: int, *arguments: str) ->
         finally:
             limit_archives()
         # WAL keeps arriving, and can expire only after a newer backup.
-        if time.time() - newest_end(current_backups(info(OWN, stanza, number))) > NEEDED_AFTER_S:
+        if time.time() - newest_backup_end(current_backups(info(OWN, stanza, number))) > URGENT_AFTER_S:
             limit = DISK_NEARLY_FULL_PERCENT
 
     def check_disk() -> str:
@@ -302,7 +305,7 @@ def within_room(config_path: Path, stanza: str, number: int, *arguments: str) ->
         return disks.refuses_backups(folder, limit) if folder else ""
 
     try:
-        return checked(disks.run_backup(argv, DATA_STALL, check_disk))
+        return checked_stdout(disks.run_backup(argv, DATA_STALL, check_disk))
     except disks.NoRoom:
         # The manifest is written last, and our lock excludes other backups: a folder without one is a leftover.
         for backup_dir in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():
@@ -319,7 +322,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
     sources = reachable_sources(stanza)
     if not sources:
         raise Failed(NO_PRIMARY)
-    sound = [source for source in sources if is_sound(stanza, source)]
+    sound = [source for source in sources if is_known_uncorrupted(stanza, source)]
     suspect = [source for source in sources if source not in sound]
     # Pages resumed from an aborted backup are not checked again, and may come from a corrupt member.
     argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect else ()), "backup")
@@ -345,7 +348,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
 def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...]) -> str:
     """Run a backup and return its warnings; retry once after errors that have a known remedy. Raises Failed."""
     try:
-        return within_room(config_path, stanza, number, *argv)
+        return run_within_disk_limit(config_path, stanza, number, *argv)
     except Failed as error:
         if "do not match stanza" in str(error):
             # The database was initialised again. The backups of the old one expire like any others.
@@ -355,4 +358,4 @@ def run_backup(config_path: Path, stanza: str, number: int, argv: tuple[str, ...
             argv = ("--backup-standby=n", *argv)
         elif OLD_TIMELINE not in str(error):
             raise
-        return within_room(config_path, stanza, number, *argv)
+        return run_within_disk_limit(config_path, stanza, number, *argv)

@@ -13,13 +13,13 @@ from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DAY_S
 
-from .engine import OWN, PGBACKREST, QUERY_TIMEOUT_S, SPOOL, checked, reason, repositories, settings
+from .engine import OWN, PGBACKREST, QUERY_TIMEOUT_S, SPOOL, checked_stdout, extract_error, repositories, settings
 
 STATE = Path("/var/lib/holdfast/state")
 # An `Upload` for each repository, by number.
 SENT = SPOOL / "state.json"
 # In a repository: the state's folder, beside `archive` and `backup`, and a file that only the owner's key decrypts.
-THERE, OWNER = "state", "state.owner"
+REMOTE_FOLDER, OWNER_FILE = "state", "state.owner"
 # The owner file starts like pgBackRest's info files. One wrong key in 256 decrypts without an error, into noise.
 HEADER = "[backrest]\n"
 # pgBackRest's exit code for a file that it cannot decrypt.
@@ -57,57 +57,64 @@ def upload_state() -> None:
 def upload(number: int, uploaded: Upload) -> Upload:
     """Copy the state unless the repository belongs to another vault; return ``uploaded`` on success."""
     try:
-        if not claim(number):
+        if not claim_repository(number):
             return Upload(foreign=True)
-        copy(number)
+        sync_state_files(number)
     except Failed as error:
         return Upload(why=str(error))
     return uploaded
 
 
-def claim(number: int) -> bool:
+def claim_repository(number: int) -> bool:
     """Return whether this vault owns a repository, claiming it if it has no foreign backups. Raises Failed."""
-    if OWNER in names(number):
-        return opens(number, OWNER)
-    for folder in (f"backup/{stanza}" for stanza in names(number, "backup")):
-        infos = names(number, folder) & {"backup.info", "backup.info.copy"}
-        if infos and not any(opens(number, f"{folder}/{name}") for name in infos):
+    if OWNER_FILE in list_entries(number):
+        return can_decrypt(number, OWNER_FILE)
+    for folder in (f"backup/{stanza}" for stanza in list_entries(number, "backup")):
+        infos = list_entries(number, folder) & {"backup.info", "backup.info.copy"}
+        if infos and not any(can_decrypt(number, f"{folder}/{name}") for name in infos):
             return False
-    command(number, "repo-put", OWNER, content=HEADER.encode())
+    run_repo_command(number, "repo-put", OWNER_FILE, content=HEADER.encode())
     return True
 
 
-def opens(number: int, path: str) -> bool:
+def can_decrypt(number: int, path: str) -> bool:
     """Return whether the backup key decrypts a file. Raises Failed if that cannot be determined."""
     try:
-        return command(number, "repo-get", path).startswith(HEADER)
+        return run_repo_command(number, "repo-get", path).startswith(HEADER)
     except WrongKeyError:
         return False
 
 
-def copy(number: int) -> None:
+def sync_state_files(number: int) -> None:
     """Upload the state files that a repository lacks, and remove the obsolete ones. Raises Failed."""
     # Files that are still being written are hidden.
-    local_names, remote_names = {path.name for path in STATE.glob("[!.]*")}, names(number, THERE)
+    local_names, remote_names = {path.name for path in STATE.glob("[!.]*")}, list_entries(number, REMOTE_FOLDER)
     # `current` refers to the other files, so it goes last: an interrupted upload leaves the previous state valid.
     for name in (*(local_names - remote_names - {"current"}), "current"):
         # Sealed files are not encrypted again. A release may be large, so pgBackRest's I/O timeout ends a stall.
-        command(number, "--raw", "repo-put", f"{THERE}/{name}", content=(STATE / name).read_bytes(), timeout_s=DAY_S)
+        run_repo_command(
+            number,
+            "--raw",
+            "repo-put",
+            f"{REMOTE_FOLDER}/{name}",
+            content=(STATE / name).read_bytes(),
+            timeout_s=DAY_S,
+        )
     for name in remote_names - local_names:
-        command(number, "repo-rm", f"{THERE}/{name}")
+        run_repo_command(number, "repo-rm", f"{REMOTE_FOLDER}/{name}")
 
 
-def names(number: int, *folder: str) -> set[str]:
+def list_entries(number: int, *folder: str) -> set[str]:
     """Return the names in a repository or in one of its folders. A missing folder is empty. Raises Failed."""
-    return set(command(number, "repo-ls", *folder).splitlines())
+    return set(run_repo_command(number, "repo-ls", *folder).splitlines())
 
 
-def command(number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S) -> str:
+def run_repo_command(number: int, *arguments: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S) -> str:
     """Run one of pgBackRest's `repo-*` commands and return its stdout. Raises Failed."""
     argv = (PGBACKREST, f"--config={OWN}", f"--repo={number}", "--log-level-stderr=error", *arguments)
     # pgBackRest looks up the key automatically only for its own files.
     env = os.environ | {"PGBACKREST_CIPHER_PASS": settings(OWN)["global"][f"repo{number}-cipher-pass"]}
     result = commands.run(argv, timeout_s, feed=content, env=env)
     if result.exit_code == CRYPTO_ERROR:
-        raise WrongKeyError(reason(result.stderr) or result.failure)
-    return checked(result)
+        raise WrongKeyError(extract_error(result.stderr) or result.failure)
+    return checked_stdout(result)

@@ -12,9 +12,9 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.restore_tests import RestoreTest
 
 PGBACKREST = "/usr/bin/pgbackrest"
-FOLDER = Path("/etc/pgbackrest")
+CONFIG_FOLDER = Path("/etc/pgbackrest")
 # This host's configuration as a database host, and as a repository host.
-DATABASES, OWN = FOLDER / "pgbackrest.conf", FOLDER / "repository.conf"
+DATABASES, OWN = CONFIG_FOLDER / "pgbackrest.conf", CONFIG_FOLDER / "repository.conf"
 SPOOL = Path("/var/spool/pgbackrest")
 RESTORE_TESTS = SPOOL / "proofs.json"
 # For keys that must not stay on the disk of a cleared host.
@@ -46,7 +46,7 @@ def repositories(path: Path) -> tuple[int, ...]:
     return tuple(sorted({int(name[4 : name.index("-")]) for name in options if name.startswith("repo")}))
 
 
-def settings_from(folder: str, path: Path = DATABASES) -> Path:
+def config_for_site_folder(folder: str, path: Path = DATABASES) -> Path:
     """Return a configuration file that points each off-site repository at another site's ``folder``.
 
     Returns ``path`` if ``folder`` is empty. The file stays until the next boot, because a recovery reads it for each
@@ -67,14 +67,14 @@ def settings_from(folder: str, path: Path = DATABASES) -> Path:
     return derived
 
 
-def identity(path: Path, number: int) -> str:
+def repository_identity(path: Path, number: int) -> str:
     """Return a stable name for a repository. Its number can be reassigned when the cluster file changes."""
     config, options = settings(path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
     return " ".join(filter(None, (config.get("global", f"repo{number}-{option}", fallback="") for option in options)))
 
 
 def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
-    """Return the last restore tests on this host, by stanza and `identity` of the repository."""
+    """Return the last restore tests on this host, by stanza and `repository_identity` of the repository."""
     return records.read_or(dict[str, dict[str, RestoreTest]], RESTORE_TESTS, {})
 
 
@@ -87,19 +87,19 @@ def leads(stanza: str) -> bool:
 
 def pgbackrest(path: Path, stanza: str, *arguments: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
     """Run pgBackRest with the configuration file ``path`` and return its stdout. Raises Failed."""
-    return checked(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *arguments), timeout_s))
+    return checked_stdout(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *arguments), timeout_s))
 
 
-def checked(result: commands.Result) -> str:
+def checked_stdout(result: commands.Result) -> str:
     """Return pgBackRest's stdout. Raises Failed with pgBackRest's error message, or TimedOut."""
     if result.timed_out:
         raise TimedOut(result.stderr)
     if not result.ok:
-        raise Failed(reason(result.stdout + result.stderr) or result.failure)
+        raise Failed(extract_error(result.stdout + result.stderr) or result.failure)
     return result.stdout
 
 
-def reason(text: str) -> str:
+def extract_error(text: str) -> str:
     """Return the first error in pgBackRest's output as one line, without its code and the details of retries."""
     lines = RETRIES.sub("", text.partition("ERROR: ")[2]).splitlines()
     hints = [line.strip() for line in lines[1:] if line.startswith(" ")]
@@ -123,6 +123,6 @@ def current_backups(stanza_infos: list[Info]) -> list[Info]:
     ]
 
 
-def newest_end(backups: list[Info]) -> float:
+def newest_backup_end(backups: list[Info]) -> float:
     """Return when the newest backup ended, 0 when there is none."""
     return float(backups[-1]["timestamp"]["stop"]) if backups else 0.0

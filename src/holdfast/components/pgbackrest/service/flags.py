@@ -12,7 +12,7 @@ from holdfast.host.restore_tests import FAILED_TEST, repository_fault
 from .engine import DATABASES, OWN, STANZA_TIMEOUT_S, Info, pgbackrest
 from .wal import list_folders
 
-TESTS = "restore-tests"
+TEST_RESULTS_FOLDER = "restore-tests"
 
 
 def flag_backup(stanza: str, number: int, label: str, fault: str) -> None:
@@ -43,7 +43,7 @@ def newest_fault(backups: Sequence[Info], tests: Mapping[str, bool]) -> str:
 
 def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
     """Return whether the last test of each full backup has passed, by label, oldest backup first. Raises Failed."""
-    times = list_folders(path, stanza, number, [f"{TESTS}/{stanza}"])
+    times = list_folders(path, stanza, number, [f"{TEST_RESULTS_FOLDER}/{stanza}"])
     results = (name.partition(".") for name in sorted(times, key=lambda name: (times[name], name)))
     passed = {label: result == "passed" for label, _, result in results if result in ("passed", "failed")}
     return dict(sorted(passed.items()))
@@ -51,7 +51,7 @@ def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
 
 def record_test_result(stanza: str, number: int, label: str, passed: bool) -> None:
     """Record a restore test's result, which applies to a full backup and all backups based on it. Raises Failed."""
-    name = f"{TESTS}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
+    name = f"{TEST_RESULTS_FOLDER}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
     pgbackrest(DATABASES, stanza, f"--repo={number}", "--raw", "repo-put", name)
 
 

@@ -10,29 +10,29 @@ from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest
 
 from .engine import (
+    CONFIG_FOLDER,
     DATABASES,
-    FOLDER,
     OWN,
     QUERY_TIMEOUT_S,
     STANZA_TIMEOUT_S,
     Info,
+    config_for_site_folder,
     current_backups,
-    identity,
     info,
     leads,
-    newest_end,
+    newest_backup_end,
     pgbackrest,
     read_restore_tests,
     repositories,
+    repository_identity,
     settings,
-    settings_from,
     stanzas,
 )
 from .flags import newest_fault, read_test_results
 from .wal import gaps, segments
 
 # The errors of a repository that is reachable but has no backup.
-EMPTY = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
+NO_BACKUP_ERRORS = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
 # Of two concurrent checks, one may have no WAL to switch, and then waits for a segment that an idle database never
 # completes.
 CHECK_LOCKS = defaultdict[str, Lock](Lock)
@@ -42,7 +42,8 @@ CHECK_LOCKS = defaultdict[str, Lock](Lock)
 class Listing:
     """One database's backups in one repository. ``proven``: when a restore test of them last passed on this host.
 
-    For ``newest`` see `archived_until`, for ``gaps`` see `unrestorable`, for ``fault`` see `repository_fault`.
+    For ``newest`` see `archived_until`, for ``gaps`` see `unrestorable_periods`,
+    for ``fault`` see `repository_fault`.
     """
 
     stanza: str
@@ -57,7 +58,7 @@ class Listing:
 
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
     """List every repository, in parallel because an unreachable one is slow to fail."""
-    path = settings_from(folder, DATABASES if DATABASES.exists() else OWN)
+    path = config_for_site_folder(folder, DATABASES if DATABASES.exists() else OWN)
     pairs = [(stanza, number) for stanza in stanzas(path) for number in repositories(path)]
     with ThreadPoolExecutor(max(len(pairs), 1)) as pool:
         return list(pool.map(lambda pair: list_repository(path, pair[0], pair[1], thorough), pairs))
@@ -66,31 +67,33 @@ def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]
 def list_repository(path: Path, stanza: str, number: int, thorough: bool = False) -> Listing:
     """List one database's backups in one repository. With ``thorough``, a leader also checks that new WAL arrives."""
     tests = read_restore_tests().get(stanza, {}) if path in (DATABASES, OWN) else {}
-    listing = Listing(stanza, number, tests.get(identity(path, number), RestoreTest()).proven)
+    listing = Listing(stanza, number, tests.get(repository_identity(path, number), RestoreTest()).proven)
     try:
         stanza_infos = info(path, stanza, number)
         backups = current_backups(stanza_infos)
         if not backups:
-            return replace(listing, error=why_none(stanza_infos))
+            return replace(listing, error=no_backup_reason(stanza_infos))
         arrival_times = segments(path, stanza, number)
         newest = archived_until(path, stanza, backups, arrival_times)
         fault = newest_fault(backups, read_test_results(path, stanza, number))
         listing = replace(
-            listing, backups=backups, newest=newest, gaps=unrestorable(backups, arrival_times), fault=fault
+            listing, backups=backups, newest=newest, gaps=unrestorable_periods(backups, arrival_times), fault=fault
         )
         if thorough and leads(stanza):
             check_arguments = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
             with CHECK_LOCKS[stanza]:
-                pgbackrest(FOLDER / f"push-{number}.conf", stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S)
+                pgbackrest(
+                    CONFIG_FOLDER / f"push-{number}.conf", stanza, *check_arguments, timeout_s=STANZA_TIMEOUT_S
+                )
     except Failed as error:
         return replace(listing, error=str(error))
     return listing
 
 
-def why_none(stanza_infos: list[Info]) -> str:
+def no_backup_reason(stanza_infos: list[Info]) -> str:
     """Return why a repository has no backup. Its own status is preferred, being more specific than the stanza's."""
     if not stanza_infos:
-        return EMPTY[0]
+        return NO_BACKUP_ERRORS[0]
     repository_errors = [
         repository["status"]["message"]
         for repository in stanza_infos[0].get("repo", ())
@@ -110,14 +113,14 @@ def archived_until(path: Path, stanza: str, backups: list[Info], arrival_times: 
     last_segment = max(arrival_times)
     local_segment = Path(settings(path)[stanza]["pg1-path"], "pg_wal", last_segment)
     return max(
-        newest_end(backups),
+        newest_backup_end(backups),
         local_segment.stat().st_mtime
         if path in (DATABASES, OWN) and local_segment.exists()
         else arrival_times[last_segment],
     )
 
 
-def unrestorable(backups: list[Info], arrival_times: dict[str, float]) -> list[tuple[float, float]]:
+def unrestorable_periods(backups: list[Info], arrival_times: dict[str, float]) -> list[tuple[float, float]]:
     """Return the periods for which WAL is missing. An end of 0 means that no backup was made since the gap."""
     periods = []
     for before, after in gaps(name for name in arrival_times if name >= backups[0]["archive"]["start"]):

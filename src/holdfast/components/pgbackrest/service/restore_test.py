@@ -11,9 +11,18 @@ from holdfast.host.restored_copies import run
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import utc
 
-from .engine import DATABASES, RESTORE_TESTS, Info, identity, leads, newest_end, read_restore_tests, settings
+from .engine import (
+    DATABASES,
+    RESTORE_TESTS,
+    Info,
+    leads,
+    newest_backup_end,
+    read_restore_tests,
+    repository_identity,
+    settings,
+)
 from .flags import record_test_result
-from .listing import EMPTY, Listing, list_repositories, list_repository
+from .listing import NO_BACKUP_ERRORS, Listing, list_repositories, list_repository
 from .restored_copy import copy_of, databases, restore_into
 
 UNIT = "pgbackrest-proof.service"
@@ -22,7 +31,7 @@ ARCHIVE_TIMEOUT_S = 180.0
 SQL_TIMEOUT_S = 300.0
 
 
-def results() -> list[tuple[str, RestoreTest]]:
+def last_test_results() -> list[tuple[str, RestoreTest]]:
     """Return the last test of every repository, each with its stanza."""
     return [(stanza, test) for stanza, tests in read_restore_tests().items() for test in tests.values()]
 
@@ -35,28 +44,30 @@ def run_restore_tests() -> None:
             print(f"{stanza}: {restore_tests.ON_LEADER}")
             continue
         listings = [listing for listing in list_repositories() if listing.stanza == stanza]
-        tests[stanza] = run_next(stanza, listings, tests.get(stanza, {}))
+        tests[stanza] = test_next_repository(stanza, listings, tests.get(stanza, {}))
         records.write(RESTORE_TESTS, tests)
-    restore_tests.report(results(), started_at)
+    restore_tests.report(last_test_results(), started_at)
 
 
-def run_next(stanza: str, listings: list[Listing], previous_tests: dict[str, RestoreTest]) -> dict[str, RestoreTest]:
-    """Test the least recently tested repository; return the last test of every repository, by `identity`."""
-    numbers = {identity(DATABASES, listing.repository): listing.repository for listing in listings}
+def test_next_repository(
+    stanza: str, listings: list[Listing], previous_tests: dict[str, RestoreTest]
+) -> dict[str, RestoreTest]:
+    """Test the least recently tested repository; return each repository's last test, by `repository_identity`."""
+    numbers = {repository_identity(DATABASES, listing.repository): listing.repository for listing in listings}
     # Otherwise the failure of a repository that was removed from the cluster file would be reported forever.
     current_tests = {name: test for name, test in previous_tests.items() if name in numbers}
-    names = [name for name, number in numbers.items() if number in testable(listings)]
+    names = [name for name, number in numbers.items() if number in testable_repositories(listings)]
     return restore_tests.run_next(names, current_tests, lambda name: restore_and_read(stanza, numbers[name]))
 
 
-def testable(listings: list[Listing]) -> list[int]:
+def testable_repositories(listings: list[Listing]) -> list[int]:
     """Return the numbers of the repositories to test. One that cannot be listed counts too: it may have backups."""
-    return [listing.repository for listing in listings if listing.backups or listing.error not in EMPTY]
+    return [listing.repository for listing in listings if listing.backups or listing.error not in NO_BACKUP_ERRORS]
 
 
 def restore_and_read(stanza: str, number: int) -> str:
     """Restore a repository's newest state, read all tables, and return a summary. Raises Failed."""
-    committed = last_commit(stanza)
+    committed = last_commit_time(stanza)
     backups = wait_for_wal(stanza, number, committed).backups
     database = databases()[stanza]
     check_arguments = [argument for pair in database.questions.items() for argument in pair]
@@ -73,10 +84,10 @@ def restore_and_read(stanza: str, number: int) -> str:
 
 def restored_until(last_replayed: float, backups: list[Info]) -> float:
     """Return the time up to which a copy is complete: the later of its last commit and the end of its backup."""
-    return max(last_replayed, newest_end(backups))
+    return max(last_replayed, newest_backup_end(backups))
 
 
-def last_commit(stanza: str) -> float:
+def last_commit_time(stanza: str) -> float:
     """Return the time of the last commit that this replica has replayed; 0 if unknown. Raises Failed."""
     options = settings(DATABASES)[stanza]
     connection_options = ("-h", options["pg1-socket-path"], "-p", options["pg1-port"], "-d", "template1")

@@ -8,7 +8,7 @@ from holdfast.host import commands, records
 from holdfast.host.restored_copies import RestoredCopy, begin_dump, run
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .engine import DATABASES, FOLDER, SPOOL, settings
+from .engine import CONFIG_FOLDER, DATABASES, SPOOL, settings
 from .listing import list_repositories
 
 TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
@@ -29,7 +29,7 @@ class Database:
 
 def databases() -> dict[str, Database]:
     """Return the databases of this host, by stanza."""
-    return records.read(dict[str, Database], FOLDER / "copies.json")
+    return records.read(dict[str, Database], CONFIG_FOLDER / "copies.json")
 
 
 def copy_of(stanza: str, purpose: str) -> RestoredCopy:
@@ -39,12 +39,12 @@ def copy_of(stanza: str, purpose: str) -> RestoredCopy:
         if (folder / "PG_VERSION").exists():
             run(databases()[stanza].program, "stop", str(folder))
 
-    return RestoredCopy(Path(f"{settings(DATABASES)[stanza]['pg1-path']}-{purpose}"), as_owner, stop)
+    return RestoredCopy(Path(f"{settings(DATABASES)[stanza]['pg1-path']}-{purpose}"), run_as_owner, stop)
 
 
-def as_owner(*argv: str) -> str:
+def run_as_owner(*argv: str) -> str:
     """Run a command as the databases' system user. Raises Failed."""
-    return run(*(() if os.getuid() else ("runuser", "-u", (FOLDER / "tls").owner(), "--")), *argv)
+    return run(*(() if os.getuid() else ("runuser", "-u", (CONFIG_FOLDER / "tls").owner(), "--")), *argv)
 
 
 def restore_into(folder: Path, stanza: str, *target: str) -> None:
@@ -74,7 +74,7 @@ def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...])
     with copy_of(stanza, "part").temporary(backup_bytes(stanza)) as folder:
         restore_into(folder, stanza, *target)
         print(run(databases()[stanza].program, "give", str(folder), *part))
-    as_owner("touch", str(SPOOL / f"{stanza}.given"))
+    run_as_owner("touch", str(SPOOL / f"{stanza}.given"))
 
 
 def print_dump(stanza: str, target: tuple[str, ...], name: str) -> None:

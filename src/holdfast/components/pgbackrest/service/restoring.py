@@ -19,21 +19,21 @@ from .engine import (
     DATABASES,
     PGBACKREST,
     Info,
+    config_for_site_folder,
     current_backups,
     info,
-    newest_end,
+    newest_backup_end,
     pgbackrest,
     repositories,
     settings,
-    settings_from,
     stanzas,
 )
 from .flags import faults_of, read_test_results
-from .listing import why_none
-from .wal import LAST_SEGMENT, STORED, WAL_FOLDER, gaps, list_folders, segments
+from .listing import no_backup_reason
+from .wal import LAST_SEGMENT, STORED_SEGMENT, WAL_FOLDER, gaps, list_folders, segments
 
 # The status codes of a healthy repository without a backup of a database: no such stanza, or only WAL.
-NO_BACKUP = (1, 2)
+NO_BACKUP_CODES = (1, 2)
 # Written into the data directory, so that the database's own program can distinguish a gap from the end of the WAL.
 ARCHIVE_END = "archive_end.json"
 # The name of a timeline's history file, and one of its lines: an ancestor timeline and the LSN of the fork.
@@ -57,7 +57,7 @@ class History:
         backup_timeline = int(backup["archive"]["stop"][:8], 16)
         if backup_timeline >= self.timeline or backup["timestamp"]["start"] > self.until:
             return False
-        return position(backup["lsn"]["stop"]) > position(
+        return parse_lsn(backup["lsn"]["stop"]) > parse_lsn(
             dict(FORK.findall(self.text)).get(str(backup_timeline), "0/0")
         )
 
@@ -83,26 +83,26 @@ def restore(
     """
     if bool(target) != (what in ("time", "xid", "lsn")):
         raise Failed(f"restore to {what} takes {'no' if target else 'a'} target")
-    stanza, path = database or stanza_of(data), settings_from(folder)
-    infos, reasons = ask_repositories(stanza, [repository] if repository else repositories(path), path)
-    if require_all and (unknown := reasons + unreadable(infos)):
+    stanza, path = database or stanza_of(data), config_for_site_folder(folder)
+    infos, reasons = query_repositories(stanza, [repository] if repository else repositories(path), path)
+    if require_all and (unknown := reasons + unreadable_errors(infos)):
         raise Failed("; ".join(unknown))
     reasons += [
-        f"{location_of(number)}: {why_none([stanza_info])}"
+        f"{location_of(number)}: {no_backup_reason([stanza_info])}"
         for number, stanza_info in infos.items()
         if not stanza_info["db"]
     ]
     histories = {
         number: history_of(stanza, number, stanza_info, timeline, path) for number, stanza_info in infos.items()
     }
-    choose = partial(candidates, what=what, target=target, timeline=timeline, histories=histories)
+    choose = partial(candidate_backups, what=what, target=target, timeline=timeline, histories=histories)
     if not (backups := choose(infos)):
         raise Failed("; ".join(("no repository has a backup from before the recovery target", *reasons)))
     for reason in reasons:
         print(f"restoring without a repository that may have newer data: {reason}")
     # A repository that was unreachable while the database was recreated holds the WAL of the former database.
-    system = system_of(infos[next(iter(backups))])
-    usable = {number: stanza_info for number, stanza_info in infos.items() if system_of(stanza_info) == system}
+    system = system_id_of(infos[next(iter(backups))])
+    usable = {number: stanza_info for number, stanza_info in infos.items() if system_id_of(stanza_info) == system}
     segment = max(
         newest_segment(stanza, number, stanza_info, timeline, path) for number, stanza_info in usable.items()
     )
@@ -113,18 +113,19 @@ def restore(
     recovery = [] if what == "latest" else [f"--type={what}", "--target-action=promote"]
     recovery += [f"--target={target}"] if target else []
     recovery.append(f"--recovery-option=restore_command={restore_command(data, stanza, usable, path)}")
-    choices = list(backups.items()) if repository else clean_first(stanza, usable, choose, path)
+    choices = list(backups.items()) if repository else order_clean_first(stanza, usable, choose, path)
     backup = restore_first(data, stanza, choices, recovery, timeline, path)
     end = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
     records.write(Path(data, ARCHIVE_END), end)
 
 
-def clean_first(
+def order_clean_first(
     stanza: str, infos: Mapping[int, Info], choose: Callable[[Mapping[int, Info]], dict[int, Info]], path: Path
 ) -> list[tuple[int, Info]]:
-    """Return (repository, backup) in the order to try. ``choose`` is `candidates` for the target. Raises Failed.
+    """Return (repository, backup) in the order to try. ``choose`` is `candidate_backups` for the target.
 
     An older clean backup comes before a flagged one, unless WAL is missing between them: that would lose commits.
+    Raises Failed.
     """
     faults, unflagged = {}, {}
     for number, stanza_info in infos.items():
@@ -175,7 +176,7 @@ def restore_first(
     raise Failed("; ".join(reasons))
 
 
-def candidates(
+def candidate_backups(
     infos: Mapping[int, Info], what: str, target: str, timeline: int | None, histories: Mapping[int, History]
 ) -> dict[int, Info]:
     """Return each repository's last backup before a target, newest first, because the newest needs the least WAL.
@@ -188,10 +189,10 @@ def candidates(
         known_histories = (
             histories.get(number, History())
             for number, other in infos.items()
-            if system_of(other) == system_of(stanza_info)
+            if system_id_of(other) == system_id_of(stanza_info)
         )
         history = max(known_histories, key=lambda entry: (entry.timeline, -entry.until), default=History())
-        return precedes(backup, what, target, timeline) and not history.has_abandoned(backup)
+        return precedes_target(backup, what, target, timeline) and not history.has_abandoned(backup)
 
     last_backups = [
         (number, backup)
@@ -203,13 +204,13 @@ def candidates(
     return dict(sorted(last_backups, key=lambda pair: -restorable_from(pair[1])))
 
 
-def precedes(backup: Info, target_type: str, target: str, timeline: int | None) -> bool:
+def precedes_target(backup: Info, target_type: str, target: str, timeline: int | None) -> bool:
     """Return whether a backup ended before a recovery target, as far as that can be determined."""
     if timeline and int(backup["archive"]["stop"][:8], 16) > timeline:
         return False
     if target_type == "time":
         return restorable_from(backup) <= datetime.fromisoformat(target).timestamp()
-    return target_type != "lsn" or position(backup["lsn"]["stop"]) <= position(target)
+    return target_type != "lsn" or parse_lsn(backup["lsn"]["stop"]) <= parse_lsn(target)
 
 
 def restorable_from(backup: Info) -> float:
@@ -217,12 +218,12 @@ def restorable_from(backup: Info) -> float:
     return float(backup["timestamp"]["stop"] + 1)
 
 
-def position(lsn: str) -> list[int]:
+def parse_lsn(lsn: str) -> list[int]:
     """Parse an LSN into a comparable value."""
     return [int(half, 16) for half in lsn.split("/")]
 
 
-def system_of(stanza_info: Info) -> int | None:
+def system_id_of(stanza_info: Info) -> int | None:
     """Return the system identifier of a repository's current database; None if it has none."""
     return stanza_info["db"][-1]["system-id"] if stanza_info["db"] else None
 
@@ -262,7 +263,7 @@ def newest_segment(stanza: str, number: int, stanza_info: Info, timeline: int | 
     )
     for folder in sorted(folders, reverse=True):
         if segment_names := [
-            stored[1] for name in read([f"{archive_folder}/{folder}"]) if (stored := STORED.fullmatch(name))
+            stored[1] for name in read([f"{archive_folder}/{folder}"]) if (stored := STORED_SEGMENT.fullmatch(name))
         ]:
             return max(segment_names)
     return ""
@@ -280,7 +281,7 @@ def restore_command(data: str, stanza: str, numbers: Iterable[int], path: Path =
     return f'for pause in 2 8 20 0; do failed=; {try_all}; [ "$failed" ] || exit 1; sleep $pause; done; exit 200'
 
 
-def ask_repositories(
+def query_repositories(
     stanza: str, numbers: Sequence[int], path: Path = DATABASES
 ) -> tuple[dict[int, Info], list[str]]:
     """Return a database's `info` from each reachable repository, by number, and the errors of the others."""
@@ -303,10 +304,10 @@ def is_backed_up(data: str, other_folder: str = "", *, require_all: bool = False
     Raises Failed if some repositories did not answer, and either no other has a backup or ``require_all`` is set:
     they may have the newest. Raises OutdatedError if the other site may have a newer backup in ``other_folder``.
     """
-    infos, reasons = with_backups(stanza_of(data), DATABASES)
+    infos, reasons = repositories_with_backups(stanza_of(data), DATABASES)
     is_unknown = reasons and (require_all or not infos)
     if other_folder:
-        other_infos, other_reasons = with_backups(stanza_of(data), settings_from(other_folder))
+        other_infos, other_reasons = repositories_with_backups(stanza_of(data), config_for_site_folder(other_folder))
         refuse_outdated(
             last_backup_s(infos), last_backup_s(other_infos), other_folder, () if is_unknown else other_reasons
         )
@@ -315,28 +316,28 @@ def is_backed_up(data: str, other_folder: str = "", *, require_all: bool = False
     return bool(infos)
 
 
-def with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
+def repositories_with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
     """Return the `info` of the repositories that have a backup, and the errors of those whose state is unknown."""
-    infos, reasons = ask_repositories(stanza, repositories(path), path)
-    reasons += unreadable(infos)
+    infos, reasons = query_repositories(stanza, repositories(path), path)
+    reasons += unreadable_errors(infos)
     return {
         number: stanza_info for number, stanza_info in infos.items() if stanza_info["status"]["code"] == 0
     }, reasons
 
 
-def unreadable(infos: Mapping[int, Info]) -> list[str]:
+def unreadable_errors(infos: Mapping[int, Info]) -> list[str]:
     """Return the errors of the repositories whose `info` does not show whether they have backups."""
     return [
-        f"{location_of(number)}: {why_none([stanza_info])}"
+        f"{location_of(number)}: {no_backup_reason([stanza_info])}"
         for number, stanza_info in infos.items()
-        if stanza_info["status"]["code"] not in (0, *NO_BACKUP)
+        if stanza_info["status"]["code"] not in (0, *NO_BACKUP_CODES)
     ]
 
 
 def archive_end(data: str) -> dict[str, object]:
     """Return the newest segment in the reachable repositories, their restore_command, and the others' errors."""
     stanza = stanza_of(data)
-    infos, reasons = with_backups(stanza, DATABASES)
+    infos, reasons = repositories_with_backups(stanza, DATABASES)
     segment = max(
         (newest_segment(stanza, number, stanza_info, None) for number, stanza_info in infos.items()), default=""
     )
@@ -345,8 +346,8 @@ def archive_end(data: str) -> dict[str, object]:
 
 def timelines_in(data: str, folder: str) -> list[int]:
     """Return the timelines that have WAL in another site's folder. Raises Failed if no storage can be read."""
-    stanza, path = stanza_of(data), settings_from(folder)
-    infos, reasons = with_backups(stanza, path)
+    stanza, path = stanza_of(data), config_for_site_folder(folder)
+    infos, reasons = repositories_with_backups(stanza, path)
     if reasons and not infos:
         raise Failed("; ".join(reasons))
     archive_folders = {
@@ -364,7 +365,7 @@ def timelines_in(data: str, folder: str) -> list[int]:
 
 def last_backup_s(infos: Mapping[int, Info]) -> float:
     """Return the Unix time at which the newest backup in these repositories ended; 0 if there is none."""
-    return max((newest_end(current_backups([stanza_info])) for stanza_info in infos.values()), default=0.0)
+    return max((newest_backup_end(current_backups([stanza_info])) for stanza_info in infos.values()), default=0.0)
 
 
 def location_of(number: int) -> str:

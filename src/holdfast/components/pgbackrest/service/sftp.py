@@ -17,7 +17,7 @@ INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
 OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
 VERSION = 3
 # Attribute flags: the fields that precede the times (with their sizes in bytes), the times, and the extensions.
-SKIPPED, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
+SKIPPED_ATTRIBUTES, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
 # A shell's output at login would be misread as the length of a huge packet.
 MAX_PACKET_BYTES = 1 << 24
 SSH_OPTIONS = (
@@ -61,44 +61,46 @@ class Session:
 
     def ask(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
         """Send a request; return the reply's body, or None for OK, EOF or no such file. Raises Failed if refused."""
-        packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _framed(argument))
-        self._requests.write(_framed(packet))
+        packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _frame(argument))
+        self._requests.write(_frame(packet))
         self._requests.flush()
-        answer = BytesIO(_string(self._answers))
+        answer = BytesIO(_read_string(self._answers))
         if struct.unpack(">BI", answer.read(5))[0] != STATUS:
             return answer
-        if _number(answer) not in (OK, END_OF_FILE, NO_SUCH_FILE):
-            raise Failed(f"the SFTP server refuses to list the archive: {_string(answer).decode(errors='replace')}")
+        if _read_uint32(answer) not in (OK, END_OF_FILE, NO_SUCH_FILE):
+            raise Failed(
+                f"the SFTP server refuses to list the archive: {_read_string(answer).decode(errors='replace')}"
+            )
         return None
 
     def entries(self, folder: str) -> Iterator[tuple[str, float]]:
         """Yield the name and modification time of each entry in a folder."""
         if opened := self.ask(OPENDIR, folder.encode()):
-            handle = _string(opened)
+            handle = _read_string(opened)
             while answer := self.ask(READDIR, handle):
-                yield from (_entry(answer) for _ in range(_number(answer)))
+                yield from (_read_entry(answer) for _ in range(_read_uint32(answer)))
             self.ask(CLOSE, handle)
 
 
-def _entry(answer: IO[bytes]) -> tuple[str, float]:
-    name, _long_name, flags = _string(answer), _string(answer), _number(answer)
-    answer.read(sum(size_bytes for flag, size_bytes in SKIPPED.items() if flags & flag))
-    _atime, mtime = (_number(answer), _number(answer)) if flags & TIMES else (0, 0)
-    for _ in range(2 * _number(answer) if flags & EXTENDED else 0):
-        _string(answer)
+def _read_entry(answer: IO[bytes]) -> tuple[str, float]:
+    name, _long_name, flags = _read_string(answer), _read_string(answer), _read_uint32(answer)
+    answer.read(sum(size_bytes for flag, size_bytes in SKIPPED_ATTRIBUTES.items() if flags & flag))
+    _atime, mtime = (_read_uint32(answer), _read_uint32(answer)) if flags & TIMES else (0, 0)
+    for _ in range(2 * _read_uint32(answer) if flags & EXTENDED else 0):
+        _read_string(answer)
     return name.decode(errors="replace"), float(mtime)
 
 
-def _framed(data: bytes) -> bytes:
+def _frame(data: bytes) -> bytes:
     return struct.pack(">I", len(data)) + data
 
 
-def _number(source: IO[bytes]) -> int:
+def _read_uint32(source: IO[bytes]) -> int:
     return int(struct.unpack(">I", source.read(4))[0])
 
 
-def _string(source: IO[bytes]) -> bytes:
-    size_bytes = _number(source)
+def _read_string(source: IO[bytes]) -> bytes:
+    size_bytes = _read_uint32(source)
     if size_bytes > MAX_PACKET_BYTES or len(data := source.read(size_bytes)) < size_bytes:
         raise ConnectionError
     return data

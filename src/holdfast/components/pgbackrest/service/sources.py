@@ -13,7 +13,7 @@ from pathlib import Path
 from holdfast.host import commands
 from holdfast.host.errors import Failed
 
-from .engine import CONNECT_TIMEOUT_S, OWN, PGBACKREST, QUERY_TIMEOUT_S, checked, settings
+from .engine import CONNECT_TIMEOUT_S, OWN, PGBACKREST, QUERY_TIMEOUT_S, checked_stdout, settings
 
 # A member's options without their prefix ``pgN-``. The member on this host has no "host".
 Source = Mapping[str, str]
@@ -51,7 +51,7 @@ def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
     path.write_text(text.getvalue())
 
 
-def is_sound(stanza: str, source: Source) -> bool:
+def is_known_uncorrupted(stanza: str, source: Source) -> bool:
     """Return whether a member has no corruption marker; False if that cannot be checked."""
     try:
         return _marker_name(source) not in _run_beside_data(stanza, source, "repo-ls").splitlines()
@@ -87,4 +87,4 @@ def _run_beside_data(stanza: str, source: Source, *command: str, feed: str = "")
         options.append("--repo1-host-config=/dev/null")
     options.append(f"--repo1-path={Path(source['path']).parent}")
     argv = (PGBACKREST, "--no-config", f"--stanza={stanza}", *options, *command)
-    return checked(commands.run(argv, QUERY_TIMEOUT_S, feed=feed.encode()))
+    return checked_stdout(commands.run(argv, QUERY_TIMEOUT_S, feed=feed.encode()))

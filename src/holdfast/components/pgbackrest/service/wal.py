@@ -15,16 +15,16 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
 from . import sftp
-from .engine import DATABASES, FOLDER, QUERY_TIMEOUT_S, SPOOL, leads, pgbackrest, settings
+from .engine import CONFIG_FOLDER, DATABASES, QUERY_TIMEOUT_S, SPOOL, leads, pgbackrest, settings
 
 SEGMENT, LAST_SEGMENT = re.compile("[0-9A-F]{24}"), "F" * 24
 # An archive is laid out as ARCHIVE_ID/WAL_FOLDER/STORED. Beside the segments lie labels of backups, partial segments,
 # and files that are still being written.
 ARCHIVE_ID, WAL_FOLDER = re.compile(r"[\d.]+-\d+"), re.compile("[0-9A-F]{16}")
-STORED = re.compile(r"([0-9A-F]{24})-[0-9a-f]{40}(\.\w+)?")
+STORED_SEGMENT = re.compile(r"([0-9A-F]{24})-[0-9a-f]{40}(\.\w+)?")
 PARALLEL_LISTINGS = 4
 # `pgbackrest-push` leaves a file STANZA.NUMBER here for each repository that has missed WAL.
-MISSED = SPOOL / "missed"
+MISSED_FOLDER = SPOOL / "missed"
 REFILL_INTERVAL_S = 10
 
 
@@ -39,16 +39,16 @@ def limit_archive(repository: Path, *, is_open: bool) -> None:
                     folder.chmod(mode)
 
 
-def refill() -> None:
+def refill_repositories() -> None:
     """Resend missed WAL until every repository has caught up."""
     # A repository may be unreachable for any length of time; `holdfast status` reports that meanwhile.
     for _ in polls(FOREVER, REFILL_INTERVAL_S):
-        for marker in sorted(MISSED.iterdir()):
+        for marker in sorted(MISSED_FOLDER.iterdir()):
             try:
                 archive_again(marker, marker.stem, int(marker.suffix[1:]))
             except Failed as error:
                 print(f"{marker.name}: {error}", flush=True)
-        if not any(MISSED.iterdir()):
+        if not any(MISSED_FOLDER.iterdir()):
             return
 
 
@@ -60,18 +60,18 @@ def archive_again(marker: Path, stanza: str, number: int) -> None:
         return
     wal_folder = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
     # Try one segment first: a repository that answers may still have a full disk.
-    if pending := missing(wal_folder, stanza, number) or sorted(wal_folder.glob("archive_status/*.ready")):
-        path = FOLDER / f"push-{number}.conf"
+    if pending := find_missing_wal(wal_folder, stanza, number) or sorted(wal_folder.glob("archive_status/*.ready")):
+        path = CONFIG_FOLDER / f"push-{number}.conf"
         pgbackrest(path, stanza, "--no-archive-async", "archive-push", str(wal_folder / pending[0].stem))
     # Remove the marker before listing again, so that WAL archived from now on also goes to this repository.
     marker.unlink()
-    for status_file in missing(wal_folder, stanza, number):
+    for status_file in find_missing_wal(wal_folder, stanza, number):
         # The probe reads the file's mtime as the start of the segment's wait.
         status_file.touch()
         files.move(status_file, status_file.with_suffix(".ready"))
 
 
-def missing(wal_folder: Path, stanza: str, number: int) -> list[Path]:
+def find_missing_wal(wal_folder: Path, stanza: str, number: int) -> list[Path]:
     """Return the status files of segments and history files that count as archived, but are not in a repository."""
     done_files = sorted(
         status_file for status_file in wal_folder.glob("archive_status/*.done") if SEGMENT.fullmatch(status_file.stem)
@@ -80,11 +80,13 @@ def missing(wal_folder: Path, stanza: str, number: int) -> list[Path]:
     stored_names = segments(DATABASES, stanza, number, since=done_files[0].stem if done_files else LAST_SEGMENT)
     stored_names |= list_folders(DATABASES, stanza, number, current_archive(DATABASES, stanza, number))
     return [
-        status_file for status_file in (*histories(wal_folder), *done_files) if status_file.stem not in stored_names
+        status_file
+        for status_file in (*history_status_files(wal_folder), *done_files)
+        if status_file.stem not in stored_names
     ]
 
 
-def histories(wal_folder: Path) -> list[Path]:
+def history_status_files(wal_folder: Path) -> list[Path]:
     """Return the status files of the archived history files for the timelines of the segments in ``pg_wal``."""
     oldest = min((path.name[:8] for path in wal_folder.iterdir() if SEGMENT.fullmatch(path.name)), default="")
     # An empty history file only reserves its timeline number.
@@ -96,7 +98,7 @@ def current_archive(path: Path, stanza: str, number: int) -> list[str]:
     """Return the folder of a database's current WAL archive, as a list of at most one. Raises Failed."""
     names = filter(ARCHIVE_ID.fullmatch, list_folders(path, stanza, number, [f"archive/{stanza}"]))
     # A recreated database starts a new folder: 17-2 after 17-1.
-    return [f"archive/{stanza}/{name}" for name in sorted(names, key=age_of)[-1:]]
+    return [f"archive/{stanza}/{name}" for name in sorted(names, key=archive_sort_key)[-1:]]
 
 
 def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str, float]:
@@ -112,7 +114,9 @@ def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str,
         if WAL_FOLDER.fullmatch(name) and name >= since[:16]
     ]
     arrival_times = {
-        stored[1]: written_at for name, written_at in read(folders).items() if (stored := STORED.fullmatch(name))
+        stored[1]: written_at
+        for name, written_at in read(folders).items()
+        if (stored := STORED_SEGMENT.fullmatch(name))
     }
     return {name: arrival_times[name] for name in sorted(arrival_times) if name >= since}
 
@@ -137,20 +141,20 @@ def list_folders(path: Path, stanza: str, number: int, folders: Sequence[str]) -
         return {name: written_at for listing in pool.map(read, folders) for name, written_at in listing.items()}
 
 
-def age_of(folder: str) -> tuple[int, ...]:
+def archive_sort_key(folder: str) -> tuple[int, ...]:
     """Return the key that sorts archive folders from oldest to newest."""
     return tuple(int(part) for part in folder.split("-") if part.isdigit())
 
 
 def gaps(names: Iterable[str]) -> list[tuple[str, str]]:
     """Return the gaps in a set of segments, each as the last segment before it and the first after it."""
-    return [(earlier, later) for earlier, later in pairwise(sorted(names)) if not follows(earlier, later)]
+    return [(earlier, later) for earlier, later in pairwise(sorted(names)) if not are_contiguous(earlier, later)]
 
 
-def follows(earlier: str, later: str) -> bool:
+def are_contiguous(earlier: str, later: str) -> bool:
     """Return whether no segment is missing between two. A new timeline may fork anywhere on the previous one."""
-    timeline, log, segment = parts(earlier)
-    later_timeline, *position = parts(later)
+    timeline, log, segment = parse_segment_name(earlier)
+    later_timeline, *position = parse_segment_name(later)
     successors = [[log, segment + 1]]
     # The number of segments per logical WAL file depends on their size, and is a power of two.
     if segment > 2 and segment & (segment + 1) == 0:
@@ -158,6 +162,6 @@ def follows(earlier: str, later: str) -> bool:
     return position in successors or (later_timeline != timeline and position <= max(successors))
 
 
-def parts(name: str) -> tuple[int, int, int]:
+def parse_segment_name(name: str) -> tuple[int, int, int]:
     """Split a segment's name into timeline, logical file and segment number."""
     return int(name[:8], 16), int(name[8:16], 16), int(name[16:], 16)

@@ -25,7 +25,7 @@ AUTHORITIES = Path("/etc/holdfast/authorities.crt")
 # For each call of openssl and systemctl.
 TIMEOUT_S = 90.0
 # The names are copied from the previous certificate; only the key and the signer are new.
-SETTINGS = """
+OPENSSL_CONFIG = """
 [ca]
 default_ca = issuer
 [issuer]
@@ -51,7 +51,7 @@ def openssl(*arguments: str | Path) -> None:
     commands.run(("openssl", *arguments), TIMEOUT_S)._replace(program=f"openssl {arguments[0]}").checked()
 
 
-def replace(path: Path, text: str, owner: str = "root", group: str = "root", mode: int = 0o600) -> None:
+def write_file(path: Path, text: str, owner: str = "root", group: str = "root", mode: int = 0o600) -> None:
     """Write a file atomically and durably."""
     files.replace(path, text, mode, pwd.getpwnam(owner).pw_uid, grp.getgrnam(group).gr_gid)
 
@@ -67,7 +67,7 @@ def renew(certificate: Path) -> None:
     issuer, now = certificate.with_suffix(".issuer.pem"), datetime.now(UTC)
     with files.scratch(certificates.FOLDER) as folder:
         settings, key, request, renewed = (folder / name for name in ("settings", "key", "request", "certificate"))
-        settings.write_text(SETTINGS.format(folder=folder))
+        settings.write_text(OPENSSL_CONFIG.format(folder=folder))
         (folder / "index").touch()
         openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", key)
         request_options = ("-x509toreq", "-copy_extensions", "copy", "-in", certificate, "-key", key)
@@ -76,10 +76,10 @@ def renew(certificate: Path) -> None:
         signer = ("-config", settings, "-cert", issuer, "-keyfile", issuer, "-notext", "-batch")
         openssl("ca", *signer, *validity, "-in", request, "-out", renewed)
         openssl("verify", "-CAfile", AUTHORITIES, "-untrusted", issuer, renewed)
-        replace(certificate, key.read_text() + renewed.read_text() + certificates.pem_blocks(issuer, keys=False))
+        write_file(certificate, key.read_text() + renewed.read_text() + certificates.pem_blocks(issuer, keys=False))
 
 
-def filled(part: Part) -> str:
+def render_content(part: Part) -> str:
     """Return a file's content with the current certificates filled in. Raises Failed."""
     text = str(part["content"])
     for name in part["certificates"]:
@@ -87,14 +87,14 @@ def filled(part: Part) -> str:
     return text
 
 
-def copies(ledger: Ledger) -> list[Part]:
+def certificate_files(ledger: Ledger) -> list[Part]:
     """Return all files that hold certificates, as recorded in the ledger by an apply."""
     return [entry["part"] for entry in ledger["files"].values() if "part" in entry]
 
 
-def outdated(ledger: Ledger) -> list[Part]:
+def outdated_files(ledger: Ledger) -> list[Part]:
     """Return the files that hold an older certificate. Files changed by someone else are left to an apply."""
-    return [part for part in copies(ledger) if is_outdated(part, ledger["files"][part["path"]]["sha256"])]
+    return [part for part in certificate_files(ledger) if is_outdated(part, ledger["files"][part["path"]]["sha256"])]
 
 
 def is_outdated(part: Part, recorded_digest: str) -> bool:
@@ -102,22 +102,22 @@ def is_outdated(part: Part, recorded_digest: str) -> bool:
     path = Path(part["path"])
     if not (actual_digest := files.digest_of(path)):
         return False
-    return (actual_digest == recorded_digest) != (actual_digest == text_digest(filled(part)))
+    return (actual_digest == recorded_digest) != (actual_digest == text_digest(render_content(part)))
 
 
 def owed(ledger: Ledger) -> list[str]:
     """Return the units that still have to reload a certificate."""
-    units = sorted({part["unit"] for part in copies(ledger)})
+    units = sorted({part["unit"] for part in certificate_files(ledger)})
     return [unit for unit in units if ledger["owed"].get(unit) == "reload"]
 
 
-def copy(ledger: Ledger, part: Part) -> None:
+def update_file(ledger: Ledger, part: Part) -> None:
     """Rewrite one file. The pending reload is recorded first, so the next run completes it after an interruption."""
     if part["unit"] and part["effect"] == "reload":
         ledger["owed"].setdefault(part["unit"], "reload")
         write_ledger(ledger)
-    replace(Path(part["path"]), filled(part), part["owner"], part["group"], part["mode"])
-    ledger["files"][part["path"]]["sha256"] = text_digest(filled(part))
+    write_file(Path(part["path"]), render_content(part), part["owner"], part["group"], part["mode"])
+    ledger["files"][part["path"]]["sha256"] = text_digest(render_content(part))
     write_ledger(ledger)
 
 
@@ -145,8 +145,8 @@ def renew_all(due: list[Path]) -> list[str]:
     for certificate in due:
         attempt(renew, certificate)
         ledger["files"][str(certificate)]["sha256"] = text_digest(certificate.read_text())
-    for part in outdated(ledger):
-        attempt(copy, ledger, part)
+    for part in outdated_files(ledger):
+        attempt(update_file, ledger, part)
     for unit in owed(ledger):
         attempt(reload, ledger, unit)
     write_ledger(ledger)
@@ -161,7 +161,7 @@ def main() -> int:
     due = [certificate for certificate in host_certificates if expires_soon(certificate)]
     ledger = read_ledger()
     problems: list[str] = []
-    if due or outdated(ledger) or owed(ledger):
+    if due or outdated_files(ledger) or owed(ledger):
         try:
             with locked(APPLY_LOCK, timeout_s=0):
                 problems = renew_all(due)
@@ -169,7 +169,7 @@ def main() -> int:
             print("an apply is running here; it renews what is due")
             return 0
     if problems:
-        replace(FAILURE, "; ".join(problems) + "\n")
+        write_file(FAILURE, "; ".join(problems) + "\n")
         print(*problems, sep="\n")
         return 1
     files.remove(FAILURE)

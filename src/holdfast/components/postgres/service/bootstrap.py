@@ -32,7 +32,7 @@ def main(path: str, *options: str) -> None:
             return
         except (Failed, OSError) as error:
             print(error, flush=True)
-            write_note(facts, waits_for_backups=str(error))
+            write_progress(facts, waits_for_backups=str(error))
 
 
 def empty_marker(facts: Facts) -> Path:
@@ -55,13 +55,13 @@ def bootstrap(facts: Facts, options: Sequence[str]) -> None:
     data.mkdir(mode=0o700, exist_ok=True)
     if has_backup:
         print("this database has backups: restoring its latest state", flush=True)
-        write_note(facts, restored_to="")
+        write_progress(facts, restored_to="")
         # Nothing after a gap in the WAL can be recovered, and no operator may be present to decide.
         reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run(
             "latest", *require_all, up_to_gap=True
         )
         print(reached)
-        write_note(facts, restored_to=reached.rpartition("at log time ")[2])
+        write_progress(facts, restored_to=reached.rpartition("at log time ")[2])
     else:
         run(f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S).checked()
         Path(facts.bootstrap_note).unlink(missing_ok=True)
@@ -87,7 +87,7 @@ def is_backed_up(facts: Facts, *options: str) -> bool:
     return result.stdout.strip() == "yes"
 
 
-def write_note(facts: Facts, **progress: str) -> None:
+def write_progress(facts: Facts, **progress: str) -> None:
     """Record the bootstrap's progress for the probe. The file lasts until Patroni stops."""
     files.replace(Path(facts.bootstrap_note), records.text(progress) + "\n")
 

@@ -5,7 +5,7 @@ empty schema takes that name for one transaction, and the extension then moves i
 sees this.
 """
 
-from .roles import literal
+from .roles import quote_literal
 
 _BEFORE = """
 BEGIN;
@@ -74,4 +74,7 @@ COMMIT;
 
 def in_clean_schema(extension: str, statement: str) -> str:
     """Wrap a statement that creates or updates an extension in that transaction."""
-    return f"{_BEFORE}CALL pg_temp.prepare({literal(extension)}); SET LOCAL search_path = public; {statement}{_AFTER}"
+    return (
+        f"{_BEFORE}CALL pg_temp.prepare({quote_literal(extension)}); "
+        f"SET LOCAL search_path = public; {statement}{_AFTER}"
+    )

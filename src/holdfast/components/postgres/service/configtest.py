@@ -10,9 +10,9 @@ import tempfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from .dynamic_config import read
+from .dynamic_config import read_config_files
 from .facts import Facts, read_facts
-from .postmaster import fatal_errors
+from .postmaster import extract_fatal_errors
 from .sessions import run
 
 INITDB = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
@@ -21,23 +21,23 @@ ISOLATED = "-c listen_addresses='' -c archive_mode=off -c logging_collector=off 
 NO_HUGE_PAGES, LITTLE_MEMORY = "-c huge_pages=try", "-c shared_buffers=16MB"
 
 
-def parameters(paths: Iterable[str]) -> dict[str, str]:
+def read_parameters(paths: Iterable[str]) -> dict[str, str]:
     """Return the merged parameters of the files."""
-    return dict(read(paths)["postgresql"]["parameters"])
+    return dict(read_config_files(paths)["postgresql"]["parameters"])
 
 
-def quoted(value: str) -> str:
+def quote_value(value: str) -> str:
     """Quote a value for the server's configuration file."""
     return "'" + value.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
-def options(folder: Path) -> str:
+def isolation_options(folder: Path) -> str:
     """Return the options that isolate the throw-away server from the real one."""
     no_overcommit = Path("/proc/sys/vm/overcommit_memory").read_text().strip() == "2"
     return f"{ISOLATED} {NO_HUGE_PAGES} -k {folder} {LITTLE_MEMORY if no_overcommit else ''}"
 
 
-def fault(facts: Facts, folder: Path, settings: Mapping[str, str]) -> str:
+def try_parameters(facts: Facts, folder: Path, settings: Mapping[str, str]) -> str:
     """Return why a server does not start or accept a session with these parameters; "" if it does both."""
     data, log, programs = folder / "data", folder / "log", facts.programs
     # As for real members: some parameters must fit the size of a WAL segment.
@@ -48,9 +48,9 @@ def fault(facts: Facts, folder: Path, settings: Mapping[str, str]) -> str:
     run(
         "tee",
         data / "postgresql.conf",
-        feed="".join(f"{name} = {quoted(value)}\n" for name, value in settings.items()),
+        feed="".join(f"{name} = {quote_value(value)}\n" for name, value in settings.items()),
     )
-    started = run(f"{programs}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", options(folder))
+    started = run(f"{programs}/pg_ctl", "start", "-s", "-w", "-D", data, "-l", log, "-o", isolation_options(folder))
     session = run(f"{programs}/psql", "-XqAt", "-h", folder, "-d", "postgres", "-c", "SELECT 1")
     run(f"{programs}/pg_ctl", "stop", "-s", "-m", "immediate", "-D", data)
     if session.ok:
@@ -58,7 +58,8 @@ def fault(facts: Facts, folder: Path, settings: Mapping[str, str]) -> str:
     text = run("cat", log).stdout.strip()
     action = "accept sessions" if started.ok else "start"
     return (
-        f"PostgreSQL does not {action} with these parameters: {fatal_errors(text) or text or session.stderr.strip()}"
+        f"PostgreSQL does not {action} with these parameters: "
+        f"{extract_fatal_errors(text) or text or session.stderr.strip()}"
     )
 
 
@@ -67,7 +68,7 @@ def main(path: str, *files: str) -> None:
     folder = Path(tempfile.mkdtemp(prefix="holdfast-"))
     try:
         shutil.chown(folder, "postgres", "postgres")
-        sys.exit(fault(read_facts(path), folder, parameters(files)) or 0)
+        sys.exit(try_parameters(read_facts(path), folder, read_parameters(files)) or 0)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 

@@ -44,27 +44,27 @@ class Drop:
 
 
 # Looks up table names on the running server, given the database's OID and the tables' OIDs.
-Names = Callable[[str, Iterable[str]], list[str]]
+TableNameLookup = Callable[[str, Iterable[str]], list[str]]
 # Runs pg_waldump over one timeline with the given options.
-Dump = Callable[..., Iterator[str]]
+WalDump = Callable[..., Iterator[str]]
 
 
-def last_drop(data: Path, waldump: str, table_names: Names) -> Drop | None:
+def find_last_drop(data: Path, waldump: str, table_names: TableNameLookup) -> Drop | None:
     """Return the last drop or truncation of a table or database; None if the WAL on this server has none."""
     folder = data / "pg_wal"
-    for first, last, end in spans(folder):
+    for first, last, end in list_timeline_spans(folder):
 
         def dump(*options: str, span: tuple[str, str] = (first, last)) -> Iterator[str]:
-            return lines_of((waldump, "--path", str(folder), *options, *span))
+            return stream_output_lines((waldump, "--path", str(folder), *options, *span))
 
         suspects = [line for line in dump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line]
         for commit in filter(None, map(COMMIT.search, reversed(suspects))):
-            if lsn_number(commit[2]) < end and (description := lost(data, commit, dump, table_names)):
+            if lsn_number(commit[2]) < end and (description := describe_loss(data, commit, dump, table_names)):
                 return Drop(description, commit[4], commit[3])
     return None
 
 
-def spans(folder: Path) -> list[tuple[str, str, float]]:
+def list_timeline_spans(folder: Path) -> list[tuple[str, str, float]]:
     """Return (first segment, last segment, end LSN) for the current timeline and each of its ancestors.
 
     The newest comes first. Timelines that a restore has abandoned are left out.
@@ -90,7 +90,7 @@ def lsn_number(text: str) -> int:
     return int(high, 16) << 32 | int(low, 16)
 
 
-def lines_of(argv: tuple[str, ...]) -> Iterator[str]:
+def stream_output_lines(argv: tuple[str, ...]) -> Iterator[str]:
     """Yield a command's stdout lines. The exit code is ignored: pg_waldump always fails at the end of the WAL."""
     env = os.environ | {"TZ": "UTC", "LC_ALL": "C"}
     # The duration depends on the amount of WAL; the operator's side has a timeout.
@@ -98,7 +98,7 @@ def lines_of(argv: tuple[str, ...]) -> Iterator[str]:
         yield from (line.decode(errors="replace") for line in process.stdout or ())
 
 
-def lost(data: Path, commit: re.Match[str], dump: Dump, table_names: Names) -> str:
+def describe_loss(data: Path, commit: re.Match[str], dump: WalDump, table_names: TableNameLookup) -> str:
     """Describe what a transaction dropped or truncated; "" if it removed no permanent data."""
     subxacts = re.search(r"; subxacts: ([\d ]+)", commit[5])
     xids = (commit[1], *(subxacts[1].split() if subxacts else ()))
@@ -111,9 +111,9 @@ def lost(data: Path, commit: re.Match[str], dump: Dump, table_names: Names) -> s
     oids = {int(oid) for stats in DROPPED.findall(commit[5]) for oid in re.findall(r"\d+", stats)}
 
     def deleted_from(catalogue: int) -> list[bytes]:
-        return contents([row for row in deleted if row.catalogue(data) == catalogue], oids, data, dump)
+        return read_deleted_rows([row for row in deleted if row.catalogue(data) == catalogue], oids, data, dump)
 
-    if dropped := [name_in(columns) for columns in deleted_from(DATABASES)]:
+    if dropped := [parse_row_name(columns) for columns in deleted_from(DATABASES)]:
         is_temporary = dropped[0] == LOADING or dropped[0].endswith(TRIAL)
         return "" if is_temporary else f"database {dropped[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
@@ -121,14 +121,18 @@ def lost(data: Path, commit: re.Match[str], dump: Dump, table_names: Names) -> s
         return ""
     # Every table has a row in pg_type; an index has none.
     if any(row.catalogue(data) == TYPES for row in deleted):
-        tables = [name_in(columns) for columns in deleted_from(TABLES) if columns[KIND : KIND + 1] in TABLE_KINDS]
+        tables = [
+            parse_row_name(columns) for columns in deleted_from(TABLES) if columns[KIND : KIND + 1] in TABLE_KINDS
+        ]
         # A table rewrite creates a copy (pg_temp_NUMBER) and then drops it.
         copied = any(row.catalogue(data) == TYPES for row in inserted)
-        return listed([name for name in tables if not name.startswith("pg_") and (name or not copied)], "dropped")
+        return describe_tables(
+            [name for name in tables if not name.startswith("pg_") and (name or not copied)], "dropped"
+        )
     if not oids:
         locked = {match.groups() for line in records if (match := LOCKED.search(line))}
         databases = sorted({database for database, _ in locked})
-        return listed(
+        return describe_tables(
             [
                 name
                 for database in databases
@@ -139,7 +143,7 @@ def lost(data: Path, commit: re.Match[str], dump: Dump, table_names: Names) -> s
     return ""
 
 
-def listed(names: list[str], action: str) -> str:
+def describe_tables(names: list[str], action: str) -> str:
     """Return a short message such as "table orders was dropped"; "" if ``names`` is empty."""
     if not names:
         return ""
@@ -194,7 +198,7 @@ class Row:
         return page[start + page[start + HEADER] : start + length] if flags == NORMAL else b""
 
 
-def contents(rows: list[Row], oids: set[int], data: Path, dump: Dump) -> list[bytes]:
+def read_deleted_rows(rows: list[Row], oids: set[int], data: Path, dump: WalDump) -> list[bytes]:
     """Return the column data of deleted rows of one catalogue; b"" for a row that cannot be recovered.
 
     Row locations are reused, so the right version is the one whose OID is among the dropped ``oids``.
@@ -206,15 +210,16 @@ def contents(rows: list[Row], oids: set[int], data: Path, dump: Dump) -> list[by
         list(dump("--quiet", f"--relation={relation}", f"--save-fullpage={images}"))
         versions = (map(row.columns_on, row.pages(data, Path(images))) for row in rows)
         return [
-            next((columns for columns in row_versions if oid_in(columns) in oids), b"") for row_versions in versions
+            next((columns for columns in row_versions if parse_row_oid(columns) in oids), b"")
+            for row_versions in versions
         ]
 
 
-def oid_in(columns: bytes) -> int | None:
+def parse_row_oid(columns: bytes) -> int | None:
     """Return the OID (first column) of a pg_class or pg_database row; None if the row is lost."""
     return int.from_bytes(columns[:4], sys.byteorder) if columns else None
 
 
-def name_in(columns: bytes) -> str:
+def parse_row_name(columns: bytes) -> str:
     """Return the name (second column) of a pg_class or pg_database row; "" if the row is lost."""
     return columns[4:68].rstrip(b"\0").decode(errors="replace")

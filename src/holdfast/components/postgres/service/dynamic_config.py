@@ -18,8 +18,8 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import wait_until
 
 from .facts import Facts, read_facts
-from .patroni_api import Api, explained, is_running, is_up, members
-from .postmaster import fatal_errors
+from .patroni_api import Api, describe_error, is_running, is_up, list_members
+from .postmaster import extract_fatal_errors
 
 # Keys that are not in the files: an operator's pause, and the previous configuration, which Patroni ignores.
 PAUSE, FORMER = "pause", "former"
@@ -32,30 +32,32 @@ DEFER_AFTER_S = 20.0
 # How long a backup repository may be unreachable during a bootstrap.
 REPOSITORY_TIMEOUT_S = 60.0
 # Every member reads a change within one loop of 1 s.
-READ_S = 3
+PROPAGATION_S = 3
 POLL_S = 0.25
 # The keys of the state file that `bootstrap.py` writes.
 WAITS, RESTORED = "waits_for_backups", "restored_to"
 Config = dict[str, Any]
 
 
-def merged(base: Config, override: Config) -> Config:
+def merge_configs(base: Config, override: Config) -> Config:
     """Merge two configurations recursively; ``override`` wins where both have a value."""
     nested = {
-        key: merged(base[key], override[key]) for key in base.keys() & override.keys() if isinstance(base[key], dict)
+        key: merge_configs(base[key], override[key])
+        for key in base.keys() & override.keys()
+        if isinstance(base[key], dict)
     }
     return base | override | nested
 
 
-def read(paths: Iterable[str]) -> Config:
+def read_config_files(paths: Iterable[str]) -> Config:
     """Read JSON configuration files and merge them in order."""
     config: Config = {}
     for path in paths:
-        config = merged(config, json.loads(Path(path).read_text()))
+        config = merge_configs(config, json.loads(Path(path).read_text()))
     return config
 
 
-def without(config: Config, *keys: str) -> Config:
+def omit_keys(config: Config, *keys: str) -> Config:
     """Return a configuration without some of its keys."""
     return {key: value for key, value in config.items() if key not in keys}
 
@@ -65,57 +67,57 @@ def configure(facts: Facts, api: Api, *paths: str) -> None:
 
     Storing needs only the dcs: a wrong configuration may keep every member from starting.
     """
-    config, started_at = read(paths), time.time()
+    config, started_at = read_config_files(paths), time.time()
     deadline = time.monotonic() + CONFIGURE_TIMEOUT_S
 
     def wait(description: str, condition: Callable[[], bool]) -> None:
         wait_until(
             description,
-            lambda: condition() or defer(facts, api, started_at),
+            lambda: condition() or defer_if_bootstrapping(facts, api, started_at),
             round(deadline - time.monotonic()),
             POLL_S,
         )
 
     try:
         # On the first apply there is no configuration to change until the bootstrap has ended.
-        wait("the dcs to accept the configuration", lambda: is_taken(api, config))
+        wait("the dcs to accept the configuration", lambda: try_store_config(api, config))
         wait("PostgreSQL to run here, and the cluster to have a leader", lambda: is_up(api))
     except Failed as error:
-        sys.exit(f"{error}: {start_errors(facts, started_at)}")
-    if restored_to := bootstrap_note(facts, RESTORED):
+        sys.exit(f"{error}: {read_start_errors(facts, started_at)}")
+    if restored_to := read_bootstrap_state(facts, RESTORED):
         print(f"the database comes from its backups: it has all writes until {restored_to}, and none after that")
         Path(facts.bootstrap_note).unlink()
     # Patroni reports which parameters need a restart only after it has read the change.
-    time.sleep(READ_S)
+    time.sleep(PROPAGATION_S)
 
 
-def defer(facts: Facts, api: Api, started_at: float) -> bool:
+def defer_if_bootstrapping(facts: Facts, api: Api, started_at: float) -> bool:
     """Exit with EX_TEMPFAIL while data is cloned or restored, which may take hours; otherwise return False."""
-    waited_s, wait_reason = time.time() - started_at, bootstrap_note(facts, WAITS)
+    waited_s, wait_reason = time.time() - started_at, read_bootstrap_state(facts, WAITS)
     if wait_reason and waited_s > REPOSITORY_TIMEOUT_S:
         sys.exit(f"the database has no data yet: {wait_reason}")
     if waited_s > DEFER_AFTER_S and not wait_reason:
-        restoring = any(member["state"] == "running custom bootstrap script" for member in members(api))
+        restoring = any(member["state"] == "running custom bootstrap script" for member in list_members(api))
         if restoring or api.try_to_ask("/patroni").get("state") == "creating replica":
             print("this step continues when all data has arrived")
             sys.exit(os.EX_TEMPFAIL)
     return False
 
 
-def bootstrap_note(facts: Facts, key: str) -> str:
+def read_bootstrap_state(facts: Facts, key: str) -> str:
     """Return a value from this member's bootstrap state file; "" if there is none."""
     return records.read_or(dict[str, str], Path(facts.bootstrap_note), {}).get(key, "")
 
 
-def is_taken(api: Api, desired: Config) -> bool:
+def try_store_config(api: Api, desired: Config) -> bool:
     """Store the configuration; return False while Patroni's API is unreachable or the dcs fails (HTTP 5xx)."""
     try:
         current = api.ask("/config")
-        if desired != without(current, PAUSE, STANDBY, FORMER):
+        if desired != omit_keys(current, PAUSE, STANDBY, FORMER):
             # Only a configuration that a server runs with is a safe rollback target.
-            in_use = is_running(api) and is_current(api)
-            former = without(current, PAUSE, STANDBY, FORMER) if in_use else current.get(FORMER)
-            api.ask("/config", "PUT", with_pause(desired, current) | ({FORMER: former} if former else {}))
+            in_use = is_running(api) and has_no_pending_restart(api)
+            former = omit_keys(current, PAUSE, STANDBY, FORMER) if in_use else current.get(FORMER)
+            api.ask("/config", "PUT", add_runtime_keys(desired, current) | ({FORMER: former} if former else {}))
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
             raise
@@ -123,12 +125,12 @@ def is_taken(api: Api, desired: Config) -> bool:
     return True
 
 
-def with_pause(config: Config, current: Config) -> Config:
+def add_runtime_keys(config: Config, current: Config) -> Config:
     """Return ``config`` plus the operator's pause and the standby site's upstream from ``current``, if set."""
     return config | {key: current[key] for key in (PAUSE, STANDBY) if key in current}
 
 
-def is_current(api: Api) -> bool:
+def has_no_pending_restart(api: Api) -> bool:
     """Return whether no parameter change is waiting for a restart."""
     return not api.ask("/patroni").get("pending_restart")
 
@@ -139,7 +141,7 @@ def restart(facts: Facts, api: Api, path: str) -> None:
     try:
         restart_in_order(api)
     except (Failed, OSError):
-        errors = start_errors(facts, started_at)
+        errors = read_start_errors(facts, started_at)
         if is_running(api) or not errors:
             # The start is only slow; the parameters are not the cause.
             raise
@@ -148,11 +150,11 @@ def restart(facts: Facts, api: Api, path: str) -> None:
             sys.exit(f"PostgreSQL does not come up after its restart: {errors}")
         print(f"{errors}; rolled back to the previous configuration")
         wait_until(f"PostgreSQL to start with the previous configuration, after: {errors}", lambda: is_up(api), 60)
-        changes = ", ".join(changed(read([path]), former)) or "its new parameters"
+        changes = ", ".join(list_changed_parameters(read_config_files([path]), former)) or "its new parameters"
         sys.exit(f"PostgreSQL does not start with {changes}; all members have the previous values again: {errors}")
 
 
-def changed(desired: Config, former: Config) -> list[str]:
+def list_changed_parameters(desired: Config, former: Config) -> list[str]:
     """Return the parameters that differ from the previous configuration."""
     old = former["postgresql"]["parameters"]
     return [
@@ -162,34 +164,34 @@ def changed(desired: Config, former: Config) -> list[str]:
 
 def restart_in_order(api: Api) -> None:
     """Restart this member, and the leader before it if necessary. Raises Failed, OSError."""
-    restart_one(api)
-    if not is_current(api):
+    restart_member(api)
+    if not has_no_pending_restart(api):
         # A replica cannot have less of a resource (max_connections, …) than its leader: when a value went down,
         # the leader has to restart first.
         if STANDBY in api.ask("/config"):
             print("this step continues when the leader at the other site has restarted")
             sys.exit(os.EX_TEMPFAIL)
-        leader = leader_api(api)
-        if leader and not is_current(leader):
-            restart_one(leader)
+        leader = find_leader_api(api)
+        if leader and not has_no_pending_restart(leader):
+            restart_member(leader)
             wait_until("the leader's change to arrive here", lambda: is_up(api), 30)
             time.sleep(2)
-        restart_one(api)
-    wait_until("the new parameters to take effect", lambda: is_up(api) and is_current(api), 30)
+        restart_member(api)
+    wait_until("the new parameters to take effect", lambda: is_up(api) and has_no_pending_restart(api), 30)
 
 
-def restart_one(api: Api) -> None:
+def restart_member(api: Api) -> None:
     """Restart a member if a restart is pending, and wait until it runs. Raises Failed, OSError."""
     try:
         api.ask("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
         # A long recovery is not a failure.
-        if "still starting" not in (text := explained(error)):
+        if "still starting" not in (text := describe_error(error)):
             raise Failed(text) from None
     wait_until(f"{api.url} to run again", lambda: is_up(api), 60)
 
 
-def leader_api(api: Api) -> Api | None:
+def find_leader_api(api: Api) -> Api | None:
     """Return the leader's API client; None if this member is the leader or there is no leader."""
     for member in api.ask("/cluster")["members"]:
         url = member["api_url"].removesuffix("/patroni")
@@ -203,14 +205,14 @@ def roll_back(api: Api) -> Config | None:
     current = api.ask("/config")
     former: Config | None = current.get(FORMER)
     if former:
-        api.ask("/config", "PUT", with_pause(former, current))
+        api.ask("/config", "PUT", add_runtime_keys(former, current))
     return former
 
 
-def start_errors(facts: Facts, since: float) -> str:
+def read_start_errors(facts: Facts, since: float) -> str:
     """Return the fatal errors that PostgreSQL has logged since a Unix time."""
     argv = ["journalctl", "--quiet", "--no-pager", "--output=cat", f"--unit={facts.unit}", f"--since=@{since:.0f}"]
-    return fatal_errors(commands.run(argv, 20).stdout)
+    return extract_fatal_errors(commands.run(argv, 20).stdout)
 
 
 def main(facts_path: str, verb: str, *files: str) -> None:
@@ -229,4 +231,4 @@ if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
     except (OSError, ValueError, KeyError, Failed) as error:
-        sys.exit(explained(error))
+        sys.exit(describe_error(error))

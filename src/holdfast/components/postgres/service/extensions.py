@@ -23,13 +23,13 @@ from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
 CHANGE_TIMEOUT_S = 300.0
 REMEDY = "If its application is in the way, stop that and end its sessions, then apply again"
-SERVER = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
+SERVER_STATE_SQL = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'restarts', (SELECT pending_restart FROM pg_settings WHERE name = 'shared_preload_libraries'),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
         WHERE {CONNECTABLE} AND {NO_TEMPLATE}));"""  # noqa: S608
 # Also lists the privileges that an owner needs to use a superuser's extension and to dump its configuration tables.
 # Write access to those is safe only if no code reads them as the superuser, so only PostGIS gets it.
-DATABASE = """
+EXTENSION_STATUS_SQL = """
 WITH member AS (SELECT extname, extnamespace, classid, objid, objid = ANY (extconfig) AS is_setting FROM pg_extension
     JOIN pg_depend ON refclassid = 'pg_extension'::regclass AND refobjid = pg_extension.oid AND deptype = 'e'),
 lacking (extname, what) AS (
@@ -45,11 +45,11 @@ SELECT json_object_agg(name, json_build_object('offered', coalesce(default_versi
     'installed', coalesce(extversion, ''), 'creator', coalesce(pg_get_userbyid(extowner), ''),
     'lacking', ARRAY(SELECT what FROM lacking WHERE extname = name)))
 FROM pg_available_extensions LEFT JOIN pg_extension ON extname = name;"""
-UNAVAILABLE = "SELECT extname FROM pg_extension EXCEPT SELECT name FROM pg_available_extensions ORDER BY 1;"
+UNAVAILABLE_SQL = "SELECT extname FROM pg_extension EXCEPT SELECT name FROM pg_available_extensions ORDER BY 1;"
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class RequiredExtension:
     """An extension and the databases that must have it. ``by_owner``: the database's owner can create it."""
 
     name: str
@@ -59,7 +59,7 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Server:
+class ServerState:
     """A server's state. ``restarts``: a restart is pending to preload other libraries. ``owners``: by database."""
 
     replica: bool
@@ -68,7 +68,7 @@ class Server:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class ExtensionStatus:
     """The state of an extension in one database.
 
     ``offered``: the package's version. ``installed``: the database's version, "" for none. ``creator``: the role that
@@ -89,14 +89,14 @@ class Change(NamedTuple):
     text: str
 
 
-def sql(facts: Facts, database: str, text: str, **values: str) -> str:
+def query_as_superuser(facts: Facts, database: str, text: str, **values: str) -> str:
     """Run SQL as the superuser and return the output. Raises Failed."""
     # Not as -d, which would read a name with = in it as options.
     env = {"PGDATABASE": database, "PGOPTIONS": SAFE_SESSION}
     return psql(facts.programs, ("-p", str(facts.port), "-U", SUPERUSER), text, SQL_TIMEOUT_S, env, **values)
 
 
-def make(facts: Facts, database: str, change: Change) -> None:
+def apply_change(facts: Facts, database: str, change: Change) -> None:
     """Run the statements of a change in a database. Raises Failed."""
     # Extensions go into public unless they name a schema. A change that waits for a lock blocks other sessions.
     env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
@@ -106,32 +106,36 @@ def make(facts: Facts, database: str, change: Change) -> None:
         raise Failed(f"cannot {change.what} in database {database}: {error}. {REMEDY}") from None
 
 
-def numbers(version: str) -> list[int]:
+def parse_version_numbers(version: str) -> list[int]:
     """Return the numbers in a version string, for comparison."""
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
-def script(extension: Wanted, description: str, role: str, statement: str) -> Change:
+def build_script_change(extension: RequiredExtension, description: str, role: str, statement: str) -> Change:
     """Return the change for a statement that runs an extension's script; the superuser runs it in a clean schema."""
     return Change(description, role, in_clean_schema(extension.name, statement) if role == SUPERUSER else statement)
 
 
-def change_of(extension: Wanted, status: Found, owner: str) -> Change | None:
+def plan_next_change(extension: RequiredExtension, status: ExtensionStatus, owner: str) -> Change | None:
     """Return the next change that an extension needs in a database; None if it is up to date."""
     if not status.installed:
         create = f"CREATE EXTENSION IF NOT EXISTS {name(extension.name)};"
         role = owner if extension.by_owner else SUPERUSER
-        return script(extension, f"create {extension.name} {status.offered}", role, create)
-    if numbers(status.offered) > numbers(status.installed):
+        return build_script_change(extension, f"create {extension.name} {status.offered}", role, create)
+    if parse_version_numbers(status.offered) > parse_version_numbers(status.installed):
         description = f"update {extension.name} from {status.installed} to {status.offered}"
-        return script(extension, description, status.creator, f"ALTER EXTENSION {name(extension.name)} UPDATE;")
+        return build_script_change(
+            extension, description, status.creator, f"ALTER EXTENSION {name(extension.name)} UPDATE;"
+        )
     if status.lacking:
         grants = " ".join(f"GRANT {privilege} TO {name(owner)};" for privilege in status.lacking)
         return Change(f"let {owner} use {extension.name}", SUPERUSER, grants)
     return None
 
 
-def changes(facts: Facts, server: Server, extensions: Sequence[Wanted]) -> Iterator[tuple[str, Change]]:
+def plan_changes(
+    facts: Facts, server: ServerState, extensions: Sequence[RequiredExtension]
+) -> Iterator[tuple[str, Change]]:
     """Yield (database, next change) for each extension that needs a change. Raises Failed."""
     # With a restart pending, this step runs again after `apply` has restarted the members.
     if server.replica or (server.restarts and any(extension.is_preloaded for extension in extensions)):
@@ -141,40 +145,42 @@ def changes(facts: Facts, server: Server, extensions: Sequence[Wanted]) -> Itera
             raise Failed(f"there is no database {database}")
         owner = server.owners[database]
         try:
-            statuses = records.parse(dict[str, Found], sql(facts, database, DATABASE, owner=owner))
+            statuses = records.parse(
+                dict[str, ExtensionStatus], query_as_superuser(facts, database, EXTENSION_STATUS_SQL, owner=owner)
+            )
         except Failed as error:
             error_type = TimedOut if isinstance(error, TimedOut) else Failed
             raise error_type(f"cannot read the extensions of database {database}: {error}. {REMEDY}") from None
         for extension in (extension for extension in extensions if database in extension.databases):
             if extension.name not in statuses:
                 raise Failed(f"the package of {extension.name} is not installed")
-            if change := change_of(extension, statuses[extension.name], owner):
+            if change := plan_next_change(extension, statuses[extension.name], owner):
                 yield database, change
 
 
-def read_server(facts: Facts) -> Server:
+def read_server(facts: Facts) -> ServerState:
     """Return the state of this member. Raises Failed."""
-    return records.parse(Server, sql(facts, "postgres", SERVER))
+    return records.parse(ServerState, query_as_superuser(facts, "postgres", SERVER_STATE_SQL))
 
 
-def unavailable(facts: Facts) -> list[str]:
+def list_unavailable_extensions(facts: Facts) -> list[str]:
     """Return the extensions that are installed in a database but have no package on this host. Raises Failed."""
     return sorted(
         {
             extension
             for database in read_server(facts).owners
-            for extension in sql(facts, database, UNAVAILABLE).splitlines()
+            for extension in query_as_superuser(facts, database, UNAVAILABLE_SQL).splitlines()
         }
     )
 
 
-def apply(facts: Facts, extensions: Sequence[Wanted]) -> None:
+def apply(facts: Facts, extensions: Sequence[RequiredExtension]) -> None:
     """Create and update the extensions, and grant the missing privileges. Raises Failed."""
     server = retried(lambda: read_server(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
     # Two passes: the missing privileges can be determined only after the extension exists.
     for _ in range(2):
-        for database, change in changes(facts, server, extensions):
-            make(facts, database, change)
+        for database, change in plan_changes(facts, server, extensions):
+            apply_change(facts, database, change)
             print(f"{database}: {change.what}")
 
 
@@ -182,12 +188,12 @@ def main(facts_path: str, verb: str, file: str) -> None:
     """Run a verb. `check` prints the pending changes, and exits non-zero if there are any."""
     if not Path(file).exists():
         sys.exit(1)
-    facts, extensions = read_facts(facts_path), records.read(list[Wanted], Path(file))
+    facts, extensions = read_facts(facts_path), records.read(list[RequiredExtension], Path(file))
     if verb == "apply":
         apply(facts, extensions)
     else:
         pending = [
-            f"{database}: {change.what}" for database, change in changes(facts, read_server(facts), extensions)
+            f"{database}: {change.what}" for database, change in plan_changes(facts, read_server(facts), extensions)
         ]
         sys.exit("; ".join(pending) or 0)
 

@@ -15,12 +15,12 @@ from .restore_note import RestoreNote
 from .sessions import run
 
 
-def folder_of(data: Path, restore: RestoreNote) -> Path:
+def former_data_path(data: Path, restore: RestoreNote) -> Path:
     """Return the folder that holds the old data during a restore."""
     return data.with_name(f"{data.name}.before-{restore.since}")
 
 
-def kept(data: Path) -> list[Path]:
+def list_former_data(data: Path) -> list[Path]:
     """Return the folders with old data that have been set aside."""
     return list(data.parent.glob(f"{data.name}.before-*"))
 
@@ -29,13 +29,13 @@ def set_aside(data: Path, restore: RestoreNote) -> None:
     """Move a stopped server's data aside, if there is free space for a second copy. Raises Failed, OSError."""
     du_output = run("du", "--summarize", "--bytes", "--exclude=pg_wal", data, timeout_s=FOREVER).checked()
     require_room(data, int(du_output.split()[0]))
-    files.move(data, folder_of(data, restore))
+    files.move(data, former_data_path(data, restore))
 
 
-def settle(data: Path, dcs: Dcs) -> None:
+def settle_former_data(data: Path, dcs: Dcs) -> None:
     """Delete the old data if the restore was accepted, otherwise move it back. Raises DcsError, OSError."""
-    for folder in kept(data):
-        if folder in (folder_of(data, restore) for restore in dcs.past_restores()):
+    for folder in list_former_data(data):
+        if folder in (former_data_path(data, restore) for restore in dcs.past_restores()):
             files.remove(folder)
         else:
             files.remove(data)

@@ -28,8 +28,8 @@ from holdfast.host.waiting import FOREVER, holds_within, polls
 
 from .dcs import LEADER, Dcs
 from .facts import Facts, read_facts
-from .patroni_api import Api, Json, leader_of
-from .postmaster import PID_LINE, pid_file_number, pidfd
+from .patroni_api import Api, Json, find_leader_name
+from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
 
 POLL_S, RETRY_S = 0.5, 1.0
 # A clean shutdown avoids a rewind. A shutdown that takes longer than this is waiting for the disk.
@@ -45,10 +45,10 @@ TEMP_RESERVE_MIB = 256
 # A postmaster answers this request before it checks accounts, locks, limits or disks.
 SSL_REQUEST = bytes.fromhex("0000000804d2162f")
 # Several short tries, so that a pause of the whole machine fails only one.
-ASK_EVERY_S, ANSWER_S, TRIES = 5.0, 2.0, 5
+PROBE_INTERVAL_S, PROBE_TIMEOUT_S, TRIES = 5.0, 2.0, 5
 
 
-def obstacle(cluster: Json, config: Json, sick: Collection[str]) -> str:
+def find_failover_obstacle(cluster: Json, config: Json, sick: Collection[str]) -> str:
     """Return the reason why the other members could not continue without the leader, or "".
 
     ``cluster``, ``config``: responses of Patroni's API. ``sick``: the members whose own disks are full or stalled.
@@ -67,7 +67,7 @@ def obstacle(cluster: Json, config: Json, sick: Collection[str]) -> str:
     return "" if len(healthy) > standbys else "the next leader would lack a synchronous standby"
 
 
-def sick_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
+def list_sick_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
     """Return the members that reported a disk fault within the last `SICK_S` seconds. Raises DcsError."""
     reports = dcs.texts(*(SICK + name for name in names))
     return [
@@ -99,12 +99,12 @@ def step_down(facts: Facts, dcs: Dcs) -> None:
     if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
         with suppress(FileNotFoundError, ValueError, IndexError):
             # Killed processes acknowledge no more commits, even if they wait for the disk before they exit.
-            killing.end(pid_file_number(data, PID_LINE), data / "postmaster.pid", wait_s=0)
+            killing.end(read_pid_file_number(data, PID_LINE), data / "postmaster.pid", wait_s=0)
     # Patroni may wait for the disk, or lose its dcs member to it, and its lease would last 20 s.
     dcs.remove_if(LEADER, facts.name)
 
 
-def react(facts: Facts, fault: str) -> str:
+def handle_fault(facts: Facts, fault: str) -> str:
     """Step down if this member leads and may do so; otherwise, on a replica, report the fault in the dcs.
 
     Returns a message to log, or "". Raises DcsError, OSError.
@@ -114,11 +114,11 @@ def react(facts: Facts, fault: str) -> str:
     if not cluster and not Path(facts.data, "postmaster.pid").exists():
         # Patroni has exited along with its server, perhaps before it could release the key.
         dcs.remove_if(LEADER, facts.name)
-    if leader_of(cluster.get("members", ())) != facts.name:
+    if find_leader_name(cluster.get("members", ())) != facts.name:
         dcs.change({SICK + facts.name: str(time.time())})
         return ""
-    sick = sick_members(dcs, (member["name"] for member in cluster["members"]))
-    reason = obstacle(cluster, api.try_to_ask("/config"), sick)
+    sick = list_sick_members(dcs, (member["name"] for member in cluster["members"]))
+    reason = find_failover_obstacle(cluster, api.try_to_ask("/config"), sick)
     if reason := reason or ("" if lacks_room(Path(facts.data)) else claim_stall(dcs)):
         return f"the leader's disk is full or stalled, or its postmaster hangs, but it stays: {reason}"
     step_down(facts, dcs)
@@ -138,7 +138,7 @@ def end_largest_temp_user(data: Path) -> None:
             bytes_by_pid[int(owner[1])] += path.stat().st_size
     for pid, size_bytes in bytes_by_pid.most_common(1):
         if size_bytes > FULL_MIB * MIB:
-            backend = pidfd(pid, data)
+            backend = open_pidfd(pid, data)
             signal.pidfd_send_signal(backend, signal.SIGTERM)
             os.close(backend)
             print(
@@ -146,17 +146,17 @@ def end_largest_temp_user(data: Path) -> None:
             )
 
 
-def is_silent(socket_path: str) -> bool:
+def is_unresponsive(socket_path: str) -> bool:
     """Return whether the postmaster listens but does not answer. Patroni itself detects a dead postmaster."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(ANSWER_S)
+        connection.settimeout(PROBE_TIMEOUT_S)
         try:
             connection.connect(socket_path)
             connection.sendall(SSL_REQUEST)
             connection.recv(1)
         except BlockingIOError:
             # The listen queue is full, which may be only a burst of logins.
-            time.sleep(ANSWER_S)
+            time.sleep(PROBE_TIMEOUT_S)
             return True
         except OSError as error:
             return isinstance(error, TimeoutError)
@@ -165,9 +165,9 @@ def is_silent(socket_path: str) -> bool:
 
 def watch_postmaster(facts_path: str, hung: threading.Event) -> None:
     """Keep ``hung`` set while the postmaster does not answer."""
-    for _ in polls(FOREVER, ASK_EVERY_S):
+    for _ in polls(FOREVER, PROBE_INTERVAL_S):
         socket_path = read_facts(facts_path).socket
-        if socket_path and all(is_silent(socket_path) for _ in range(TRIES)):
+        if socket_path and all(is_unresponsive(socket_path) for _ in range(TRIES)):
             hung.set()
         else:
             hung.clear()
@@ -187,7 +187,7 @@ def main(facts_path: str) -> None:
             last_message = ""
         elif time.monotonic() >= retry_at_s:
             try:
-                message = react(read_facts(facts_path), fault)
+                message = handle_fault(read_facts(facts_path), fault)
             except (DcsError, OSError) as error:
                 message = f"its disk or postmaster is faulty, but nothing can be done: {error}"
             if message not in ("", last_message):

@@ -48,7 +48,7 @@ FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :time
 """
 
 
-def start_of(segment: str, facts: Facts) -> int:
+def segment_start_lsn(segment: str, facts: Facts) -> int:
     """Return the LSN at which a WAL segment begins."""
     return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
 
@@ -60,7 +60,7 @@ def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
             records.write(path, heartbeats, 0o600)
 
 
-def beat(facts: Facts, term: int) -> Report:
+def beat_and_report(facts: Facts, term: int) -> Report:
     """Write a heartbeat if this member leads, and return its report. Raises Failed or OSError while it is down."""
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
     variables = {"host": facts.name, "slot": SLOT, "timelines": str(TIMELINES)}
@@ -74,7 +74,7 @@ def beat(facts: Facts, term: int) -> Report:
     # After a restore, the file ends with an empty line.
     lines = {name: (wal / name).read_text().strip().splitlines()[-1] for name in histories}
     forks = {str(int(name[:8], 16)): line.split()[:2] for name, line in lines.items()}
-    oldest = min(start_of(name, facts) for name in names if SEGMENT.fullmatch(name))
+    oldest = min(segment_start_lsn(name, facts) for name in names if SEGMENT.fullmatch(name))
     details = records.dump(History(row["system"], row["authors"] or {}, forks, oldest))
     position, until, transactions = [row["timeline"], row["lsn"]], row["until"], row["transactions"]
     return Report(term, row["writes"], False, row["follows"], position, until or 0.0, details, transactions or 0)

@@ -14,7 +14,7 @@ from holdfast.host.errors import Failed
 from . import extensions
 from .dropped_tables import TRIAL
 from .facts import Facts, read_facts
-from .roles import literal, verifier
+from .roles import make_verifier, quote_literal
 from .sessions import member_sql
 
 TIMEOUT_S = 120.0
@@ -36,11 +36,15 @@ DROP ROLE IF EXISTS :"name";
 def create(facts: Facts, name: str, password: str) -> None:
     """Create the role and its database, with the extensions of the cluster file. Raises Failed, OSError."""
     drop(facts, name)
-    member_sql(facts, CREATE.format(literal(verifier(password, secrets.token_bytes(16)))), TIMEOUT_S, name=name)
+    member_sql(
+        facts, CREATE.format(quote_literal(make_verifier(password, secrets.token_bytes(16)))), TIMEOUT_S, name=name
+    )
     if (file := Path(facts.roles).with_name("extensions.json")).exists():
         # pg_cron can be in one database only.
         required = (
-            extension for extension in records.read(list[extensions.Wanted], file) if extension.name != "pg_cron"
+            extension
+            for extension in records.read(list[extensions.RequiredExtension], file)
+            if extension.name != "pg_cron"
         )
         extensions.apply(facts, [replace(extension, databases=[name]) for extension in required])
 

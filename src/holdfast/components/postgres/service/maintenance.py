@@ -18,13 +18,13 @@ from pathlib import Path
 from holdfast.host import files, memory
 from holdfast.host.errors import Failed
 
-from .extensions import unavailable
+from .extensions import list_unavailable_extensions
 from .facts import Facts, read_facts
-from .patroni_api import Api, explained, follows, is_corrupt, members
-from .rebuild import needs_help, rebuild_if_stuck
+from .patroni_api import Api, describe_error, is_corrupt, is_leading_or_streaming, list_members
+from .rebuild import is_rebuild_candidate, rebuild_if_stuck
 from .sessions import member_sql, run
 from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size_mb
-from .switchover import best_candidate
+from .switchover import choose_candidate
 
 # Within this time the other members see that one is being rebuilt.
 TURN_S = 4.0
@@ -36,33 +36,36 @@ STRICT_MODE_TIMEOUT_S = 120.0
 def main(facts_path: str, turn: str) -> None:
     """Check the member once, and perform the maintenance that it needs."""
     facts = read_facts(facts_path)
-    with until_next_run():
+    with log_and_continue():
         api = Api(facts.url, facts.tls)
         status, strict = api.try_to_ask("/patroni"), Path(facts.strict)
         if status.get("state") == "running":
-            with until_next_run():
+            with log_and_continue():
                 set_limits(facts)
             if strict.exists() and time.time() - strict.stat().st_mtime > STRICT_MODE_TIMEOUT_S:
-                with until_next_run():
+                with log_and_continue():
                     leave_strict_mode(facts, api)
                     print("synchronous_mode_strict is as it was before the restore")
         if status.get("role") == "primary" and facts.corrupt.exists():
             hand_over(facts, api)
-        elif follows(status):
+        elif is_leading_or_streaming(status):
             facts.rebuild_reason.unlink(missing_ok=True)
             # Last: it opens every database, and must not hold up a rebuild.
-            files.replace(Path(facts.upkeep, "extensions"), json.dumps({"unavailable": unavailable(facts)}) + "\n")
-        elif needs_help(facts, status):
+            files.replace(
+                Path(facts.upkeep, "extensions"),
+                json.dumps({"unavailable": list_unavailable_extensions(facts)}) + "\n",
+            )
+        elif is_rebuild_candidate(facts, status):
             rebuild_if_stuck(facts, api, float(turn) * TURN_S)
 
 
 @contextmanager
-def until_next_run() -> Iterator[None]:
+def log_and_continue() -> Iterator[None]:
     """Print a block's error and continue: the next run retries, and a failover must not make this unit fail."""
     try:
         yield
     except (Failed, OSError, ValueError) as error:
-        print(explained(error))
+        print(describe_error(error))
 
 
 def set_limits(facts: Facts) -> None:
@@ -92,10 +95,10 @@ def leave_strict_mode(facts: Facts, api: Api) -> None:
 
 def hand_over(facts: Facts, api: Api) -> None:
     """Switch over to a healthy replica, unless there is none or failover is paused. Raises Failed, OSError."""
-    has_successor = any(member["state"] == "streaming" and not is_corrupt(member) for member in members(api))
+    has_successor = any(member["state"] == "streaming" and not is_corrupt(member) for member in list_members(api))
     if has_successor and not api.ask("/config").get("pause"):
         print("this leader's data is corrupt: switching over")
-        request = {"leader": facts.name, "candidate": best_candidate(api, facts.name)}
+        request = {"leader": facts.name, "candidate": choose_candidate(api, facts.name)}
         print(api.ask("/switchover", "POST", request, timeout=TIMEOUT_S))
 
 

@@ -30,7 +30,7 @@ POLL_S = 0.5
 QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
 # With this search_path, the application's objects cannot shadow the functions that are called here.
 SESSION = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
-LIST = """SELECT to_regclass('holdfast.releases') IS NOT NULL AS known \\gset
+LIST_RELEASES_SQL = """SELECT to_regclass('holdfast.releases') IS NOT NULL AS known \\gset
 \\if :known
 SELECT coalesce(json_object_agg(release, extract(epoch FROM at)), '{}') FROM holdfast.releases
     WHERE application = :'name';
@@ -38,7 +38,7 @@ SELECT coalesce(json_object_agg(release, extract(epoch FROM at)), '{}') FROM hol
 SELECT '{}';
 \\endif
 """
-NOTE = """BEGIN;
+RECORD_RELEASE_SQL = """BEGIN;
 CREATE SCHEMA IF NOT EXISTS holdfast;
 CREATE TABLE IF NOT EXISTS holdfast.releases (
     application text, release text, at timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (application, release));
@@ -47,7 +47,7 @@ COMMIT;
 """
 # own: sessions from the migration's host that began after its start. strong: their locks that block writes or reads.
 # waits: strong locks that are not granted yet. holds: granted strong locks that other clients wait for.
-LOCKS = """
+LOCKS_SQL = """
 WITH own AS (
     SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user
     AND client_addr IS NOT DISTINCT FROM inet_client_addr() AND backend_start >= :'since'
@@ -77,13 +77,13 @@ Data = dict[str, Any]
 
 def main(environment_path: str, user: str, verb: str, *args: str) -> None:
     """Run a verb, as the application's user."""
-    login = login_of(Path(environment_path).read_text())
+    login = build_login_env(Path(environment_path).read_text())
     commands.become(user)
     os.chdir("/")
     if verb == "list":
-        print(query(login, LIST, name=args[0]))
+        print(query(login, LIST_RELEASES_SQL, name=args[0]))
     elif verb == "note":
-        query(login, NOTE, name=args[0], release=args[1])
+        query(login, RECORD_RELEASE_SQL, name=args[0], release=args[1])
     elif verb == "now":
         print(query(login, "SELECT now();"))
     elif verb == "watch":
@@ -93,7 +93,7 @@ def main(environment_path: str, user: str, verb: str, *args: str) -> None:
         sys.exit(__doc__)
 
 
-def login_of(environment: str) -> dict[str, str]:
+def build_login_env(environment: str) -> dict[str, str]:
     """Return libpq's environment variables for DATABASE_URL; they keep the password out of the process list."""
     line = next(line for line in environment.splitlines() if line.startswith("DATABASE_URL="))
     url = urlsplit(line.partition("=")[2].strip('"'))
@@ -160,32 +160,32 @@ def watch(session: Session, since: str, longest_lock_s: float) -> int:
     `lock_timeout` would cover the first case only for clients that accept external settings. It also cancels harmless
     waits, such as that of CREATE INDEX CONCURRENTLY, which then leaves an invalid index.
     """
-    outcome, locks_sql = QUIET, LOCKS.replace(":'since'", f"'{since}'")
+    outcome, locks_sql = QUIET, LOCKS_SQL.replace(":'since'", f"'{since}'")
     while not select.select([sys.stdin], [], [], POLL_S)[0]:
         # No answer means that the leader is moving, which the migration detects itself.
         locks = json.loads(session.ask(locks_sql) or "{}")
         for lock in locks.get("waits") or ():
-            if lock["seconds"] >= LOCK_WAIT_S and cancelled(session, lock):
-                say(f"it waited for table {lock['table']} behind {behind(lock['behind'] or [])}")
+            if lock["seconds"] >= LOCK_WAIT_S and cancel_statement(session, lock):
+                print_flushed(f"it waited for table {lock['table']} behind {describe_blockers(lock['behind'] or [])}")
                 outcome = max(outcome, GAVE_WAY)
         for lock in locks.get("holds") or ():
-            if lock["seconds"] >= longest_lock_s and cancelled(session, lock):
-                say(f"{lock['customers']} sessions waited for table {lock['table']}, which it had locked")
+            if lock["seconds"] >= longest_lock_s and cancel_statement(session, lock):
+                print_flushed(f"{lock['customers']} sessions waited for table {lock['table']}, which it had locked")
                 outcome = HELD_UP
     return outcome
 
 
-def cancelled(session: Session, lock: Data) -> bool:
+def cancel_statement(session: Session, lock: Data) -> bool:
     """Cancel the current statement of the backend behind ``lock``; return whether that succeeded."""
     return session.ask(f"SELECT pg_cancel_backend({int(lock['pid'])});\n") == "t"
 
 
-def behind(sessions: list[Data]) -> str:
+def describe_blockers(sessions: list[Data]) -> str:
     """Describe the sessions that block the migration."""
-    return " and ".join(map(described, sessions)) or "a session that has just ended"
+    return " and ".join(map(describe_session, sessions)) or "a session that has just ended"
 
 
-def described(session: Data) -> str:
+def describe_session(session: Data) -> str:
     """Describe a session: its process, client, start time, state and statement."""
     name = session["application"] or session["user"] or "a prepared transaction"
     statement = " ".join((session["query"] or "").split())[:200]
@@ -194,7 +194,7 @@ def described(session: Data) -> str:
     return f"process {session['pid']} ({name}{since}{state}): {statement}".rstrip(": ")
 
 
-def say(text: str) -> None:
+def print_flushed(text: str) -> None:
     """Print a message for the operator who follows the migration."""
     print(text, flush=True)
 

@@ -17,21 +17,21 @@ from .dropped_tables import LOADING
 from .sessions import (
     PSQL_OPTIONS,
     SUPERUSER,
-    binaries,
-    connection,
-    databases,
+    connection_options,
     dump_options,
-    environment_of,
-    owner_of,
+    find_bin_dir,
+    list_databases,
+    query_database_owner,
+    run_pg_tool,
+    session_env,
     sql,
-    tool,
 )
 
 # If the name is taken in production, a table goes into this schema, and a database gets this suffix.
 RESTORED = "restored"
 NAME = r'"(?:[^"]|"")+"'
 # The objects that a table depends on. Columns: the catalogue's OID, the object's OID, its kind, its qualified name.
-NEEDED = """
+DEPENDENCIES_SQL = """
 WITH RECURSIVE tables (oid) AS (
     SELECT :'table'::regclass::oid UNION SELECT inhrelid FROM pg_inherits JOIN tables ON inhparent = tables.oid),
 own (classid, objid) AS (
@@ -48,7 +48,7 @@ needed (classid, objid) AS (
 SELECT classid, objid, type, identity FROM (SELECT * FROM needed EXCEPT SELECT * FROM own) AS others,
     pg_identify_object(classid, objid, 0) ORDER BY objid;
 """
-PRESENT = """
+USER_OBJECTS_SQL = """
 SELECT type, identity FROM (
     SELECT 'pg_class'::regclass, oid FROM pg_class UNION ALL SELECT 'pg_type'::regclass, oid FROM pg_type
     UNION ALL SELECT 'pg_proc'::regclass, oid FROM pg_proc
@@ -79,12 +79,12 @@ AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM
 ORDER BY one.oid;
 """
 # The CREATE DATABASE options for a SQL_ASCII database, whose text cannot be converted; no row for other encodings.
-RAW_BYTES = """
+SQL_ASCII_OPTIONS_SQL = """
 SELECT format('ENCODING SQL_ASCII LOCALE_PROVIDER libc LC_COLLATE %L LC_CTYPE %L', datcollate, datctype)
 FROM pg_database WHERE datname = :'name' AND pg_encoding_to_char(encoding) = 'SQL_ASCII';
 """
 # The tables that may hold user rows, and that the given pg_dump options exclude.
-LEFT_OUT = """
+EXCLUDED_TABLES_SQL = """
 SELECT string_agg(format('%I.%I', nspname, relname), ', ' ORDER BY nspname, relname)
 FROM pg_class AS one JOIN pg_namespace AS place ON place.oid = relnamespace, string_to_array(:'options', ' ') AS given
 WHERE relkind = 'r' AND pg_relation_size(one.oid) > 0 AND ('--exclude-schema=' || nspname = ANY (given)
@@ -94,24 +94,30 @@ WHERE relkind = 'r' AND pg_relation_size(one.oid) > 0 AND ('--exclude-schema=' |
 
 def restore_database(copy: Path, production: Path, name: str) -> str:
     """Restore a whole database, under another name if its own is taken. Raises Failed."""
-    if name not in databases(copy):
-        raise Failed(f"the backup has no database {name}; it has: {', '.join(databases(copy))}")
-    existing = databases(production)
+    if name not in list_databases(copy):
+        raise Failed(f"the backup has no database {name}; it has: {', '.join(list_databases(copy))}")
+    existing = list_databases(production)
     target = f"{name}_{RESTORED}" if name in existing else name
     if target in existing:
         raise Failed(f"database {target} exists already: drop or rename it first")
-    owner = owner_of(copy, name)
+    owner = query_database_owner(copy, name)
     # Rename it only when complete: after a power cut, an empty database could be mistaken for the restored one.
     variables = {"loading": LOADING, "target": target, "owner": owner}
     sql(production, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **variables)
     create_sql = 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0 :encoding'
-    sql(production, "postgres", create_sql, encoding=sql(copy, "postgres", RAW_BYTES, name=name), **variables)
+    sql(
+        production,
+        "postgres",
+        create_sql,
+        encoding=sql(copy, "postgres", SQL_ASCII_OPTIONS_SQL, name=name),
+        **variables,
+    )
     try:
         sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **variables)
         # Some extensions need the superuser. Create them before any of the owner's code is loaded.
         exclusions = create_extensions(copy, production, name, owner)
-        left_out = sql(copy, name, LEFT_OUT, options=" ".join(exclusions))
-        load(production, LOADING, owner, [dump(copy, name, *exclusions)])
+        left_out = sql(copy, name, EXCLUDED_TABLES_SQL, options=" ".join(exclusions))
+        load(production, LOADING, owner, [build_dump_command(copy, name, *exclusions)])
         sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **variables)
     except Failed:
         sql(production, "postgres", 'DROP DATABASE :"loading"', **variables)
@@ -123,7 +129,7 @@ def restore_database(copy: Path, production: Path, name: str) -> str:
 def create_extensions(copy: Path, production: Path, database: str, owner: str) -> list[str]:
     """Create the superuser's extensions in the new database; return the pg_dump options that exclude them."""
     options = []
-    for extension, schema, has_own_schema in rows(copy, database, EXTENSIONS):
+    for extension, schema, has_own_schema in query_rows(copy, database, EXTENSIONS):
         create_sql = 'CREATE EXTENSION IF NOT EXISTS :"extension" SCHEMA :"schema" CASCADE;'
         options.append(f"--exclude-extension={extension}")
         if has_own_schema == "t":
@@ -139,23 +145,28 @@ def create_extensions(copy: Path, production: Path, database: str, owner: str) -
 
 def restore_table(copy: Path, production: Path, database: str, table: str) -> str:
     """Restore a table with its indexes, into another schema if its name is taken. Raises Failed."""
-    if database not in databases(production):
+    if database not in list_databases(production):
         raise Failed(f"database {database} no longer exists: restore all of it, without --table")
-    original_name = known_as(copy, database, table)
+    original_name = find_qualified_name(copy, database, table)
     if not original_name:
         raise Failed(f"the backup has no table {table} in {database}")
-    name, owner = original_name, owner_of(production, database)
-    if is_there(production, database, original_name):
+    name, owner = original_name, query_database_owner(production, database)
+    if relation_exists(production, database, original_name):
         # The copy is disposable, so the table and its dependent objects can be moved there.
         move_sql = 'CREATE SCHEMA IF NOT EXISTS :"there"; ALTER TABLE :table SET SCHEMA :"there"'
         sql(copy, database, move_sql, there=RESTORED, table=original_name)
-        name = f"{RESTORED}.{original_name[len(schema_of(original_name)) + 1 :]}"
-        if is_there(production, database, name):
+        name = f"{RESTORED}.{original_name[len(extract_schema(original_name)) + 1 :]}"
+        if relation_exists(production, database, name):
             raise Failed(f"table {name} exists already: drop or rename it first")
         sql(production, database, 'CREATE SCHEMA IF NOT EXISTS :"there"', owner, there=RESTORED)
     with tempfile.TemporaryDirectory() as folder:
-        dump_commands = [*missing(copy, production, database, name, Path(folder))]
-        load(production, database, owner, [*dump_commands, dump(copy, database, f"--table-and-children={name}")])
+        dump_commands = [*dump_missing_dependencies(copy, production, database, name, Path(folder))]
+        load(
+            production,
+            database,
+            owner,
+            [*dump_commands, build_dump_command(copy, database, f"--table-and-children={name}")],
+        )
     row_count = sql(production, database, "SELECT count(*) FROM :table", owner, table=name)
     suffix = f" as {name}: the current one is unchanged" if name != original_name else ""
     return f"table {original_name} is back in {database}{suffix}; {row_count} rows"
@@ -164,9 +175,9 @@ def restore_table(copy: Path, production: Path, database: str, table: str) -> st
 # Names
 
 
-def only_one_with(copy: Path, table: str) -> str:
+def find_database_with_table(copy: Path, table: str) -> str:
     """Return the database that contains a table. Raises Failed unless there is exactly one."""
-    names = [name for name in databases(copy) if known_as(copy, name, table)]
+    names = [name for name in list_databases(copy) if find_qualified_name(copy, name, table)]
     if not names:
         raise Failed(f"the backup has no table {table} in any database")
     if len(names) > 1:
@@ -174,14 +185,14 @@ def only_one_with(copy: Path, table: str) -> str:
     return str(names[0])
 
 
-def known_as(data: Path, database: str, table: str) -> str:
+def find_qualified_name(data: Path, database: str, table: str) -> str:
     """Return a table's qualified name, quoted for SQL; "" if the table does not exist."""
-    return meant(
-        table, [(schema, name, qualified_name) for schema, name, qualified_name in rows(data, database, TABLES)]
+    return resolve_table_name(
+        table, [(schema, name, qualified_name) for schema, name, qualified_name in query_rows(data, database, TABLES)]
     )
 
 
-def meant(text: str, tables: Sequence[tuple[str, str, str]]) -> str:
+def resolve_table_name(text: str, tables: Sequence[tuple[str, str, str]]) -> str:
     """Resolve a table name that a user typed; return its quoted, qualified name, or "" if nothing matches.
 
     The name is tried literally, then as an SQL identifier, each with or without a schema.
@@ -200,18 +211,18 @@ def meant(text: str, tables: Sequence[tuple[str, str, str]]) -> str:
     )
 
 
-def schema_of(qualified_name: str) -> str:
+def extract_schema(qualified_name: str) -> str:
     """Return the schema of a table's qualified name, quoted for SQL."""
     match = re.match(f"{NAME}|[^.]+", qualified_name)
     return match[0] if match else ""
 
 
-def is_there(data: Path, database: str, qualified_name: str) -> bool:
+def relation_exists(data: Path, database: str, qualified_name: str) -> bool:
     """Return whether a relation of that name exists."""
     return bool(sql(data, database, "SELECT to_regclass(:'whole') IS NOT NULL", whole=qualified_name) == "t")
 
 
-def rows(data: Path, database: str, query: str, **values: str) -> list[list[str]]:
+def query_rows(data: Path, database: str, query: str, **values: str) -> list[list[str]]:
     """Run a query and return its rows."""
     # As CSV: a name may contain any character.
     text = sql(data, database, f"\\pset format csv\n{query}", **values)
@@ -221,33 +232,37 @@ def rows(data: Path, database: str, query: str, **values: str) -> list[list[str]
 # Dumping and loading
 
 
-def missing(copy: Path, production: Path, database: str, table: str, folder: Path) -> Iterator[tuple[str, ...]]:
+def dump_missing_dependencies(
+    copy: Path, production: Path, database: str, table: str, folder: Path
+) -> Iterator[tuple[str, ...]]:
     """Yield commands that dump a table's dependencies that production lacks: types, functions, sequences."""
-    present = {tuple(row) for row in rows(production, database, PRESENT)}
-    absent = [row for row in rows(copy, database, NEEDED, table=table) if tuple(row[2:]) not in present]
+    present = {tuple(row) for row in query_rows(production, database, USER_OBJECTS_SQL)}
+    absent = [
+        row for row in query_rows(copy, database, DEPENDENCIES_SQL, table=table) if tuple(row[2:]) not in present
+    ]
     sequences = [f"--table={identity}" for _, _, kind, identity in absent if kind == "sequence"]
     object_ids = {f"{catalogue} {oid}" for catalogue, oid, kind, _ in absent if kind != "sequence"}
     if object_ids:
         dump_file, list_file = folder / "all", folder / "list"
-        tool(copy, "pg_dump", *dump_options(copy, database), "--section=pre-data", "-Fc", "-f", str(dump_file))
-        contents = tool(copy, "pg_restore", "-l", str(dump_file))
+        run_pg_tool(copy, "pg_dump", *dump_options(copy, database), "--section=pre-data", "-Fc", "-f", str(dump_file))
+        contents = run_pg_tool(copy, "pg_restore", "-l", str(dump_file))
         # NUMBER; CATALOGUE OBJECT KIND …
         lines = [line for line in contents.splitlines() if " ".join(line.split()[1:3]) in object_ids]
         list_file.write_text("\n".join(lines) + "\n")
-        yield (f"{binaries(copy)}/pg_restore", "--no-owner", "-L", str(list_file), "-f", "-", str(dump_file))
+        yield (f"{find_bin_dir(copy)}/pg_restore", "--no-owner", "-L", str(list_file), "-f", "-", str(dump_file))
     if sequences:
-        yield dump(copy, database, *sequences)
+        yield build_dump_command(copy, database, *sequences)
 
 
-def dump(copy: Path, database: str, *options: str) -> tuple[str, ...]:
+def build_dump_command(copy: Path, database: str, *options: str) -> tuple[str, ...]:
     """Return the pg_dump command for a database or a part of it. The role that loads the dump owns all objects."""
-    return f"{binaries(copy)}/pg_dump", "--no-owner", *dump_options(copy, database), *options
+    return f"{find_bin_dir(copy)}/pg_dump", "--no-owner", *dump_options(copy, database), *options
 
 
 def load(production: Path, database: str, owner: str, dump_commands: Sequence[tuple[str, ...]]) -> None:
     """Load the output of dump commands into production, as the owner, in one transaction. Raises Failed."""
-    psql = (f"{binaries(production)}/psql", *PSQL_OPTIONS, *connection(production, owner), "-d", database)
-    env, dump_env = os.environ | environment_of(owner), os.environ | environment_of(SUPERUSER)
+    psql = (f"{find_bin_dir(production)}/psql", *PSQL_OPTIONS, *connection_options(production, owner), "-d", database)
+    env, dump_env = os.environ | session_env(owner), os.environ | session_env(SUPERUSER)
     # No timeouts: the duration depends on the size of the data.
     with (
         tempfile.TemporaryFile("w+", errors="replace") as errors,

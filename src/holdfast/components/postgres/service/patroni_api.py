@@ -46,22 +46,22 @@ class Api:
         return result if isinstance(result, dict) else {}
 
 
-def members(api: Api) -> list[Json]:
+def list_members(api: Api) -> list[Json]:
     """Return the members of the cluster; [] if Patroni does not answer."""
     return list(api.try_to_ask("/cluster").get("members", []))
 
 
 def is_up(api: Api) -> bool:
     """Return whether PostgreSQL runs on the API's host, and the cluster has a leader."""
-    return any(map(leads, members(api))) and is_running(api)
+    return any(map(is_running_leader, list_members(api))) and is_running(api)
 
 
-def leads(member: Json) -> bool:
+def is_running_leader(member: Json) -> bool:
     """Return whether a member is a running leader, or a standby leader that streams from the other site."""
     return (member["role"], member["state"]) in (("leader", "running"), ("standby_leader", "streaming"))
 
 
-def follows(status: Json) -> bool:
+def is_leading_or_streaming(status: Json) -> bool:
     """Return whether a member's own status (``/patroni``) shows that it leads or streams from the leader."""
     return status.get("role") in ("primary", "master") or status.get("replication_state") == "streaming"
 
@@ -76,12 +76,12 @@ def is_running(api: Api) -> bool:
     return api.try_to_ask("/patroni").get("state") in ("running", "streaming")
 
 
-def leader_of(cluster_members: Iterable[Json]) -> str | None:
+def find_leader_name(cluster_members: Iterable[Json]) -> str | None:
     """Return the leader's name; None if there is no leader."""
     return next((member["name"] for member in cluster_members if member["role"] == "leader"), None)
 
 
-def explained(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Return the message for an error, including the response body of an HTTP error."""
     if isinstance(error, urllib.error.HTTPError):
         return f"{error.url}: {error.code} {error.read().decode(errors='replace').strip()}"

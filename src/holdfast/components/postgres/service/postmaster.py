@@ -12,17 +12,17 @@ PID_LINE, PORT_LINE = 0, 3
 _FATAL = re.compile(r"\b(?:FATAL|PANIC|HINT):  (?!terminating |the database system is )(.+)")
 
 
-def fatal_errors(log: str) -> str:
+def extract_fatal_errors(log: str) -> str:
     """Return the distinct FATAL, PANIC and HINT messages in a server's log; "" if there are none."""
     return "; ".join(dict.fromkeys(_FATAL.findall(log)))
 
 
-def why_it_ended(log: str) -> str:
+def describe_exit(log: str) -> str:
     """Return the fatal errors in a server's log, or else its last lines."""
-    return fatal_errors(log) or " / ".join(log.splitlines()[-4:]) or "PostgreSQL logged nothing"
+    return extract_fatal_errors(log) or " / ".join(log.splitlines()[-4:]) or "PostgreSQL logged nothing"
 
 
-def pid_file_number(data: Path, line: int) -> int:
+def read_pid_file_number(data: Path, line: int) -> int:
     """Return the number on a line of postmaster.pid. Raises FileNotFoundError."""
     return int((data / "postmaster.pid").read_text().splitlines()[line])
 
@@ -35,7 +35,7 @@ def is_stopping(data: Path) -> bool:
         return True
 
 
-def pidfd(pid: int, data: Path) -> int:
+def open_pidfd(pid: int, data: Path) -> int:
     """Open a pidfd for one of the server's processes.
 
     Raises FileNotFoundError or ProcessLookupError if the process has exited, Failed if it is not this server's.

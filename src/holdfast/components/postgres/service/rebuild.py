@@ -18,9 +18,9 @@ from holdfast.host.waiting import polls
 from . import wal
 from .dynamic_config import STANDBY
 from .facts import Facts, read_facts
-from .patroni_api import Api, Json, explained, follows, is_corrupt, leads
-from .postmaster import PID_LINE, pid_file_number, pidfd
-from .roles import login
+from .patroni_api import Api, Json, describe_error, is_corrupt, is_leading_or_streaming, is_running_leader
+from .postmaster import PID_LINE, open_pidfd, read_pid_file_number
+from .roles import build_login
 from .sessions import psql
 
 # A replica asks for WAL every second, and the leader frees the slot of a dead connection after 5 s.
@@ -35,20 +35,20 @@ class Donor(NamedTuple):
     position: tuple[int, int]
 
 
-def why_not_now(cluster: Json, name: str) -> str:
+def find_rebuild_obstacle(cluster: Json, name: str) -> str:
     """Return why a member must not discard its data now, or "". ``cluster``: Patroni's ``/cluster``, or {}."""
     others = [member for member in cluster.get("members", ()) if member["name"] != name]
     cloning = [member["name"] for member in others if member["state"] == "creating replica"]
     if cluster.get("pause"):
         return "Patroni is paused"
-    if not any(leads(member) and not is_corrupt(member) for member in others):
+    if not any(is_running_leader(member) and not is_corrupt(member) for member in others):
         return "no other member leads with sound data: this may be the last good copy"
     return f"{cloning[0]} is being copied" if cloning else ""
 
 
-def identify(facts: Facts, address: str) -> Donor:
+def identify_donor(facts: Facts, address: str) -> Donor:
     """Identify a server over a replication connection, as a clone would open it. Raises Failed."""
-    conninfo, env = login(facts, address, "replicator")
+    conninfo, env = build_login(facts, address, "replicator")
     row = psql(facts.programs, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
     system, timeline, lsn, _ = row.split("|")
     return Donor(system, (int(timeline), wal.parse_lsn(lsn)))
@@ -57,24 +57,24 @@ def identify(facts: Facts, address: str) -> Donor:
 def find_donor(facts: Facts, api: Api) -> Donor:
     """Return the leader that this member would be copied from. Raises Failed or OSError if there is none."""
     cluster = api.ask("/cluster")
-    if not (obstacle := why_not_now(cluster, facts.name)):
-        return identify(facts, next(filter(leads, cluster["members"]))["host"])
+    if not (obstacle := find_rebuild_obstacle(cluster, facts.name)):
+        return identify_donor(facts, next(filter(is_running_leader, cluster["members"]))["host"])
     # A standby site has no leader while the data of all its members is unusable.
     other_site = api.ask("/config").get(STANDBY, {}).get("host")
     if other_site and not cluster.get("pause") and not wal.read_control(facts):
-        return identify(facts, other_site)
+        return identify_donor(facts, other_site)
     raise Failed(f"this member cannot be rebuilt now: {obstacle}")
 
 
-def needs_help(facts: Facts, status: Json) -> bool:
+def is_rebuild_candidate(facts: Facts, status: Json) -> bool:
     """Return whether a member has data but does not follow, and neither Patroni nor an operator is working on it."""
-    if not status or follows(status) or status.get("xlog", {}).get("paused"):
+    if not status or is_leading_or_streaming(status) or status.get("xlog", {}).get("paused"):
         return False
     is_rewinding = Path(f"{facts.data}.rewinding").exists() and not Path(facts.data, "postmaster.opts").exists()
     return not is_rewinding and status["state"] != "creating replica" and any(Path(facts.data).glob("*"))
 
 
-def why_beyond_repair(facts: Facts, api: Api, donor: Donor, turn_s: float) -> str:
+def find_rebuild_reason(facts: Facts, api: Api, donor: Donor, turn_s: float) -> str:
     """Observe this member, and return why it can never follow the donor; "" if it still might.
 
     ``turn_s``: extra observation time, to detect that another member is being rebuilt. Raises Failed, OSError.
@@ -83,7 +83,7 @@ def why_beyond_repair(facts: Facts, api: Api, donor: Donor, turn_s: float) -> st
     lsns, segments = set(), []
     for _ in polls(turn_s + (STUCK_S if control else POLL_S), POLL_S):
         status = api.try_to_ask("/patroni")
-        if not needs_help(facts, status):
+        if not is_rebuild_candidate(facts, status):
             return ""
         if "xlog" in status:
             lsns.add(status["xlog"]["replayed_location"])
@@ -109,13 +109,13 @@ def is_stalled(segments: list[str]) -> bool:
 def rebuild_if_stuck(facts: Facts, api: Api, turn_s: float) -> None:
     """Rebuild this member if it is beyond repair. Raises Failed or OSError if that is not known to be safe."""
     donor = find_donor(facts, api)
-    reason = why_beyond_repair(facts, api, donor, turn_s)
+    reason = find_rebuild_reason(facts, api, donor, turn_s)
     # If a failover has happened in the meantime, the member gets another chance to follow.
     if reason and find_donor(facts, api).position[0] == donor.position[0]:
-        set_aside(facts, reason)
+        quarantine_data(facts, reason)
 
 
-def set_aside(facts: Facts, reason: str, *, may_delete: bool = False) -> None:
+def quarantine_data(facts: Facts, reason: str, *, may_delete: bool = False) -> None:
     """Move the data to the quarantine and stop its server. Raises OSError.
 
     If a new copy would not fit beside the old data, delete that with ``may_delete``, otherwise raise NoSpaceError.
@@ -131,7 +131,7 @@ def set_aside(facts: Facts, reason: str, *, may_delete: bool = False) -> None:
         files.move(data, old_data)
     # Only after the move, or Patroni would start the server again.
     with suppress(FileNotFoundError, ProcessLookupError, PermissionError, ValueError, IndexError, Failed):
-        postmaster = pidfd(pid_file_number(old_data, PID_LINE), old_data)
+        postmaster = open_pidfd(read_pid_file_number(old_data, PID_LINE), old_data)
         signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
         os.close(postmaster)
     # Only for `status`. The folder is missing until maintenance has run once.
@@ -150,7 +150,7 @@ def rebuild_on_request(facts: Facts) -> None:
         raise Failed("this member cannot be rebuilt now: no other member answers")
     find_donor(facts, api)
     if Path(facts.data).exists():
-        set_aside(facts, "an operator asked for it", may_delete=True)
+        quarantine_data(facts, "an operator asked for it", may_delete=True)
 
 
 def rebuild_after_rewind(facts: Facts, conninfo: str) -> None:
@@ -158,7 +158,7 @@ def rebuild_after_rewind(facts: Facts, conninfo: str) -> None:
     query = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery();"
     control = wal.read_control(facts)
     if control and control.system == psql(facts.programs, ("-d", conninfo), query, TIMEOUT_S, {}):
-        set_aside(facts, "it could not be rewound")
+        quarantine_data(facts, "it could not be rewound")
 
 
 def main(facts_path: str, verb: str, conninfo: str = "") -> None:
@@ -175,4 +175,4 @@ if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
     except (Failed, OSError) as error:
-        sys.exit(explained(error))
+        sys.exit(describe_error(error))

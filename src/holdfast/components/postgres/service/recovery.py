@@ -18,17 +18,17 @@ from holdfast.host.waiting import FOREVER, holds_within
 
 from .limits import LIMITS
 from .lineage import check_lineage
-from .postmaster import why_it_ended
+from .postmaster import describe_exit
 from .replay import (
     ENDED_TOO_EARLY,
-    missing_wal,
-    room_for_prepared,
+    describe_missing_wal,
+    describe_replay_failure,
+    increase_prepared_limit,
     stop_at_last_record,
     take_archive_end,
-    why_it_failed,
 )
 from .restore_note import RestoreNote
-from .sessions import CONNECTABLE, SUPERUSER, as_postgres, environment_of, psql, run
+from .sessions import CONNECTABLE, SUPERUSER, as_postgres, psql, run, session_env
 
 # A replay is judged by its log, so the logging parameters in the backup are overridden.
 PLAIN_LOG = {
@@ -40,11 +40,11 @@ PLAIN_LOG = {
     "lc_messages": "C",
 }
 # For a server that recovers in isolation. With hot_standby, a parameter that was higher in the past would pause it.
-UNREACHABLE = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **PLAIN_LOG}
+ISOLATED_SETTINGS = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **PLAIN_LOG}
 # The new timeline stays in pg_wal until the recovery is verified: a later recovery would follow it in the archive.
-UNARCHIVED = {"archive_command": ""}
+NO_ARCHIVE_SETTINGS = {"archive_command": ""}
 REACHED = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
-NO_PRIMARY = ("standby.signal", "recovery.signal", "backup_label")
+RECOVERY_MARKER_FILES = ("standby.signal", "recovery.signal", "backup_label")
 SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
 # For one WAL file. The archive program has its own, shorter timeouts.
 FETCH_TIMEOUT_S = 3600.0
@@ -52,7 +52,7 @@ FETCH_TIMEOUT_S = 3600.0
 PORT = "1"
 
 
-def newest_timeline(data: Path) -> int:
+def read_newest_timeline(data: Path) -> int:
     """Return the timeline of the newest WAL in a data directory. Raises OSError."""
     return max(int(path.name[:8], 16) for path in (data / "pg_wal").iterdir() if len(path.name) == 24)
 
@@ -75,7 +75,7 @@ def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
     return {name: text for name, default in LIMITS.items() if (text := str(parameters.get(name, default))) != "0"}
 
 
-def fork_in(history: Path) -> str:
+def read_fork_line(history: Path) -> str:
     """Return the last line of a history file, which records where its timeline began; "" if there is none."""
     return run("cat", history).stdout.strip().rpartition("\n")[2]
 
@@ -110,15 +110,15 @@ class Recovery:
             self._keep_timelines_apart(note)
         recovered, log = self._replay(end.lineage), self._log()
         if not recovered and ENDED_TOO_EARLY not in log:
-            raise Failed(f"the WAL cannot be replayed: {why_it_failed(log)}")
-        if (gap := missing_wal(log, end)) and not up_to_gap:
+            raise Failed(f"the WAL cannot be replayed: {describe_replay_failure(log)}")
+        if (gap := describe_missing_wal(log, end)) and not up_to_gap:
             raise Failed(gap)
         if not recovered:
             print("nothing was written after the recovery target: replaying all WAL")
             if not self._replay(end.lineage, **stop_at_last_record(log)):
-                raise Failed(f"the WAL cannot be replayed: {why_it_failed(self._log())}")
+                raise Failed(f"the WAL cannot be replayed: {describe_replay_failure(self._log())}")
         if note and not note.timeline:
-            refuse_used_timeline(newest_timeline(self.data), end.segment)
+            refuse_used_timeline(read_newest_timeline(self.data), end.segment)
         self._fetch_histories()
         try:
             self.archive_wal()
@@ -131,19 +131,22 @@ class Recovery:
     def promote(self, timelines: tuple[str, ...]) -> None:
         """Replay the first of ``timelines`` that the data can follow, and begin a new timeline. Raises Failed."""
         if not any(self._replay("", recovery_target_timeline=timeline) for timeline in timelines):
-            raise Failed(f"the WAL cannot be replayed: {why_it_failed(self._log())}")
+            raise Failed(f"the WAL cannot be replayed: {describe_replay_failure(self._log())}")
         self._fetch_histories()
 
     def archive_wal(self) -> None:
         """Have a stopped primary archive the WAL that a crash or a recovery has left behind. Raises Failed."""
-        if any((self.data / name).exists() for name in NO_PRIMARY) or not (self.data / "global/pg_control").exists():
+        if (
+            any((self.data / name).exists() for name in RECOVERY_MARKER_FILES)
+            or not (self.data / "global/pg_control").exists()
+        ):
             return
         control = run(f"{self.programs}/pg_controldata", self.data, env={"LC_ALL": "C"}).checked()
         if not SHUT_DOWN.search(control) or any(self.data.glob("pg_wal/archive_status/*.ready")):
             print("starting the server once more, to archive its last WAL")
             with self._server() as is_up:
                 if not is_up:
-                    raise Failed(f"crash recovery has failed: {why_it_ended(self._log())}")
+                    raise Failed(f"crash recovery has failed: {describe_exit(self._log())}")
         if unarchived := list(self.data.glob("pg_wal/archive_status/*.ready")):
             raise Failed(f"no repository has taken {min(unarchived).stem} and the WAL after it")
 
@@ -157,7 +160,7 @@ class Recovery:
         target, *later = (self.data / "pg_wal" / f"{number:08X}.history" for number in numbers)
         if note.fork:
             self._fetch(target.name, target)
-            if fork_in(target) not in ("", note.fork):
+            if read_fork_line(target) not in ("", note.fork):
                 raise Failed(f"timeline {note.timeline} of those backups is not this site's: choose an earlier time")
         for path in later:
             if note.fork is None:
@@ -166,11 +169,11 @@ class Recovery:
 
     def _replay(self, lineage: str, /, **settings: str) -> bool:
         """Run the recovery, and open every database; return False if the server exits instead."""
-        with self._server(**UNARCHIVED, **settings) as is_up:
+        with self._server(**NO_ARCHIVE_SETTINGS, **settings) as is_up:
             if is_up:
                 self._open_databases()
                 check_lineage(lineage, partial(self._sql, "postgres"))
-        if not is_up and (higher_limit := room_for_prepared(self._log())):
+        if not is_up and (higher_limit := increase_prepared_limit(self._log())):
             return self._replay(lineage, **(settings | higher_limit))
         return is_up
 
@@ -180,7 +183,7 @@ class Recovery:
 
         Patroni is bypassed, because it would write its own recovery settings and replay past the target.
         """
-        server_settings = UNREACHABLE | {"unix_socket_directories": str(self.private), "port": PORT} | settings
+        server_settings = ISOLATED_SETTINGS | {"unix_socket_directories": str(self.private), "port": PORT} | settings
         options = [f"-c{name}={value}" for name, value in {**self.parameters, **server_settings}.items()]
         argv = as_postgres(f"{self.programs}/postgres", "-D", self.data, *options)
         (self.private / "log").unlink(missing_ok=True)
@@ -203,7 +206,7 @@ class Recovery:
     def _fetch_histories(self) -> None:
         """Fetch the history files of all timelines: a replica asks its leader for each, even for abandoned ones."""
         folder = self.data / "pg_wal"
-        for number in range(2, newest_timeline(self.data)):
+        for number in range(2, read_newest_timeline(self.data)):
             name = f"{number:08X}.history"
             if not (folder / name).exists():
                 self._fetch(name, folder / name)
@@ -225,7 +228,7 @@ class Recovery:
 
     def _sql(self, database: str, text: str) -> str:
         connection_args = ("-h", str(self.private), "-p", PORT, "-d", database)
-        return psql(self.programs, connection_args, text, FOREVER, environment_of(SUPERUSER))
+        return psql(self.programs, connection_args, text, FOREVER, session_env(SUPERUSER))
 
     def _log(self) -> str:
         return run("cat", self.private / "log").checked()

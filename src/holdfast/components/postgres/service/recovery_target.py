@@ -21,12 +21,12 @@ from holdfast.host.waiting import FOREVER
 from holdfast.model.site_state import KEPT, Term
 
 from .dcs import Dcs
-from .dropped_tables import last_drop
+from .dropped_tables import find_last_drop
 from .facts import Facts, read_facts
 from .lineage import HEARTBEATS, SAVED_HEARTBEATS, Heartbeat, lineage_options, parse_heartbeats
-from .recovery import fork_in
+from .recovery import read_fork_line
 from .restore_note import RestoreNote
-from .sessions import SUPERUSER, environment_of, psql, run
+from .sessions import SUPERUSER, psql, run, session_env
 
 # After a failover, the last segment of the old timeline is archived only as the first segment of the new one.
 LAST_SEGMENT_S = 60.0
@@ -38,11 +38,11 @@ def main(facts_path: str, requested: str, *hosts: str) -> None:
     if not facts.archive:
         raise Failed("this database has no backups: add backup: {} under layers, and apply")
     dcs = Dcs(facts)
-    restores = choices(facts, requested, dcs.pending_restore(), dcs.past_restores(), hosts)
+    restores = list_restore_choices(facts, requested, dcs.pending_restore(), dcs.past_restores(), hosts)
     print(json.dumps([restore.as_data() for restore in restores]))
 
 
-def choices(
+def list_restore_choices(
     facts: Facts, requested: str, pending: RestoreNote | None, past: Sequence[RestoreNote], hosts: Sequence[str] = ()
 ) -> list[RestoreNote]:
     """Return the restores that the operator may mean, given the unfinished one and the past ones. Raises Failed."""
@@ -52,7 +52,7 @@ def choices(
         if requested == pending.wanted:
             return [pending]
         # The cluster is half restored: only the first attempt recorded the former leader and its timeline.
-        new_restore = new_note(facts, requested, past, hosts)
+        new_restore = plan_restore(facts, requested, past, hosts)
         return [
             replace(
                 new_restore,
@@ -65,20 +65,23 @@ def choices(
     resumable = [restore for restore in past[-1:] if restore.wanted == requested]
     try:
         # While a restore is pending, only the member that it names has the right data.
-        return [*resumable, replace(new_note(facts, requested, past, hosts), irreversible=True if pending else None)]
+        return [
+            *resumable,
+            replace(plan_restore(facts, requested, past, hosts), irreversible=True if pending else None),
+        ]
     except Failed:
         if not resumable:
             raise
         return resumable
 
 
-def new_note(facts: Facts, requested: str, past: Sequence[RestoreNote], hosts: Sequence[str] = ()) -> RestoreNote:
+def plan_restore(facts: Facts, requested: str, past: Sequence[RestoreNote], hosts: Sequence[str] = ()) -> RestoreNote:
     """Return the record of a new restore. Raises Failed if the recovery target does not exist."""
     note = RestoreNote(requested, since=datetime.now(UTC).isoformat())
     if "@" in requested:
-        return from_other_site(facts, note, hosts)
-    live_beats = heartbeats(facts) if hosts else []
-    known_beats = live_beats or saved_heartbeats(facts)
+        return with_other_site_target(facts, note, hosts)
+    live_beats = query_heartbeats(facts) if hosts else []
+    known_beats = live_beats or read_saved_heartbeats(facts)
     lineage_at = partial(lineage_options, known_beats)
     if requested == "latest":
         return replace(note, to=("latest", *lineage_at(math.inf)))
@@ -90,7 +93,7 @@ def new_note(facts: Facts, requested: str, past: Sequence[RestoreNote], hosts: S
     if requested == "before-drop":
         # The dead catalogue rows that hold the names must be on disk.
         try_sql(facts, "postgres", "CHECKPOINT")
-        drop = last_drop(Path(facts.data), f"{facts.programs}/pg_waldump", partial(table_names, facts))
+        drop = find_last_drop(Path(facts.data), f"{facts.programs}/pg_waldump", partial(query_table_names, facts))
         if drop is None:
             raise Failed("no dropped table or database was found in the WAL on the server: give the time with --to")
         lineage = lineage_at(datetime.fromisoformat(f"{drop.at}+00:00").timestamp())
@@ -104,8 +107,8 @@ def new_note(facts: Facts, requested: str, past: Sequence[RestoreNote], hosts: S
     if hosts and not timeline:
         # PostgreSQL searches for the latest timeline only up to the first number that the other site has used.
         local_ends_s = {number: until_s for number, host, until_s in live_beats if host in hosts}
-        timeline = timeline_at(target_time.timestamp(), local_ends_s)
-    note = to_time(note, target_time)
+        timeline = find_timeline_at(target_time.timestamp(), local_ends_s)
+    note = with_time_target(note, target_time)
     lineage = (
         () if any(has_discarded(restore, target_time) for restore in past) else lineage_at(target_time.timestamp())
     )
@@ -123,12 +126,12 @@ def has_discarded(restore: RestoreNote, target_time: datetime) -> bool:
     return is_before_end and (not restore.at or datetime.fromisoformat(restore.at) < target_time)
 
 
-def to_time(note: RestoreNote, target_time: datetime) -> RestoreNote:
+def with_time_target(note: RestoreNote, target_time: datetime) -> RestoreNote:
     """Return a copy of ``note`` with a UTC time as its recovery target."""
     return replace(note, to=("time", f"{target_time:%Y-%m-%d %H:%M:%S.%f}+00"), at=target_time.isoformat())
 
 
-def from_other_site(facts: Facts, note: RestoreNote, hosts: Sequence[str]) -> RestoreNote:
+def with_other_site_target(facts: Facts, note: RestoreNote, hosts: Sequence[str]) -> RestoreNote:
     """Return a copy of ``note`` with its recovery target in another site's backups. Raises Failed.
 
     Only an ancestor timeline of the current data is followed. A site that was given up may have begun others, under
@@ -136,22 +139,24 @@ def from_other_site(facts: Facts, note: RestoreNote, hosts: Sequence[str]) -> Re
     """
     requested, _, folder = note.wanted.partition("@")
     archived = commands.output((facts.archive, "timelines", facts.data, "--from", folder), FOREVER).split()
-    timeline_beats = heartbeats(facts)
-    remote_ends_s = their_timelines(timeline_beats, hosts, set(map(int, archived)))
+    timeline_beats = query_heartbeats(facts)
+    remote_ends_s = find_other_site_timelines(timeline_beats, hosts, set(map(int, archived)))
     if not remote_ends_s:
         remedy = "if it is down, bring it back first: holdfast restore --latest"
         raise Failed(f"the database knows of no time when that site was in charge; {remedy}")
     target_time = None if requested == "latest" else datetime.fromisoformat(requested).astimezone(UTC)
-    note = to_time(note, target_time) if target_time else replace(note, to=("latest",))
-    timeline = timeline_at(target_time.timestamp() if target_time else math.inf, remote_ends_s) or max(remote_ends_s)
-    fork = fork_in(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
+    note = with_time_target(note, target_time) if target_time else replace(note, to=("latest",))
+    timeline = find_timeline_at(target_time.timestamp() if target_time else math.inf, remote_ends_s) or max(
+        remote_ends_s
+    )
+    fork = read_fork_line(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
     lineage = lineage_options(
         timeline_beats, min(target_time.timestamp() if target_time else math.inf, remote_ends_s[timeline])
     )
     return replace(note, to=(*note.to, "--from", folder, *lineage), timeline=timeline, fork=fork)
 
 
-def their_timelines(
+def find_other_site_timelines(
     timeline_beats: Iterable[tuple[int, str, float]], hosts: Sequence[str], archived: set[int]
 ) -> dict[int, float]:
     """Return the Unix time of the last heartbeat on each timeline that another site wrote and ``archived``.
@@ -161,24 +166,24 @@ def their_timelines(
     return {number: until_s for number, host, until_s in timeline_beats if host not in hosts and number in archived}
 
 
-def heartbeats(facts: Facts) -> list[Heartbeat]:
+def query_heartbeats(facts: Facts) -> list[Heartbeat]:
     """Return the last heartbeat of each timeline that led to the current data; [] without two sites."""
     return parse_heartbeats(try_sql(facts, "postgres", HEARTBEATS))
 
 
-def saved_heartbeats(facts: Facts) -> list[Heartbeat]:
+def read_saved_heartbeats(facts: Facts) -> list[Heartbeat]:
     """Return the saved heartbeats of a server that is down. The last one dates from the start of its timeline."""
     path = Path(facts.data, SAVED_HEARTBEATS)
     return parse_heartbeats(run("cat", path).stdout) if path.exists() else []
 
 
-def timeline_at(at_s: float, ends_s: Mapping[int, float]) -> int:
+def find_timeline_at(at_s: float, ends_s: Mapping[int, float]) -> int:
     """Return the first timeline in ``ends_s`` whose archived WAL reaches a Unix time; 0 if all ended before it."""
     later = sorted(number for number, end_s in ends_s.items() if end_s >= at_s)
     return next((timeline for timeline in later if ends_s[timeline] >= at_s + LAST_SEGMENT_S), max(later, default=0))
 
 
-def table_names(facts: Facts, database: str, relations: Iterable[str]) -> list[str]:
+def query_table_names(facts: Facts, database: str, relations: Iterable[str]) -> list[str]:
     """Return the names of the relations that are tables; [] if the server is down. Both arguments are OIDs."""
     name = try_sql(facts, "postgres", f"SELECT datname FROM pg_database WHERE oid = {database}")  # noqa: S608
     oid_filter = f"oid IN ({', '.join(relations)})"
@@ -190,7 +195,7 @@ def try_sql(facts: Facts, database: str, text: str) -> str:
     """Run a statement as the superuser and return the output; "" if it fails."""
     with suppress(Failed):
         # A checkpoint may be long; the operator's side has a timeout.
-        return psql(facts.programs, ("-p", str(facts.port), "-d", database), text, FOREVER, environment_of(SUPERUSER))
+        return psql(facts.programs, ("-p", str(facts.port), "-d", database), text, FOREVER, session_env(SUPERUSER))
     return ""
 
 

@@ -15,7 +15,7 @@ SASL = struct.pack("!I", 10)
 
 async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
     """Negotiate TLS on the client's behalf, and forward its startup message. Raises Failed."""
-    while (startup := await first_message(client)) in (SSL_REQUEST, GSSENC_REQUEST):
+    while (startup := await read_startup_message(client)) in (SSL_REQUEST, GSSENC_REQUEST):
         client.writer.write(b"N")
     await server.send(SSL_REQUEST)
     if await server.readexactly(1) != b"S":
@@ -34,7 +34,7 @@ async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
             return secure
 
 
-async def first_message(client: relay.Stream) -> bytes:
+async def read_startup_message(client: relay.Stream) -> bytes:
     """Read a message without a type byte, as sent at the start of a session. Raises Failed."""
     length_field = await client.reader.readexactly(4)
     if not 8 <= (size_bytes := int.from_bytes(length_field, "big")) <= STARTUP_MAX_BYTES:

@@ -11,15 +11,15 @@ from pathlib import Path
 from holdfast.host.errors import Failed
 
 from .facts import Facts
-from .heartbeat import start_of
-from .roles import login
+from .heartbeat import segment_start_lsn
+from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
 
 # For one segment: from a distant repository, behind the requests of other members, and over a slow link.
 FETCH_TIMEOUT_S = 900.0
 # Relative to the data directory. One caller at a time uses it.
 FETCHED = "pg_wal/for_other_site"
-OFFER = """
+CREATE_FUNCTION_SQL = """
 SET statement_timeout = '2s'; SET synchronous_commit = local;
 BEGIN;
 CREATE OR REPLACE FUNCTION public.holdfast_segment(name text) RETURNS text
@@ -28,7 +28,7 @@ REVOKE ALL ON FUNCTION public.holdfast_segment FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION public.holdfast_segment TO rewinder;
 COMMIT;
 """
-BODY = """
+FUNCTION_BODY = """
 BEGIN
     IF name !~ '^[0-9A-F]{{24}}$' THEN RETURN NULL; END IF;
     PERFORM pg_advisory_xact_lock(hashtext('{path}'));
@@ -40,18 +40,18 @@ END
 """
 
 
-def offer(facts: Facts, restore_command: str) -> None:
+def install_segment_function(facts: Facts, restore_command: str) -> None:
     """Create the SQL function through which this leader serves archived segments. Raises Failed."""
-    body = BODY.format(fetch=restore_command.replace("%p", FETCHED), path=FETCHED)
-    member_sql(facts, OFFER, COMMAND_TIMEOUT_S, body=body)
+    body = FUNCTION_BODY.format(fetch=restore_command.replace("%p", FETCHED), path=FETCHED)
+    member_sql(facts, CREATE_FUNCTION_SQL, COMMAND_TIMEOUT_S, body=body)
 
 
-def is_complete_here(facts: Facts, name: str) -> bool:
+def has_complete_segment(facts: Facts, name: str) -> bool:
     """Return whether this member has a whole segment, because it has begun the next one of the same timeline.
 
     A recycled segment has a new name already, but the old LSN in its first page header (``xlp_pageaddr``).
     """
-    start, segment_bytes = start_of(name, facts), facts.segment_mb * 2**20
+    start, segment_bytes = segment_start_lsn(name, facts), facts.segment_mb * 2**20
     for lsn in (start, start + segment_bytes):
         path = Path(facts.data, "pg_wal", f"{name[:8]}{lsn >> 32:08X}{lsn % 2**32 // segment_bytes:08X}")
         try:
@@ -65,7 +65,7 @@ def is_complete_here(facts: Facts, name: str) -> bool:
 
 def fetch(facts: Facts, address: str, name: str, path: Path) -> None:
     """Fetch a segment from the archive of the leader at ``address`` into ``path``. Raises Failed if it has none."""
-    conninfo, env = login(facts, address, "rewinder")
+    conninfo, env = build_login(facts, address, "rewinder")
     query = "SELECT public.holdfast_segment(:'name');"
     if not (text := psql(facts.programs, ("-d", conninfo), query, FETCH_TIMEOUT_S, env, name=name)):
         raise Failed(f"the other site could not fetch {name} from its archive")

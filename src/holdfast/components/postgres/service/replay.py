@@ -8,7 +8,7 @@ from pathlib import Path
 from holdfast.host import records
 from holdfast.host.errors import Failed
 
-from .postmaster import why_it_ended
+from .postmaster import describe_exit
 from .sessions import run
 
 # The archive program writes an `ArchiveEnd` to this file in a data directory that it has restored.
@@ -45,11 +45,11 @@ def take_archive_end(data: Path) -> ArchiveEnd:
     return end
 
 
-def missing_wal(log: str, end: ArchiveEnd) -> str:
+def describe_missing_wal(log: str, end: ArchiveEnd) -> str:
     """Return an error with an alternative target if a replay ran out of WAL and lacks commits; otherwise ""."""
     if "LOG:  recovery stopping " in log:
         return ""
-    last_segment, until_s = max(FETCHED.findall(log), default=""), max(last_commit(log), end.backup_s)
+    last_segment, until_s = max(FETCHED.findall(log), default=""), max(parse_last_commit_time(log), end.backup_s)
     if target := TARGET_TIME.search(log):
         # A time may well lie after the last commit. A transaction or an LSN is in the WAL, or the WAL is incomplete.
         is_complete = last_segment >= end.segment or datetime.fromisoformat(target[1]).timestamp() <= until_s
@@ -67,13 +67,13 @@ def stop_at_last_record(log: str) -> dict[str, str]:
     Without a target, the replay would continue into WAL that has arrived since, or end early.
     """
     if not (match := LAST_RECORD.search(log)):
-        raise Failed(f"no WAL was replayed: {why_it_ended(log)}")
+        raise Failed(f"no WAL was replayed: {describe_exit(log)}")
     # The server rejects even an empty target after a non-empty one, and Patroni sets all of them on a replica.
     empty_targets = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
     return empty_targets | {"recovery_target_lsn": match[1]}
 
 
-def room_for_prepared(log: str) -> dict[str, str]:
+def increase_prepared_limit(log: str) -> dict[str, str]:
     """Return the settings for another replay if this one exceeded max_prepared_transactions; otherwise {}.
 
     Between the backup and today, the limit may have been higher than at either time.
@@ -82,16 +82,16 @@ def room_for_prepared(log: str) -> dict[str, str]:
     return {"max_prepared_transactions": str(2 * int(match[1]) or 1)} if match else {}
 
 
-def why_it_failed(log: str) -> str:
+def describe_replay_failure(log: str) -> str:
     """Return why a replay has failed."""
     if not (match := UNREADABLE.search(log)):
-        return why_it_ended(log)
+        return describe_exit(log)
     last_error = "".join(re.findall(r"ERROR: (.+)", log[: match.start()])[-1:])
     remedy = "try again, or remove that file from the repository if it is damaged"
     return f"a repository failed to deliver {match[1]} ({last_error or 'it gave no reason'}): {remedy}"
 
 
-def last_commit(log: str) -> float:
+def parse_last_commit_time(log: str) -> float:
     """Return the Unix time of the last replayed commit; 0 if there was none."""
     commit_times = LAST_COMMIT.findall(log)
     return datetime.fromisoformat(commit_times[-1]).timestamp() if commit_times else 0.0

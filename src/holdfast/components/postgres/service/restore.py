@@ -27,15 +27,15 @@ from . import former_data, roles
 from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs
 from .facts import Facts, read_facts
 from .maintenance import leave_strict_mode
-from .patroni_api import Api, Json, members
-from .recovery import Recovery, newest_timeline, recovery_limits
+from .patroni_api import Api, Json, list_members
+from .recovery import Recovery, read_newest_timeline, recovery_limits
 from .restore_note import RestoreNote
 from .sessions import run
 
 # The private folder for the server's socket and log during a restore.
-PRIVATE = Path("/run/postgres-restore")
+PRIVATE_DIR = Path("/run/postgres-restore")
 # Patroni's keys that describe the old data. `initialize`, `config` and `history` remain valid.
-OUTDATED = ("leader", "status", "sync", "failover", "failsafe")
+OUTDATED_KEYS = ("leader", "status", "sync", "failover", "failsafe")
 # How long commits wait for a replica that has the restored data too. Rebuilding a replica may take hours.
 REPLICA_TIMEOUT_S = 60.0
 # Shorter than the timeout on the operator's side (`HOLD_TIMEOUT_S` in `operations.py`).
@@ -77,8 +77,8 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
     stop_server(facts)
     try:
         # Data that was set aside has been archived already, and the directory in its place is half restored.
-        if not former_data.kept(Path(facts.data)):
-            recovery(facts).archive_wal()
+        if not former_data.list_former_data(Path(facts.data)):
+            prepare_recovery(facts).archive_wal()
     except Failed as error:
         if note.former in (facts.name, "") and not note.without_undo:
             reason = f"--undo could not bring the last commits back ({error}): mend that, or add --without-undo"
@@ -90,11 +90,11 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         files.replace(facts.archived, "")
 
 
-def recovery(facts: Facts) -> Recovery:
+def prepare_recovery(facts: Facts) -> Recovery:
     """Create the private folder, and return a `Recovery` for this member's data."""
-    PRIVATE.mkdir(exist_ok=True)
-    shutil.chown(PRIVATE, "postgres", "postgres")
-    return Recovery(facts.programs, Path(facts.data), PRIVATE, facts.archive)
+    PRIVATE_DIR.mkdir(exist_ok=True)
+    shutil.chown(PRIVATE_DIR, "postgres", "postgres")
+    return Recovery(facts.programs, Path(facts.data), PRIVATE_DIR, facts.archive)
 
 
 def stop_server(facts: Facts) -> None:
@@ -120,12 +120,12 @@ def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
             note = keep_former_data(facts, dcs, note)
             recover(facts, note, limits)
             # If no server was running to report its timeline: a recovery takes the number after the archive's newest.
-            note = replace(note, before=note.before or newest_timeline(Path(facts.data)) - 1)
+            note = replace(note, before=note.before or read_newest_timeline(Path(facts.data)) - 1)
             keys = prepare_acceptance(facts, dcs, note)
         except Exception as error:
             raise Failed(f"{error}; {try_roll_back(facts, dcs, note)}") from error
         # No rollback from here on: an unanswered write may have succeeded, and this member may lead already.
-        dcs.change(keys, delete=OUTDATED)
+        dcs.change(keys, delete=OUTDATED_KEYS)
         files.remove(facts.corrupt)
     leader = wait_until("a leader with the restored data", dcs.leader, LEADER_TIMEOUT_S)
     print(f"{leader} leads with the restored data; the others follow", flush=True)
@@ -159,7 +159,7 @@ def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
         return note
     stop_server(facts)
     # An interrupted restore begins again.
-    former_data.settle(Path(facts.data), dcs)
+    former_data.settle_former_data(Path(facts.data), dcs)
     try:
         if Path(facts.data).exists():
             former_data.set_aside(Path(facts.data), note)
@@ -168,7 +168,7 @@ def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
             remedy = "--without-undo overwrites it, and it is lost if the restore fails"
             raise Failed(f"the present data cannot be kept meanwhile ({error}): {remedy}") from error
         note = replace(note, former="")
-    if not former_data.kept(Path(facts.data)):
+    if not former_data.list_former_data(Path(facts.data)):
         note = replace(note, irreversible=True)
         dcs.change({RESTORE: note.as_text()})
     return note
@@ -185,14 +185,20 @@ def recover(facts: Facts, note: RestoreNote, limits: Mapping[str, str]) -> None:
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
     timeline = ("--timeline", str(note.timeline)) if note.timeline else ()
-    before = note.before or timeline_on_disk(Path(facts.data))
-    print(replace(recovery(facts), parameters=limits).run(*note.to, *timeline, note=replace(note, before=before)))
+    before = note.before or read_timeline_on_disk(Path(facts.data))
+    print(
+        replace(prepare_recovery(facts), parameters=limits).run(
+            *note.to, *timeline, note=replace(note, before=before)
+        )
+    )
 
 
-def timeline_on_disk(data: Path) -> int:
+def read_timeline_on_disk(data: Path) -> int:
     """Return the newest timeline in the old data's history files, for when no server was running; 0 if none."""
     histories = (
-        path for folder in (data, *former_data.kept(data)) for path in folder.glob("pg_wal/????????.history")
+        path
+        for folder in (data, *former_data.list_former_data(data))
+        for path in folder.glob("pg_wal/????????.history")
     )
     return max((int(path.stem, 16) for path in histories), default=0)
 
@@ -210,10 +216,10 @@ def prepare_acceptance(facts: Facts, dcs: Dcs, note: RestoreNote) -> dict[str, s
         config[STRICT] = True
     # The dcs must not refer to data or a marker that a power cut could still lose.
     files.flush(Path(facts.data), Path(facts.strict).parent)
-    return accepted(facts.name, note, config, dcs.past_restores())
+    return build_acceptance_keys(facts.name, note, config, dcs.past_restores())
 
 
-def accepted(name: str, note: RestoreNote, config: Json, past: Sequence[RestoreNote]) -> dict[str, str]:
+def build_acceptance_keys(name: str, note: RestoreNote, config: Json, past: Sequence[RestoreNote]) -> dict[str, str]:
     """Return the dcs keys that record the restore as accepted, with member ``name`` as the leader."""
     finished = replace(note, until=datetime.now(UTC).isoformat())
     return {
@@ -234,7 +240,9 @@ def set_passwords(facts: Facts) -> None:
 def wait_for_replica(facts: Facts) -> None:
     """Wait for a replica to stream, for `REPLICA_TIMEOUT_S` at most; then leave strict mode."""
     api = Api(facts.url, facts.tls)
-    if not holds_within(lambda: any(member["state"] == "streaming" for member in members(api)), REPLICA_TIMEOUT_S):
+    if not holds_within(
+        lambda: any(member["state"] == "streaming" for member in list_members(api)), REPLICA_TIMEOUT_S
+    ):
         print(f"no replica streams after {REPLICA_TIMEOUT_S:g} s: the restore no longer waits for one")
     if Path(facts.strict).exists():
         leave_strict_mode(facts, api)
@@ -259,10 +267,10 @@ def try_roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
 
 def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
-    if former_data.kept(Path(facts.data)):
+    if former_data.list_former_data(Path(facts.data)):
         stop_server(facts)
         # The member's start would do this too, but not on a disk that the restore has filled.
-        former_data.settle(Path(facts.data), dcs)
+        former_data.settle_former_data(Path(facts.data), dcs)
     if not note.former:
         if note.irreversible:
             return "no member can lead with the former data: restore to another time, or to the latest state"

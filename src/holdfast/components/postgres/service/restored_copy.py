@@ -22,35 +22,35 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
 from .lineage import check_lineage
-from .partial_restore import dump, only_one_with, restore_database, restore_table
+from .partial_restore import build_dump_command, find_database_with_table, restore_database, restore_table
 from .postmaster import remove_stale_pid_file
-from .recovery import UNREACHABLE
+from .recovery import ISOLATED_SETTINGS
 from .replay import (
     ENDED_TOO_EARLY,
-    last_commit,
-    missing_wal,
-    room_for_prepared,
+    describe_missing_wal,
+    describe_replay_failure,
+    increase_prepared_limit,
+    parse_last_commit_time,
     stop_at_last_record,
     take_archive_end,
-    why_it_failed,
 )
 from .sessions import (
     CONNECTABLE,
     SUPERUSER,
-    binaries,
-    connection,
+    connection_options,
     dump_options,
-    environment_of,
-    owner_of,
+    find_bin_dir,
+    query_database_owner,
     run,
+    run_pg_tool,
+    session_env,
     sql,
-    tool,
 )
 
 RUNTIME = Path("/run/postgresql")
 # These override the copy's own files: it replicates from no server, and none of its WAL reaches production's archive.
 ISOLATED = {
-    **UNREACHABLE,
+    **ISOLATED_SETTINGS,
     "port": "5432",
     "archive_mode": "off",
     "archive_command": "/bin/false",
@@ -60,15 +60,21 @@ ISOLATED = {
     "max_worker_processes": "0",
 }
 # Little memory, and no fsync: a copy that is lost in a power cut can be restored again.
-SMALL = {"shared_buffers": "32MB", "huge_pages": "off", "max_connections": "20", "fsync": "off", "jit": "off"}
+LOW_RESOURCE_SETTINGS = {
+    "shared_buffers": "32MB",
+    "huge_pages": "off",
+    "max_connections": "20",
+    "fsync": "off",
+    "jit": "off",
+}
 # The backup's values were sized for the leader's host.
-SMALL |= {"work_mem": "4MB", "maintenance_work_mem": "64MB", "max_wal_size": "1GB"}
+LOW_RESOURCE_SETTINGS |= {"work_mem": "4MB", "maintenance_work_mem": "64MB", "max_wal_size": "1GB"}
 # pg_hba for interactive use: the superuser needs no password, all other roles need their production password.
-HBA_FOR_PEOPLE = "local all postgres peer\nlocal all all scram-sha-256\n"
+HBA_INTERACTIVE = "local all postgres peer\nlocal all all scram-sha-256\n"
 # pg_hba and pg_ident otherwise: only this program connects, as any role.
 HBA_PRIVATE, IDENT = "local all all peer map=anybody\n", "anybody postgres all\n"
 STOP_TIMEOUT_S = 300
-FALSE = ("", "0", "f")
+FALSE_OUTPUTS = ("", "0", "f")
 # The role that runs the user's queries if the owner cannot log in or is a superuser.
 READER = "holdfast_reader"
 # A staging copy runs no jobs, and this extension could not be created there.
@@ -79,7 +85,7 @@ SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true CONNECTION LIMIT -1', da
 WHERE datname <> 'template0' AND datconnlimit <> -2 AND (NOT datallowconn OR datconnlimit >= 0) \gexec"""
 
 
-class Verified(NamedTuple):
+class VerificationResult(NamedTuple):
     """The result of a restore test: the number of tables, and the Unix time of the last commit (0 for none)."""
 
     tables: int
@@ -89,7 +95,7 @@ class Verified(NamedTuple):
 def main(verb: str, folder: str, *args: str) -> None:
     """Run a verb, as the user who owns the folder."""
     data = Path(folder)
-    become(data)
+    become_data_owner(data)
     try:
         if verb == "check":
             print(records.text(verify(data, dict(zip(args[::2], args[1::2], strict=True)))))
@@ -108,7 +114,7 @@ def main(verb: str, folder: str, *args: str) -> None:
         sys.exit(str(error))
 
 
-def become(data: Path) -> None:
+def become_data_owner(data: Path) -> None:
     """Switch to the user who owns the data; a server refuses to run as root."""
     if not (owner := data.lstat().st_uid):
         sys.exit(f"{data} belongs to root: it is not a restored copy of a database")
@@ -125,7 +131,7 @@ def socket_folder(data: Path) -> Path:
 
 
 @contextmanager
-def running(data: Path) -> Iterator[None]:
+def running_copy(data: Path) -> Iterator[None]:
     """Run the copy for the duration of the block, accessible only to this program. Raises Failed."""
     start(data, HBA_PRIVATE)
     try:
@@ -135,7 +141,7 @@ def running(data: Path) -> Iterator[None]:
         stop(data)
 
 
-def start(data: Path, hba: str = HBA_FOR_PEOPLE) -> None:
+def start(data: Path, hba: str = HBA_INTERACTIVE) -> None:
     """Start the copy, and wait until it has replayed its WAL. Raises Failed."""
     folder = socket_folder(data)
     folder.mkdir(mode=0o755, exist_ok=True)
@@ -143,17 +149,17 @@ def start(data: Path, hba: str = HBA_FOR_PEOPLE) -> None:
     hba_file.write_text(hba)
     ident_file.write_text(IDENT)
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
-    settings = ISOLATED | SMALL | paths
+    settings = ISOLATED | LOW_RESOURCE_SETTINGS | paths
     end = take_archive_end(data)
-    is_up, log_text = comes_up(data, settings, log), log.read_text(errors="replace")
+    is_up, log_text = try_start(data, settings, log), log.read_text(errors="replace")
     if not is_up and ENDED_TOO_EARLY not in log_text:
-        raise Failed(f"the restored copy does not start: {why_it_failed(log_text)}")
-    if gap := missing_wal(log_text, end):
+        raise Failed(f"the restored copy does not start: {describe_replay_failure(log_text)}")
+    if gap := describe_missing_wal(log_text, end):
         stop(data)
         raise Failed(gap)
     # Nothing was written after the recovery target.
-    if not is_up and not comes_up(data, settings | stop_at_last_record(log_text), log):
-        raise Failed(f"the restored copy does not start: {why_it_failed(log.read_text(errors='replace'))}")
+    if not is_up and not try_start(data, settings | stop_at_last_record(log_text), log):
+        raise Failed(f"the restored copy does not start: {describe_replay_failure(log.read_text(errors='replace'))}")
     try:
         check_lineage(end.lineage, partial(sql, data, "postgres"))
     except Failed:
@@ -161,20 +167,20 @@ def start(data: Path, hba: str = HBA_FOR_PEOPLE) -> None:
         raise
 
 
-def comes_up(data: Path, settings: dict[str, str], log: Path) -> bool:
+def try_start(data: Path, settings: dict[str, str], log: Path) -> bool:
     """Start the server with these settings; return True once it accepts connections, False if it exits."""
     options = " ".join(f"-c {name}={value or chr(39) * 2}" for name, value in settings.items())
     log.unlink(missing_ok=True)
     # The exit code is ignored: pg_ctl stops waiting when the replay begins, or after a minute.
-    run(f"{binaries(data)}/pg_ctl", "start", "-s", "-D", data, "-l", log, "-o", options, timeout_s=FOREVER)
+    run(f"{find_bin_dir(data)}/pg_ctl", "start", "-s", "-D", data, "-l", log, "-o", options, timeout_s=FOREVER)
     # No timeout: the duration of the replay depends on the amount of WAL.
     for _ in polls(FOREVER, 0.5):
-        if run(f"{binaries(data)}/pg_isready", "-q", "-h", socket_folder(data)).ok:
+        if run(f"{find_bin_dir(data)}/pg_isready", "-q", "-h", socket_folder(data)).ok:
             return True
         if not (data / "postmaster.pid").exists():
             break
-    higher_limit = room_for_prepared(log.read_text(errors="replace"))
-    return bool(higher_limit) and comes_up(data, settings | higher_limit, log)
+    higher_limit = increase_prepared_limit(log.read_text(errors="replace"))
+    return bool(higher_limit) and try_start(data, settings | higher_limit, log)
 
 
 def stop(data: Path) -> None:
@@ -182,30 +188,30 @@ def stop(data: Path) -> None:
     # After a power cut, the PID in that file may belong to a production process.
     remove_stale_pid_file(data)
     if (data / "postmaster.pid").exists():
-        tool(data, "pg_ctl", "stop", "-s", "-m", "fast", "-t", str(STOP_TIMEOUT_S), "-D", str(data))
+        run_pg_tool(data, "pg_ctl", "stop", "-s", "-m", "fast", "-t", str(STOP_TIMEOUT_S), "-D", str(data))
 
 
 # The restore test
 
 
-def verify(data: Path, queries: dict[str, str]) -> Verified:
+def verify(data: Path, queries: dict[str, str]) -> VerificationResult:
     """Read every row, index and page, and run the user's queries. Raises Failed if any check fails."""
-    with running(data):
+    with running_copy(data):
         names = sql(data, "postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE} ORDER BY datname")  # noqa: S608
         tables = sum(read_tables(data, name) for name in names.split("\n"))
-        tool(data, "pg_amcheck", *connection(data), "--all", "--install-missing")
+        run_pg_tool(data, "pg_amcheck", *connection_options(data), "--all", "--install-missing")
         for name, query in queries.items():
-            output = sql(data, name, query, query_role(data, name))
-            if output.partition("\n")[0] in FALSE:
+            output = sql(data, name, query, choose_query_role(data, name))
+            if output.partition("\n")[0] in FALSE_OUTPUTS:
                 raise Failed(f"the check of {name} says {output or 'nothing'!r}: {query}")
         log = (socket_folder(data) / "log").read_text(errors="replace")
-    tool(data, "pg_checksums", "--check", "-D", str(data))
-    return Verified(tables, last_commit(log))
+    run_pg_tool(data, "pg_checksums", "--check", "-D", str(data))
+    return VerificationResult(tables, parse_last_commit_time(log))
 
 
-def query_role(data: Path, database: str) -> str:
+def choose_query_role(data: Path, database: str) -> str:
     """Return the role for the user's queries: the database's owner or a new read-only role, never a superuser."""
-    owner = owner_of(data, database)
+    owner = query_database_owner(data, database)
     is_usable_sql = "SELECT rolcanlogin AND NOT rolsuper FROM pg_roles WHERE rolname = :'name'"
     if sql(data, "postgres", is_usable_sql, name=owner) == "t":
         return owner
@@ -217,15 +223,17 @@ def query_role(data: Path, database: str) -> str:
 
 def read_tables(data: Path, database: str) -> int:
     """Read every row of a database, as a dump does; return how many tables it has."""
-    tool(data, "pg_dump", *dump_options(data, database), "-f", "/dev/null")
+    run_pg_tool(data, "pg_dump", *dump_options(data, database), "-f", "/dev/null")
     return int(sql(data, database, "SELECT count(*) FROM pg_stat_user_tables"))
 
 
 def print_dump(data: Path, database: str) -> None:
     """Print a dump of a database, without references to production's other roles and servers. Raises Failed."""
-    with running(data):
-        argv = dump(data, database, "--no-privileges", "--no-subscriptions", "--no-publications", NO_JOBS)
-        commands.output(argv, FOREVER, stdout=None, env=os.environ | environment_of(SUPERUSER))
+    with running_copy(data):
+        argv = build_dump_command(
+            data, database, "--no-privileges", "--no-subscriptions", "--no-publications", NO_JOBS
+        )
+        commands.output(argv, FOREVER, stdout=None, env=os.environ | session_env(SUPERUSER))
 
 
 # The partial restore
@@ -237,9 +245,9 @@ def restore_into_production(copy: Path, database: str, table: str = "") -> str:
     is_running = (production / "postmaster.pid").exists()
     if not is_running or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":
         raise Failed("this server is no longer the leader: run the same command again")
-    with running(copy):
+    with running_copy(copy):
         if table:
-            return restore_table(copy, production, database or only_one_with(copy, table), table)
+            return restore_table(copy, production, database or find_database_with_table(copy, table), table)
         return restore_database(copy, production, database)
 
 

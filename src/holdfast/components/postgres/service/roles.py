@@ -33,7 +33,7 @@ REWIND_FUNCTIONS = [
     "pg_read_binary_file(text)",
     "pg_read_binary_file(text, bigint, bigint, boolean)",
 ]
-CATALOGUE = f"""SELECT json_build_object(
+CATALOGUE_SQL = f"""SELECT json_build_object(
     'replica', pg_is_in_recovery(),
     'roles', (SELECT json_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database),
@@ -80,7 +80,7 @@ def read_roles(path: str) -> list[Role]:
     return records.read(dict[str, list[Role]], Path(path))["roles"]
 
 
-def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
+def build_login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
     """Return the connection string and the environment with which a role connects to another member."""
     passwords = {account.name: account.password for account in read_roles(facts.roles)}
     # In that phase of a rotation, the role itself may still have the old password.
@@ -90,12 +90,12 @@ def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
     return f"{server} {tls}", {"PGPASSWORD": passwords[role]}
 
 
-def sql(facts: Facts, text: str, options: str = "") -> str:
+def run_sql(facts: Facts, text: str, options: str = "") -> str:
     """Run statements as the superuser and return the output. Raises Failed."""
     return member_sql(facts, text, SQL_TIMEOUT_S, f"-c statement_timeout=20s {options}")
 
 
-def verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
+def make_verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
     """Return the SCRAM-SHA-256 verifier that a server stores for a password."""
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations)
     stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
@@ -104,16 +104,16 @@ def verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
     return f"SCRAM-SHA-256${iterations}:{parts[0]}${parts[1]}:{parts[2]}"
 
 
-def matches(password: str, stored_verifier: str) -> bool:
+def matches_verifier(password: str, stored_verifier: str) -> bool:
     """Return whether a verifier belongs to a password and uses `ITERATIONS` rounds."""
     try:
         _, salt = stored_verifier.split("$")[1].split(":")
-        return hmac.compare_digest(verifier(password, base64.b64decode(salt)), stored_verifier)
+        return hmac.compare_digest(make_verifier(password, base64.b64decode(salt)), stored_verifier)
     except (IndexError, ValueError):
         return False
 
 
-def literal(text: str) -> str:
+def quote_literal(text: str) -> str:
     """Quote a string as an SQL literal."""
     return "'" + text.replace("'", "''") + "'"
 
@@ -125,12 +125,12 @@ def name(text: str) -> str:
 
 def read_catalogue(facts: Facts) -> Catalogue:
     """Return this member's roles and databases. Raises Failed."""
-    return records.parse(Catalogue, sql(facts, CATALOGUE))
+    return records.parse(Catalogue, run_sql(facts, CATALOGUE_SQL))
 
 
 def has_password(role: Role, catalogue: Catalogue) -> bool:
     """Return whether a role exists and has the desired password."""
-    return matches(role.password, catalogue.roles.get(role.name, ""))
+    return matches_verifier(role.password, catalogue.roles.get(role.name, ""))
 
 
 def has_database(role: Role, catalogue: Catalogue) -> bool:
@@ -147,7 +147,7 @@ def has_limit(role: Role, catalogue: Catalogue) -> bool:
     return catalogue.limits.get(role.name, -1) == role.connection_limit
 
 
-def retired(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
+def list_obsolete_stand_in_owners(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
     """Return the roles whose stand-in exists but is no longer configured."""
     configured = {role.name for role in roles}
     return sorted(
@@ -155,42 +155,42 @@ def retired(roles: Sequence[Role], catalogue: Catalogue) -> list[str]:
     )
 
 
-def is_right(roles: Sequence[Role], catalogue: Catalogue) -> bool:
+def is_up_to_date(roles: Sequence[Role], catalogue: Catalogue) -> bool:
     """Return whether this member needs no changes; a replica never does."""
-    return catalogue.replica or not changes(roles, catalogue)
+    return catalogue.replica or not plan_changes(roles, catalogue)
 
 
-def acting_as(stand_in: str, owner: str) -> str:
+def build_stand_in_sql(stand_in: str, owner: str) -> str:
     """Return SQL that gives a stand-in the privileges and settings of ``owner``, who also owns all it creates."""
-    stand_in_oid, owner_oid = (f"{literal(name(role_name))}::regrole" for role_name in (stand_in, owner))
+    stand_in_oid, owner_oid = (f"{quote_literal(name(role_name))}::regrole" for role_name in (stand_in, owner))
     # Settings such as search_path are not inherited, and no statement copies them.
     return f"""GRANT {name(owner)} TO {name(stand_in)};
         INSERT INTO pg_db_role_setting
             SELECT setdatabase, {stand_in_oid}, setconfig FROM pg_db_role_setting WHERE setrole = {owner_oid};
-        ALTER ROLE {name(stand_in)} SET role = {literal(owner)};"""  # noqa: S608
+        ALTER ROLE {name(stand_in)} SET role = {quote_literal(owner)};"""  # noqa: S608
 
 
-def removal(owner: str, catalogue: Catalogue) -> str:
+def build_stand_in_removal_sql(owner: str, catalogue: Catalogue) -> str:
     """Return SQL that ends the sessions of an owner's stand-in and drops it."""
     role = owner + STAND_IN
     return f"""\\connect {name(owner if owner in catalogue.owners else "postgres")}
         SET search_path = pg_catalog;
         SET ROLE NONE;
-        SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {literal(role)};
+        SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {quote_literal(role)};
         REASSIGN OWNED BY {name(role)} TO {name(owner)};
         DROP OWNED BY {name(role)};
         DROP ROLE {name(role)};"""  # noqa: S608
 
 
-def statements(role: Role, catalogue: Catalogue) -> list[str]:
+def plan_role_statements(role: Role, catalogue: Catalogue) -> list[str]:
     """Return the statements that bring a role and its database to the desired state."""
     pending = []
     if not has_password(role, catalogue):
-        password = literal(verifier(role.password, secrets.token_bytes(16)))
+        password = quote_literal(make_verifier(role.password, secrets.token_bytes(16)))
         verb = "ALTER" if role.name in catalogue.roles else "CREATE"
         text = f"{verb} ROLE {name(role.name)} {role.attributes} PASSWORD {password};"
         if verb == "CREATE" and role.acts_as:
-            text = f"BEGIN; {text} {acting_as(role.name, role.acts_as)} COMMIT;"
+            text = f"BEGIN; {text} {build_stand_in_sql(role.name, role.acts_as)} COMMIT;"
         pending.append(text)
     if role.name == REWINDER and not catalogue.may_rewind:
         pending.append(f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {REWINDER};")
@@ -207,7 +207,7 @@ def statements(role: Role, catalogue: Catalogue) -> list[str]:
     return pending
 
 
-def changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str, bool]]:
+def plan_changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str, bool]]:
     """Return all pending statements, each with a flag for whether it must commit without waiting for a replica.
 
     Replicas log in as the roles that have no database. If such a role is missing or has another password, as after a
@@ -217,17 +217,20 @@ def changes(roles: Sequence[Role], catalogue: Catalogue) -> list[tuple[str, bool
     pending = [
         (text, not (role.database or role.acts_as in owners))
         for role in roles
-        for text in statements(role, catalogue)
+        for text in plan_role_statements(role, catalogue)
     ]
-    return pending + [(removal(owner, catalogue), False) for owner in retired(roles, catalogue)]
+    return pending + [
+        (build_stand_in_removal_sql(owner, catalogue), False)
+        for owner in list_obsolete_stand_in_owners(roles, catalogue)
+    ]
 
 
 def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
     """Apply all pending changes on a leader. ``alone``: commits do not wait for a replica. Raises Failed."""
     catalogue = retried(lambda: read_catalogue(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
     if not catalogue.replica:
-        for text, is_local in changes(roles, catalogue):
-            sql(facts, text, "-c synchronous_commit=local" if alone or is_local else "")
+        for text, is_local in plan_changes(roles, catalogue):
+            run_sql(facts, text, "-c synchronous_commit=local" if alone or is_local else "")
 
 
 def main(facts_path: str, verb: str, file: str) -> None:
@@ -236,7 +239,7 @@ def main(facts_path: str, verb: str, file: str) -> None:
     if verb == "apply":
         apply(facts, roles)
     else:
-        sys.exit(0 if is_right(roles, read_catalogue(facts)) else 1)
+        sys.exit(0 if is_up_to_date(roles, read_catalogue(facts)) else 1)
 
 
 if __name__ == "__main__":

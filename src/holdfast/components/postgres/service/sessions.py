@@ -66,35 +66,35 @@ def member_sql(facts: Facts, text: str, timeout_s: float, options: str = "", **v
 # Any running server on this host, identified by its data directory
 
 
-def binaries(data: Path) -> str:
+def find_bin_dir(data: Path) -> str:
     """Return the folder of the binaries that match the version of a data directory."""
     return f"/usr/lib/postgresql/{(data / 'PG_VERSION').read_text().strip()}/bin"
 
 
-def tool(data: Path, name: str, *args: str) -> str:
+def run_pg_tool(data: Path, name: str, *args: str) -> str:
     """Run one of PostgreSQL's programs and return its stdout. Raises Failed."""
     # The duration of dumps and checks grows with the data, so only the enclosing systemd unit can end them.
-    return run(f"{binaries(data)}/{name}", *args, timeout_s=FOREVER, env=environment_of(SUPERUSER)).checked().strip()
+    return run(f"{find_bin_dir(data)}/{name}", *args, timeout_s=FOREVER, env=session_env(SUPERUSER)).checked().strip()
 
 
 def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: str) -> str:
-    """Run statements as a role, without a timeout, like `tool`; see also `psql`. Raises Failed."""
-    connection_args = (*connection(data, role), "-d", database)
-    return psql(binaries(data), connection_args, text, FOREVER, environment_of(role), **values)
+    """Run statements as a role, without a timeout, like `run_pg_tool`; see also `psql`. Raises Failed."""
+    connection_args = (*connection_options(data, role), "-d", database)
+    return psql(find_bin_dir(data), connection_args, text, FOREVER, session_env(role), **values)
 
 
-def environment_of(role: str) -> dict[str, str]:
+def session_env(role: str) -> dict[str, str]:
     """Return the environment variables for a session of a role."""
     return {"PGOPTIONS": SAFE_SESSION if role == SUPERUSER else OWNER_SESSION}
 
 
-def connection(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
+def connection_options(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
     """Return the options by which a role connects to the server. Raises OSError if the server is not running."""
     _, _, _, port, folder, *_ = (data / "postmaster.pid").read_text().splitlines()
     return "-h", folder, "-p", port, "-U", role
 
 
-def databases(data: Path) -> list[str]:
+def list_databases(data: Path) -> list[str]:
     """Return the names of the databases, without templates."""
     query = f"SELECT datname FROM pg_database WHERE {CONNECTABLE} AND {NO_TEMPLATE} ORDER BY datname"  # noqa: S608
     return sql(data, "postgres", query).splitlines()
@@ -105,10 +105,10 @@ def dump_options(data: Path, database: str) -> tuple[str, ...]:
 
     An owner cannot change that encoding, and no server encoding can hide a quote inside a multibyte character.
     """
-    return *connection(data), "-d", database, f"--encoding={sql(data, database, 'SHOW server_encoding')}"
+    return *connection_options(data), "-d", database, f"--encoding={sql(data, database, 'SHOW server_encoding')}"
 
 
-def owner_of(data: Path, database: str) -> str:
+def query_database_owner(data: Path, database: str) -> str:
     """Return the role that owns a database."""
     query = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = :'name'"
     return sql(data, "postgres", query, name=database)

@@ -23,12 +23,12 @@ from holdfast.model.site_state import Report, SiteView
 
 from . import remote_archive, standby
 from .dcs import CONFIG, LEADER, Dcs
-from .dynamic_config import STANDBY, Config, read, without
+from .dynamic_config import STANDBY, Config, omit_keys, read_config_files
 from .facts import Facts, read_facts
-from .heartbeat import SEGMENT, SLOT, beat, start_of
+from .heartbeat import SEGMENT, SLOT, beat_and_report, segment_start_lsn
 from .patroni_api import LOOP_RUN_S, WAKE_UP, Api
-from .rebuild import set_aside
-from .roles import login
+from .rebuild import quarantine_data
+from .roles import build_login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, run
 from .switchover import FAST_STOP_TIMEOUT_S
 
@@ -42,11 +42,11 @@ CLEAN_STOP_TIMEOUT_S = 30.0
 PREPARE_TIMEOUT_S = 25.0
 # A diverged server that started more recently than this is left to Patroni, which may be about to rewind it.
 REWIND_AFTER_S = 25.0
-TROUBLE = (DcsError, Failed, OSError, ValueError, LookupError, TypeError, AttributeError)
+RECONCILE_ERRORS = (DcsError, Failed, OSError, ValueError, LookupError, TypeError, AttributeError)
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class SiteMember:
     """This member's settings for a database with two sites.
 
     ``near``: the members at this site. ``far``: the addresses of the other site's members, by name. ``shared``: the
@@ -65,23 +65,23 @@ class Member:
     catch_up: standby.CatchUp = field(default_factory=standby.CatchUp)
 
 
-def configure(member: Member, old_text: str, standby_config: Config | None) -> None:
+def set_standby_cluster(member: SiteMember, old_text: str, standby_config: Config | None) -> None:
     """Set ``standby_cluster``, or remove it for None, provided that the dcs still holds ``old_text``."""
-    config = json.loads(old_text) if old_text else read(member.shared)
-    new_config = without(config, STANDBY) | ({STANDBY: standby_config} if standby_config else {})
+    config = json.loads(old_text) if old_text else read_config_files(member.shared)
+    new_config = omit_keys(config, STANDBY) | ({STANDBY: standby_config} if standby_config else {})
     if new_config != config and Dcs(member.facts).swap(CONFIG, old_text, json.dumps(new_config)):
         print(
             f"this site follows {standby_config.get('host', 'nobody')}" if standby_config else "this site may write"
         )
 
 
-def source(member: Member, host: str) -> Config:
+def build_standby_config(member: SiteMember, host: str) -> Config:
     """Return the ``standby_cluster`` that follows a member of the other site."""
     from_archive = {"restore_command": member.fetch_far} if member.fetch_far else {}
     return FENCE | from_archive | {"host": member.far[host], "port": member.facts.port}
 
 
-def step(member: Member, view: SiteView, own_report: Report | None, waited_s: float) -> bool:
+def reconcile_step(member: SiteMember, view: SiteView, own_report: Report | None, waited_s: float) -> bool:
     """Take the next step that the term requires; return whether this member is fenced."""
     facts, far_reports = member.facts, view.reports(member.layer, member.far)
     keys = Dcs(facts).texts(CONFIG, LEADER)
@@ -95,13 +95,13 @@ def step(member: Member, view: SiteView, own_report: Report | None, waited_s: fl
         if own_report and own_report.writes and not view.term.lost:
             stop_cleanly(facts)
         if view.term.lost or leader in ("", facts.name) or waited_s > CLEAN_STOP_TIMEOUT_S:
-            configure(member, config, FENCE)
+            set_standby_cluster(member, config, FENCE)
         return False
     if not own_report or own_report.writes:
         return False
-    if writer := standby.writer(view.term, far_reports):
+    if writer := standby.find_writer(view.term, far_reports):
         if can_follow(member, own_report, far_reports[writer]):
-            configure(member, config, source(member, writer) | {"primary_slot_name": SLOT})
+            set_standby_cluster(member, config, build_standby_config(member, writer) | {"primary_slot_name": SLOT})
             if not own_report.follows and standby.has_diverged(own_report, far_reports[writer]):
                 stop_for_rewind(facts)
         if not leader:
@@ -112,13 +112,13 @@ def step(member: Member, view: SiteView, own_report: Report | None, waited_s: fl
     return leader != facts.name or Api(facts.url, facts.tls).ask("/patroni")["role"] == "standby_leader"
 
 
-def take_over(member: Member, view: SiteView, own_report: Report, config: str) -> None:
+def take_over(member: SiteMember, view: SiteView, own_report: Report, config: str) -> None:
     """Have Patroni promote this site, or first stream the missing WAL from the other one."""
     reports = view.reports(member.layer, (*member.near, *member.far)) | {member.facts.name: own_report}
     if standby.may_write(view.term, member.near, member.far, reports):
-        configure(member, config, None)
-    elif host := standby.ahead(own_report, view.reports(member.layer, member.far)):
-        configure(member, config, source(member, host))
+        set_standby_cluster(member, config, None)
+    elif host := standby.find_member_ahead(own_report, view.reports(member.layer, member.far)):
+        set_standby_cluster(member, config, build_standby_config(member, host))
 
 
 def stop_cleanly(facts: Facts) -> None:
@@ -138,17 +138,17 @@ def stop_server(facts: Facts, wait_option: str) -> None:
     run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", wait_option, "-D", facts.data).checked()
 
 
-def can_follow(member: Member, own_report: Report, writer: Report) -> bool:
+def can_follow(member: SiteMember, own_report: Report, writer: Report) -> bool:
     """Return whether this member can follow a writer, if need be by archive or rewind; otherwise start a rebuild."""
     facts = member.facts
-    if standby.history(own_report).system != standby.history(writer).system:
+    if standby.parse_history(own_report).system != standby.parse_history(writer).system:
         raise Failed("the other site has a different database, perhaps an empty one: this site keeps its data")
-    if timeline := standby.collision(own_report, writer):
-        set_aside(facts, f"both sites have written a timeline {timeline}")
+    if timeline := standby.find_timeline_collision(own_report, writer):
+        quarantine_data(facts, f"both sites have written a timeline {timeline}")
         return False
     catches_up = member.fetch_far and member.catch_up.goes_on(own_report, writer, time.monotonic())
     if standby.lacks_wal(own_report, writer) and not catches_up:
-        set_aside(facts, "the other site no longer has the WAL that it needs")
+        quarantine_data(facts, "the other site no longer has the WAL that it needs")
         return False
     return True
 
@@ -160,23 +160,23 @@ def stop_for_rewind(facts: Facts) -> None:
         stop_server(facts, "--no-wait")
 
 
-def reconcile(member: Member, view: SiteView, waited_s: float) -> bool:
-    """Take one step and publish this member's report; return whether it writes. Raises one of `TROUBLE`."""
+def reconcile(member: SiteMember, view: SiteView, waited_s: float) -> bool:
+    """Take one step and publish this member's report; return whether it writes. Raises one of `RECONCILE_ERRORS`."""
     own_report = None
     with suppress(Failed, OSError):
-        own_report = beat(member.facts, view.term.number)
+        own_report = beat_and_report(member.facts, view.term.number)
     try:
-        fenced = step(member, view, own_report, waited_s)
-        if fenced and not standby.writer(view.term, view.reports(member.layer, member.far)):
+        fenced = reconcile_step(member, view, own_report, waited_s)
+        if fenced and not standby.find_writer(view.term, view.reports(member.layer, member.far)):
             # The other site waits for this position, which is final only if it was read after the fencing.
-            own_report = beat(member.facts, view.term.number)
+            own_report = beat_and_report(member.facts, view.term.number)
             own_report = replace(own_report, fenced=not own_report.writes)
     finally:
         sites.report(member.layer, own_report)
     return bool(own_report and own_report.writes)
 
 
-def reconcile_forever(member: Member) -> None:
+def reconcile_forever(member: SiteMember) -> None:
     """Run the daemon's main loop."""
     term, term_started_s, due_s, last_error, is_function_installed = None, 0.0, 0.0, "", False
     for _ in polls(FOREVER, STEP_S):
@@ -186,21 +186,21 @@ def reconcile_forever(member: Member) -> None:
             if view.term != term:
                 term, term_started_s = view.term, now
             hosts_in_charge = member.near if view.term.site == member.site else member.far
-            hurry = now - term_started_s < HURRY_S and not standby.writer(
+            hurry = now - term_started_s < HURRY_S and not standby.find_writer(
                 view.term, view.reports(member.layer, hosts_in_charge)
             )
             if hurry or now >= due_s:
                 due_s = now + REST_S - STEP_S / 2
                 if reconcile(member, view, now - term_started_s) and member.fetch and not is_function_installed:
-                    remote_archive.offer(member.facts, member.fetch)
+                    remote_archive.install_segment_function(member.facts, member.fetch)
                     is_function_installed = True
                 last_error = ""
-        except TROUBLE as error:
+        except RECONCILE_ERRORS as error:
             if last_error != str(error):
                 print(last_error := str(error))
 
 
-def is_prepared(member: Member) -> bool:
+def is_prepared(member: SiteMember) -> bool:
     """Return whether Patroni may start: this site is in charge or fenced. A new site would bootstrap otherwise."""
     if Path(site_state.IN_CHARGE).exists():
         return True
@@ -208,40 +208,43 @@ def is_prepared(member: Member) -> bool:
     if STANDBY in json.loads(config or "{}"):
         return True
     if Path(site_state.STANDBY).exists():
-        configure(member, config, FENCE)
+        set_standby_cluster(member, config, FENCE)
     return False
 
 
-def clone(member: Member) -> None:
-    """Wait for a writer at the other site, then exec pg_basebackup from it. Raises one of `TROUBLE`."""
+def clone(member: SiteMember) -> None:
+    """Wait for a writer at the other site, then exec pg_basebackup from it. Raises one of `RECONCILE_ERRORS`."""
     facts = member.facts
     # No timeout: the other site may be down for any length of time, and there is no other source.
     for _ in polls(FOREVER, REST_S):
         if (view := sites.view()).term.site == member.site:
             break
-        if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
-            configure(member, Dcs(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
-            conninfo, environment = login(facts, member.far[writer], "replicator")
+        if writer := standby.find_writer(view.term, view.reports(member.layer, member.far)):
+            set_standby_cluster(
+                member, Dcs(facts).texts(CONFIG).get(CONFIG, ""), build_standby_config(member, writer)
+            )
+            conninfo, environment = build_login(facts, member.far[writer], "replicator")
             argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", conninfo]
             files.remove(facts.corrupt)
             os.execve(argv[0], argv, environment)  # noqa: S606
     raise Failed("this site is in charge: its members copy from their own leader")
 
 
-def fetch(member: Member, name: str, path: Path) -> bool:
+def fetch(member: SiteMember, name: str, path: Path) -> bool:
     """Fetch a segment that the other site's writer can no longer stream; return False for any other file.
 
-    A site switch waits for this command, so other files are refused without a request. Raises one of `TROUBLE`.
+    A site switch waits for this command, so other files are refused without a request.
+    Raises one of `RECONCILE_ERRORS`.
     """
     view = sites.view()
     far_reports = view.reports(member.layer, member.far)
-    writer = standby.writer(view.term, far_reports)
+    writer = standby.find_writer(view.term, far_reports)
     if not writer or not SEGMENT.fullmatch(name):
         return False
-    if start_of(name, member.facts) >= standby.history(far_reports[writer]).oldest:
+    if segment_start_lsn(name, member.facts) >= standby.parse_history(far_reports[writer]).oldest:
         return False
     # After a start PostgreSQL asks the archive first, for every segment since its last restartpoint.
-    if remote_archive.is_complete_here(member.facts, name):
+    if remote_archive.has_complete_segment(member.facts, name):
         return False
     remote_archive.fetch(member.facts, member.far[writer], name, path)
     return True
@@ -249,7 +252,9 @@ def fetch(member: Member, name: str, path: Path) -> bool:
 
 def main(facts_path: str, settings_path: str, verb: str, *args: str) -> None:
     """Run a verb."""
-    member = records.load(Member, read([settings_path]) | {"facts": records.dump(read_facts(facts_path))})
+    member = records.load(
+        SiteMember, read_config_files([settings_path]) | {"facts": records.dump(read_facts(facts_path))}
+    )
     if verb == "prepare":
         wait_until("news of which site is in charge", lambda: is_prepared(member), PREPARE_TIMEOUT_S)
     elif verb == "fetch":
@@ -261,5 +266,5 @@ def main(facts_path: str, settings_path: str, verb: str, *args: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except TROUBLE as error:
+    except RECONCILE_ERRORS as error:
         sys.exit(str(error))

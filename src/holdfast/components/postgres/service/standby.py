@@ -26,7 +26,7 @@ class History:
     oldest: int = 0
 
 
-def history(report: Report) -> History:
+def parse_history(report: Report) -> History:
     """Return the history in a report. Raises Malformed."""
     return records.load(History, report.details)
 
@@ -45,27 +45,27 @@ def may_write(term: Term, near: Collection[str], far: Collection[str], reports: 
     return min(current[host].position for host in near) >= max(current[host].position for host in far)
 
 
-def writer(term: Term, far: Reports) -> str:
+def find_writer(term: Term, far: Reports) -> str:
     """Return the member of the other site that writes in a term, "" unless there is exactly one."""
     writers = [host for host, report in far.items() if report.writes and report.term == term.number]
     return writers[0] if len(writers) == 1 else ""
 
 
-def ahead(own_report: Report, far: Reports) -> str:
+def find_member_ahead(own_report: Report, far: Reports) -> str:
     """Return the fenced member of the other site with the most WAL; "" unless it has more than this member."""
     candidates = [host for host, report in far.items() if report.fenced and report.position > own_report.position]
     return max(candidates, key=lambda host: (far[host].position, host), default="")
 
 
-def collision(own_report: Report, other_report: Report) -> str:
+def find_timeline_collision(own_report: Report, other_report: Report) -> str:
     """Return a timeline number that stands for different histories on two members; "" if there is none.
 
     Patroni and pg_rewind assume that equal numbers mean equal histories, but during a partition each site numbers its
     own timelines. A colliding timeline began at another LSN, or at least another host wrote its heartbeats.
     """
     pairs = (
-        (history(own_report).forks, history(other_report).forks),
-        (history(own_report).authors, history(other_report).authors),
+        (parse_history(own_report).forks, parse_history(other_report).forks),
+        (parse_history(own_report).authors, parse_history(other_report).authors),
     )
     return next(
         (
@@ -80,12 +80,12 @@ def collision(own_report: Report, other_report: Report) -> str:
 
 def lacks_wal(own_report: Report, other_report: Report) -> bool:
     """Return whether the WAL that a member needs next is gone from the member that it should follow."""
-    return not own_report.follows and own_report.position[1] < history(other_report).oldest
+    return not own_report.follows and own_report.position[1] < parse_history(other_report).oldest
 
 
 def has_diverged(own_report: Report, other_report: Report) -> bool:
     """Return whether a member has replayed WAL that is not in the other member's history."""
-    (timeline, lsn), later, forks = own_report.position, other_report.position[0], history(other_report).forks
+    (timeline, lsn), later, forks = own_report.position, other_report.position[0], parse_history(other_report).forks
     while later > timeline and str(later) in forks:
         parent, fork = forks[str(later)]
         if int(parent) == timeline:
@@ -107,7 +107,7 @@ class CatchUp:
 
         False if it needs a rewind: the WAL before the fork is not in that archive, and no server starts without it.
         """
-        gap_bytes = history(writer).oldest - own_report.position[1]
+        gap_bytes = parse_history(writer).oldest - own_report.position[1]
         if gap_bytes <= 0 or has_diverged(own_report, writer):
             self.gap_bytes = 0
             return False

@@ -41,7 +41,7 @@ REQUEST_TIMEOUT_S = 1.5
 HISTORY_TIMEOUT_S = 5.0
 
 
-def first_that_answers(endpoints: Sequence[str], context: ssl.SSLContext) -> str | None:
+def find_responsive_endpoint(endpoints: Sequence[str], context: ssl.SSLContext) -> str | None:
     """Return a dcs member that answers, preferably the first; None if none answers before the timeout."""
     for waited_s in polls(TIMEOUT_S, 0.25):
         for endpoint in endpoints if waited_s >= NEAREST_ONLY_S else endpoints[:1]:
@@ -159,13 +159,13 @@ def main(facts_path: str, variable: str, *endpoints: str) -> None:
         sys.exit(f"not starting yet: {disks.lacks_room(Path(facts.data))}")
     deadline = time.monotonic() + TIMEOUT_S
     disable_interrupted_rewind(Path(facts.data))
-    first = first_that_answers(endpoints, peers.credentials(f"{facts.tls}/dcs"))
+    first = find_responsive_endpoint(endpoints, peers.credentials(f"{facts.tls}/dcs"))
     if first is None:
         sys.exit(f"no dcs member answers: {', '.join(endpoints)}")
     ordered_endpoints = [first, *(endpoint for endpoint in endpoints if endpoint != first)]
     dcs = Dcs(replace(facts, dcs=ordered_endpoints))
     hold(facts, dcs, deadline)
-    former_data.settle(Path(facts.data), dcs)
+    former_data.settle_former_data(Path(facts.data), dcs)
     remove_interrupted_bootstrap(facts, dcs)
     disable_reverted_leader(facts, dcs)
     write_local_config(facts)

@@ -39,7 +39,7 @@ def read_archive_end(facts: Facts) -> ArchiveEnd:
     return records.parse(ArchiveEnd, commands.output((facts.archive, "archive-end", facts.data), FETCH_TIMEOUT_S))
 
 
-def written_segments(facts: Facts) -> list[Path]:
+def list_written_segments(facts: Facts) -> list[Path]:
     """Return the WAL segments, newest first, without those that are only recycled. Raises Failed if there is none."""
     segments = []
     for path in Path(facts.data, "pg_wal").iterdir():
@@ -54,7 +54,7 @@ def written_segments(facts: Facts) -> list[Path]:
     return sorted(segments, reverse=True)
 
 
-def last_commit(facts: Facts, segments: list[Path]) -> str:
+def find_last_commit_time(facts: Facts, segments: list[Path]) -> str:
     """Return the time of the last commit in segments that are given newest first; "" if they have none."""
     for segment in segments:
         if times := COMMIT.findall(dump_wal(facts, segment, "--rmgr=Transaction")):
@@ -73,17 +73,17 @@ def require_complete_copy(facts: Facts) -> Control:
 def assess(facts: Facts) -> None:
     """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
     control = require_complete_copy(facts)
-    segments, archive = written_segments(facts), read_archive_end(facts)
-    last_commit_time = last_commit(facts, segments) or f"{control.checkpoint_time} UTC"
+    segments, archive = list_written_segments(facts), read_archive_end(facts)
+    last_commit_time = find_last_commit_time(facts, segments) or f"{control.checkpoint_time} UTC"
     print(f"{facts.name} has the commits up to {last_commit_time}; any later ones may be lost")
     if facts.corrupt.exists():
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
-    print(compare(segments[0].name, archive.segment))
+    print(compare_with_archive(segments[0].name, archive.segment))
     for reason in archive.silent:
         print(f"not compared with the repository on {reason}")
 
 
-def compare(local: str, archived: str) -> str:
+def compare_with_archive(local: str, archived: str) -> str:
     """Describe how the newest local segment compares with the newest archived one, and the consequence."""
     if not archived:
         return "there is no archived WAL to compare with"
@@ -101,7 +101,7 @@ def detach(facts: Facts) -> None:
     """Replay the archive's newer WAL, and begin a timeline that is not in the archive yet. Raises Failed."""
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
-    own_timeline = str(int(written_segments(facts)[0].name[:8], 16))
+    own_timeline = str(int(list_written_segments(facts)[0].name[:8], 16))
     # Only a replica records how far its pages have advanced, and so rejects a timeline that forked earlier.
     timelines = (own_timeline,) if require_complete_copy(facts).was_primary else ("latest", own_timeline)
     files.replace(data / "recovery.signal", "", 0o600)
@@ -109,7 +109,7 @@ def detach(facts: Facts) -> None:
     with TemporaryDirectory() as private_dir:
         parameters = {"restore_command": archive.restore_command}
         Recovery(facts.programs, data, Path(private_dir), facts.archive, parameters).promote(timelines)
-    if last_commit_time := last_commit(facts, written_segments(facts)):
+    if last_commit_time := find_last_commit_time(facts, list_written_segments(facts)):
         print(f"the database continues after its commit of {last_commit_time}")
 
 

@@ -14,8 +14,8 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import holds_within, wait_until
 
 from .facts import Facts, read_facts
-from .patroni_api import LOOP_RUN_S, WAKE_UP, Api, Json, explained, is_corrupt, leader_of, members
-from .postmaster import PID_LINE, PORT_LINE, is_stopping, pid_file_number, pidfd
+from .patroni_api import LOOP_RUN_S, WAKE_UP, Api, Json, describe_error, find_leader_name, is_corrupt, list_members
+from .postmaster import PID_LINE, PORT_LINE, is_stopping, open_pidfd, read_pid_file_number
 from .sessions import member_sql
 
 SYNCHRONOUS = ("sync_standby", "quorum_standby")
@@ -35,7 +35,7 @@ ARCHIVER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver';"
 # How long to wait for a segment that is already being archived. Clients are still served meanwhile.
 ARCHIVER_TIMEOUT_S = 5.0
 # A router marks the server as down after three refused connections. The rule expires even if this program dies.
-SHUT = """
+REJECT_RULES = """
 add table inet holdfast_handover
 delete table inet holdfast_handover
 add table inet holdfast_handover
@@ -44,32 +44,32 @@ add element inet holdfast_handover shut { %d timeout %ds }
 add chain inet holdfast_handover input { type filter hook input priority -10; }
 add rule inet holdfast_handover input tcp flags & (syn | ack) == syn tcp dport @shut reject with tcp reset
 """
-OPEN = "delete table inet holdfast_handover"
+REMOVE_RULES = "delete table inet holdfast_handover"
 
 
 def switchover(facts: Facts, api: Api, candidate: str | None = None) -> None:
     """Make another member the leader: ``candidate``, if given. Raises Failed and urllib's errors."""
     own_name = api.ask("/patroni")["patroni"]["name"]
-    leader = leader_of(api.ask("/cluster")["members"])
+    leader = find_leader_name(api.ask("/cluster")["members"])
     if leader != own_name or leader == candidate:
         print(f"{leader} leads already")
         return
-    sql(facts, CHECKPOINT)
+    try_sql(facts, CHECKPOINT)
     stop_archiver(facts)
-    reason = why_not_elect(api.ask("/cluster"), api.ask("/config"), own_name, candidate)
+    reason = find_election_obstacle(api.ask("/cluster"), api.ask("/config"), own_name, candidate)
     if reason:
         print(f"using Patroni's own, slower switchover: {reason}")
-        request = {"leader": own_name, "candidate": candidate or best_candidate(api, own_name)}
+        request = {"leader": own_name, "candidate": candidate or choose_candidate(api, own_name)}
         print(api.ask("/switchover", "POST", request, timeout=60))
     else:
         leave_to_election(facts, api, candidate)
-    wait_until("this member to follow a new leader", lambda: has_moved(api, own_name), 60)
-    leader = leader_of(api.ask("/cluster")["members"])
+    wait_until("this member to follow a new leader", lambda: follows_new_leader(api, own_name), 60)
+    leader = find_leader_name(api.ask("/cluster")["members"])
     if candidate not in (None, leader):
         sys.exit(f"{leader} was elected, not {candidate}; the cluster is healthy")
 
 
-def sql(facts: Facts, text: str, **values: str) -> str:
+def try_sql(facts: Facts, text: str, **values: str) -> str:
     """Run statements and return the output. An error only lengthens the pause, so it is printed. Raises TimedOut."""
     try:
         return member_sql(facts, text, SQL_TIMEOUT_S, **values)
@@ -86,9 +86,9 @@ def stop_archiver(facts: Facts) -> None:
     The archiver finishes its current segment. Should the server not stop after all, it starts another archiver within
     a minute.
     """
-    for pid in map(int, sql(facts, ARCHIVER).split()):
+    for pid in map(int, try_sql(facts, ARCHIVER).split()):
         with suppress(FileNotFoundError, ProcessLookupError):
-            signal.pidfd_send_signal(pidfd(pid, Path(facts.data)), signal.SIGTERM)
+            signal.pidfd_send_signal(open_pidfd(pid, Path(facts.data)), signal.SIGTERM)
             holds_within(partial(is_childless, pid), ARCHIVER_TIMEOUT_S, 0.01)
 
 
@@ -97,7 +97,7 @@ def is_childless(pid: int) -> bool:
     return not Path(f"/proc/{pid}/task/{pid}/children").read_text().strip()
 
 
-def why_not_elect(cluster: Json, config: Json, own_name: str, candidate: str | None = None) -> str:
+def find_election_obstacle(cluster: Json, config: Json, own_name: str, candidate: str | None = None) -> str:
     """Return why the replicas could not elect a successor within a second of the leader's stop; "" if they can.
 
     Patroni's own switchover appoints a candidate. It holds the stopped leader for 1 s, and for another 2 s keeps the
@@ -129,7 +129,9 @@ def leave_to_election(facts: Facts, api: Api, candidate: str | None = None) -> N
     # Patroni's loop would retry for seconds if it ran during the stop. So run it now, and stop right after.
     api.ask("/config", "PATCH", WAKE_UP)
     time.sleep(LOOP_RUN_S)
-    other_senders = [int(pid) for pid in sql(facts, OTHER_SENDERS, candidate=candidate).split()] if candidate else []
+    other_senders = (
+        [int(pid) for pid in try_sql(facts, OTHER_SENDERS, candidate=candidate).split()] if candidate else []
+    )
     print(f"stopped in {1000 * stop(Path(facts.data), other_senders):.0f} ms")
     api.ask("/config", "PATCH", WAKE_UP)
 
@@ -139,9 +141,9 @@ def stop(data: Path, senders: Sequence[int] = ()) -> float:
     started_s = time.monotonic()
     # If the server has died meanwhile, the election proceeds the same way.
     with suppress(FileNotFoundError, ProcessLookupError):
-        pid = pid_file_number(data, PID_LINE)
-        postmaster = pidfd(pid, data)
-        with refusing_connections(pid_file_number(data, PORT_LINE)):
+        pid = read_pid_file_number(data, PID_LINE)
+        postmaster = open_pidfd(pid, data)
+        with refusing_connections(read_pid_file_number(data, PORT_LINE)):
             for stop_signal, timeout_s in (
                 (signal.SIGINT, FAST_STOP_TIMEOUT_S),
                 (signal.SIGQUIT, IMMEDIATE_STOP_TIMEOUT_S),
@@ -160,14 +162,14 @@ def stop(data: Path, senders: Sequence[int] = ()) -> float:
 @contextmanager
 def refusing_connections(port: int) -> Iterator[None]:
     """Refuse new connections during the block: each would cost a TLS handshake and a process, only to fail."""
-    rules(SHUT % (port, FAST_STOP_TIMEOUT_S + IMMEDIATE_STOP_TIMEOUT_S))
+    apply_nft_rules(REJECT_RULES % (port, FAST_STOP_TIMEOUT_S + IMMEDIATE_STOP_TIMEOUT_S))
     try:
         yield
     finally:
-        rules(OPEN)
+        apply_nft_rules(REMOVE_RULES)
 
 
-def rules(text: str) -> None:
+def apply_nft_rules(text: str) -> None:
     """Apply nftables rules. An error only lengthens the pause, so it is printed."""
     if not (result := commands.run(("nft", "-f", "-"), 5, feed=text)).ok:
         print(result.failure)
@@ -178,10 +180,10 @@ def end_senders(data: Path, senders: Sequence[int]) -> None:
     holds_within(lambda: not senders or is_stopping(data), FAST_STOP_TIMEOUT_S, 0.002)
     for pid in senders:
         with suppress(FileNotFoundError, ProcessLookupError):
-            signal.pidfd_send_signal(pidfd(pid, data), signal.SIGTERM)
+            signal.pidfd_send_signal(open_pidfd(pid, data), signal.SIGTERM)
 
 
-def best_candidate(api: Api, own_name: str) -> str:
+def choose_candidate(api: Api, own_name: str) -> str:
     """Return the streaming replica with the least lag, preferring synchronous ones, as Patroni accepts no other.
 
     Raises Failed if none streams.
@@ -202,11 +204,11 @@ def best_candidate(api: Api, own_name: str) -> str:
     )
 
 
-def has_moved(api: Api, own_name: str) -> bool:
+def follows_new_leader(api: Api, own_name: str) -> bool:
     """Return whether another member leads, and this one streams."""
-    members_by_name = {member["name"]: member for member in members(api)}
+    members_by_name = {member["name"]: member for member in list_members(api)}
     return (
-        leader_of(members_by_name.values()) not in (None, own_name)
+        find_leader_name(members_by_name.values()) not in (None, own_name)
         and members_by_name.get(own_name, {}).get("state") == "streaming"
     )
 
@@ -221,4 +223,4 @@ if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
     except (OSError, ValueError, KeyError, Failed) as error:
-        sys.exit(explained(error))
+        sys.exit(describe_error(error))

@@ -9,10 +9,10 @@ from pathlib import Path
 from holdfast.host.errors import Failed
 
 from .facts import Facts
-from .postmaster import PID_LINE, pid_file_number
+from .postmaster import PID_LINE, read_pid_file_number
 from .sessions import run
 
-ENGLISH = {"LC_ALL": "C", "TZ": "UTC"}
+C_LOCALE_ENV = {"LC_ALL": "C", "TZ": "UTC"}
 CONTROL_BYTES = 8192
 # During a conflict with a query, the title ends in " waiting" and does not match.
 STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})")
@@ -45,7 +45,7 @@ def read_control(facts: Facts) -> Control | None:
     path = Path(facts.data, "global/pg_control")
     if not path.exists() or path.stat().st_size < CONTROL_BYTES:
         return None
-    result = run(f"{facts.programs}/pg_controldata", facts.data, env=ENGLISH)
+    result = run(f"{facts.programs}/pg_controldata", facts.data, env=C_LOCALE_ENV)
     if "CRC checksum does not match" in result.stdout + result.stderr:
         return None
     fields = dict(re.findall(r"^(.+?): *(.*)$", result.checked(), re.MULTILINE))
@@ -68,7 +68,7 @@ def find_segments(facts: Facts, lsn: int) -> list[Path]:
 
 def dump_wal(facts: Facts, segment: Path, *options: str) -> str:
     """Return the records and errors that pg_waldump prints. Raises Failed if it did not run to its end."""
-    result = run(f"{facts.programs}/pg_waldump", *options, segment, env=ENGLISH)
+    result = run(f"{facts.programs}/pg_waldump", *options, segment, env=C_LOCALE_ENV)
     if result.exit_code not in (0, 1):
         raise Failed(result.failure)
     return result.stdout + result.stderr
@@ -99,7 +99,7 @@ def has_checkpoint(facts: Facts, control: Control) -> bool:
 def find_awaited_segment(data: Path) -> str:
     """Return the segment in which replay is idle, without its timeline; "" if replay is busy, fetching or absent."""
     with suppress(OSError, ValueError, IndexError):
-        for pid in _list_children(pid_file_number(data, PID_LINE)):
+        for pid in _list_children(read_pid_file_number(data, PID_LINE)):
             title = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").strip("\0 ")
             if match := STARTUP_TITLE.fullmatch(title):
                 is_asleep = "State:\tS" in Path(f"/proc/{pid}/status").read_text()

@@ -23,19 +23,21 @@ def metrics(member_readings: Mapping[str, Reading], vital: Mapping[str, bool]) -
     for member, reading in member_readings.items():
         labels = {"member": member, "vital": str(vital[member]).lower()}
         # A state's value is its rank by severity.
-        yield line("state", labels, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
+        yield format_sample("state", labels, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
         if reading.role:
-            yield line("role", labels | {"role": reading.role})
+            yield format_sample("role", labels | {"role": reading.role})
         if reading.state is not State.OK:
-            yield line("reason", labels | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy})
+            yield format_sample(
+                "reason", labels | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy}
+            )
         for code, text in reading.warnings.items():
-            yield line("warning", labels | {"code": code.name, "warning": text})
+            yield format_sample("warning", labels | {"code": code.name, "warning": text})
         for name, fact in reading.facts.items():
             if NUMBER.fullmatch(fact):
-                yield line("fact", labels | {"fact": name}, fact)
+                yield format_sample("fact", labels | {"fact": name}, fact)
 
 
-def line(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
+def format_sample(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
     """Return one sample in Prometheus's text format."""
     printable = {
         key: "".join(character if character.isprintable() else " " for character in text)
@@ -45,7 +47,7 @@ def line(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
     return f"holdfast_member_{name}{{{label_text}}} {value}\n"
 
 
-def complaints(member_readings: Mapping[str, Reading]) -> list[str]:
+def list_complaints(member_readings: Mapping[str, Reading]) -> list[str]:
     """Return one sentence for every member that is degraded or down."""
     states = (State.DEGRADED, State.DOWN)
     return [
@@ -64,10 +66,10 @@ def main(probes: str, target: str) -> None:
     )
     complaints_file = Path(f"{target}.complaints")
     previous_complaints = complaints_file.read_text().splitlines() if complaints_file.exists() else []
-    for complaint in complaints(member_readings):
+    for complaint in list_complaints(member_readings):
         if complaint not in previous_complaints:
             print(complaint)
-    files.replace(complaints_file, "\n".join(complaints(member_readings)))
+    files.replace(complaints_file, "\n".join(list_complaints(member_readings)))
 
 
 if __name__ == "__main__":

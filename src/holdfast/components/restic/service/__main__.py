@@ -32,12 +32,12 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .backups import list_backups, start_upkeep, stop_upkeep, verify_if_due
 from .cluster_state import upload_state
-from .progress import exclusive, lock_of
+from .progress import application_lock, host_lock
 from .repair import repair
 from .restoring import first, restore
 from .room import serve
-from .rounds import LATE_S, back_up_all, upkeep
-from .settings import settings
+from .rounds import LATE_S, back_up_all, run_maintenance
+from .settings import read_settings
 from .streams import download, list_streams, upload
 
 ARGUMENTS = {
@@ -51,7 +51,7 @@ ARGUMENTS = {
 }
 
 
-def parse(argv: list[str]) -> argparse.Namespace:
+def parse_arguments(argv: list[str]) -> argparse.Namespace:
     """Parse the command line. ``command`` in the result holds everything after ``--``."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest="verb", required=True)
@@ -88,23 +88,23 @@ def main(args: argparse.Namespace) -> None:
     elif args.verb == "restore":
         stop_upkeep()
         try:
-            with locks.locked(lock_of(args.application), DATA_TIMEOUT_S), exclusive():
+            with locks.locked(application_lock(args.application), DATA_TIMEOUT_S), host_lock():
                 restore(args.application, args.target, args.missing)
         finally:
             start_upkeep()
     elif args.verb == "first":
-        with exclusive():
+        with host_lock():
             first(args.application, args.empty)
     elif args.verb == "upkeep":
-        sys.exit(not upkeep())
-    elif failures := back_up_all(settings().places, 0 if args.shared else LATE_S):
+        sys.exit(not run_maintenance())
+    elif failures := back_up_all(read_settings().places, 0 if args.shared else LATE_S):
         print("; ".join(failures.values()))
         start_upkeep()
-        sys.exit(len(failures) == len(settings().places))
+        sys.exit(len(failures) == len(read_settings().places))
 
 
 if __name__ == "__main__":
     try:
-        main(parse(sys.argv[1:]))
+        main(parse_arguments(sys.argv[1:]))
     except Failed as error:
         sys.exit(str(error))

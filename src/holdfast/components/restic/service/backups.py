@@ -16,23 +16,23 @@ from holdfast.host.restore_tests import RestoreTest, attempt
 from holdfast.model.backup_schedule import DAY_S, WEEK_S, is_due
 
 from . import local_copy, receipts
-from .placing import LOADED
+from .placing import BULK_LOAD_FOLDER
 from .progress import ROOT
 from .repository import (
     INCOMPLETE,
-    STANDING_IN,
+    STANDBY_SUFFIX,
     Snapshot,
     check_data,
-    checked,
+    check_result,
     exists,
-    listings,
+    list_repositories,
     parent_file,
     prepare,
     restic,
     run,
     snapshots,
 )
-from .settings import Application, LocalCopy, Repository, in_folder, settings
+from .settings import Application, LocalCopy, Repository, read_settings, repositories_in_folder
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
@@ -40,7 +40,7 @@ STOP_TIMEOUT_S = 600.0
 CHECKS = ROOT / "checks.json"
 INODES = "inodes"
 # At the top of a folder: files that a restore or an import has not put in place yet.
-STAGING = (LOADED, ".import-new")
+STAGING = (BULK_LOAD_FOLDER, ".import-new")
 # FOLDER… -- COMMAND…
 FOLLOW_NO_LINK = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
@@ -72,12 +72,12 @@ def back_up_to(
 
     With ``late_s``, also back up shared folders whose usual host has made no backup for that long.
     """
-    application, failures = settings().applications[name], dict[str, Failed]()
+    application, failures = read_settings().applications[name], dict[str, Failed]()
     for repository in ready:
         try:
-            back_up_one(application, settings().host, repository, wait, (name, *tags))
+            back_up_one(application, read_settings().host, repository, wait, (name, *tags))
             if application.standby and late_s is not None:
-                stand_in(name, repository, wait, late_s)
+                back_up_as_standby(name, repository, wait, late_s)
         except Failed as error:
             failures[repository.place] = error
     return failures
@@ -88,9 +88,9 @@ def back_up_one(application: Application, host: str, repository: Repository, wai
     folders = [folder for folder in application.folders if Path(folder).is_dir()]
     if not folders:
         return
-    tag_list = ",".join((*tags, *((f"{INODES}={inodes(application)}",) if application.shared else ())))
+    tag_list = ",".join((*tags, *((f"{INODES}={inode_fingerprint(application)}",) if application.shared else ())))
     # The scan only serves a progress bar.
-    options = ("--no-scan", f"--exclude-larger-than={disk_bytes(folders)}", "--host", host, "--tag", tag_list)
+    options = ("--no-scan", f"--exclude-larger-than={largest_disk_bytes(folders)}", "--host", host, "--tag", tag_list)
     excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
     arguments = (wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     parent_id_file = parent_file(repository, tags[0], host)
@@ -98,19 +98,24 @@ def back_up_one(application: Application, host: str, repository: Repository, wai
     if application.shared and not local_copy.is_mount_due(parent_id_file) and (copy := current_copy(application)):
         # Inodes and times differ from those in the mount, so these snapshots have parents of their own.
         begun, local_parent_id_file = time.time(), parent_file(repository, tags[0], f"{host} local")
-        wrapper = local_copy.reading_from(copy, without_links(application))
+        wrapper = local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, local_parent_id_file)
         # An unreliable snapshot gets no receipt, so it does not count as a backup.
-        if is_complete_read(repository, result) and local_copy.is_sound(copy, repository, snapshot_id, begun):
-            sign(repository, wait, tags[0], result, snapshot_id)
+        if is_complete_read(repository, result) and local_copy.is_reliable(copy, repository, snapshot_id, begun):
+            sign_snapshot(repository, wait, tags[0], result, snapshot_id)
             return
-    sign(repository, wait, tags[0], *make_snapshot(repository, arguments, without_links(application), parent_id_file))
+    sign_snapshot(
+        repository,
+        wait,
+        tags[0],
+        *make_snapshot(repository, arguments, no_symlinks_wrapper(application), parent_id_file),
+    )
 
 
 def is_complete_read(repository: Repository, result: commands.Result) -> bool:
     """Return whether a backup of the local copy has saved every file; if not, print why."""
     try:
-        checked(repository, result)
+        check_result(repository, result)
     except Failed as error:
         print(f"the shared files are read again through their mount: {error}")
         return False
@@ -119,7 +124,7 @@ def is_complete_read(repository: Repository, result: commands.Result) -> bool:
 
 def current_copy(application: Application) -> LocalCopy | None:
     """Return this host's copy of an application's shared folders, if it may be read in their place now."""
-    copy = settings().local_copy if application.shared else None
+    copy = read_settings().local_copy if application.shared else None
     return copy if copy and local_copy.is_current(copy) else None
 
 
@@ -143,11 +148,11 @@ def make_snapshot(
     return result, snapshot_id
 
 
-def sign(repository: Repository, wait: str, name: str, result: commands.Result, snapshot_id: str) -> None:
+def sign_snapshot(repository: Repository, wait: str, name: str, result: commands.Result, snapshot_id: str) -> None:
     """Add a receipt for the snapshot, if one was made. Raises Failed unless the snapshot is complete."""
     is_complete = False
     try:
-        checked(repository, result)
+        check_result(repository, result)
         is_complete = True
     finally:
         if snapshot_id:
@@ -161,7 +166,7 @@ def add_receipt(repository: Repository, wait: str, tags: Mapping[str, str]) -> N
     restic(repository, wait, "backup", *options, "--stdin-from-command", "--", "echo")
 
 
-def disk_bytes(folders: Sequence[str]) -> int:
+def largest_disk_bytes(folders: Sequence[str]) -> int:
     """Return the size of the folders' largest disk. A file that is larger is sparse, and may take days to read.
 
     Raises Failed.
@@ -172,20 +177,22 @@ def disk_bytes(folders: Sequence[str]) -> int:
         raise Failed(str(error)) from None
 
 
-def oversized(application: Application) -> str:
+def find_oversized_file(application: Application) -> str:
     """Return the path of one file that backups exclude because of its size, or "" if none is found."""
     with suppress(Failed):
         if folders := [folder for folder in application.folders if Path(folder).is_dir()]:
-            find = ("find", *folders, "-type", "f", "-size", f"+{disk_bytes(folders)}c", "-print0", "-quit")
+            find = ("find", *folders, "-type", "f", "-size", f"+{largest_disk_bytes(folders)}c", "-print0", "-quit")
             copy = current_copy(application)
             wrapper = (
-                local_copy.reading_from(copy, without_links(application)) if copy else without_links(application)
+                local_copy.bind_mount_wrapper(copy, no_symlinks_wrapper(application))
+                if copy
+                else no_symlinks_wrapper(application)
             )
             return commands.run((*wrapper, *find), DATA_STALL).stdout.removesuffix("\0")
     return ""
 
 
-def without_links(application: Application) -> tuple[str, ...]:
+def no_symlinks_wrapper(application: Application) -> tuple[str, ...]:
     """Return a command prefix that disables symlinks in all folders that the application can write to.
 
     Otherwise the application could make root read or write any path, by replacing a directory with a symlink.
@@ -194,29 +201,29 @@ def without_links(application: Application) -> tuple[str, ...]:
     return ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
 
 
-def stand_in(name: str, repository: Repository, wait: str, late_s: float) -> None:
+def back_up_as_standby(name: str, repository: Repository, wait: str, late_s: float) -> None:
     """Back up an application's shared folders if their usual host has not done so for ``late_s``. Raises Failed.
 
     That host must have backed up these same folders before: until then, new ones are empty or half restored.
     """
-    application = settings().applications[name]
+    application = read_settings().applications[name]
     standby, all_snapshots = (
         Application(application.standby, application.user, application.standby),
-        listed_backups(snapshots(repository)),
+        select_file_backups(snapshots(repository)),
     )
     regular = [
         backup for backup in all_snapshots if backup.application == name and not backup.undo and not backup.stands_in
     ]
-    end_times = [backup.ended for backup in regular if backup.words.get(INODES) == inodes(standby)]
+    end_times = [backup.ended for backup in regular if backup.words.get(INODES) == inode_fingerprint(standby)]
     if not end_times and not late_s:
         raise Failed(
             f"{repository.place}: only the first host of {name} can make the first backup of its shared files"
         )
     if end_times and max(end_times) <= time.time() - late_s:
-        back_up_one(standby, settings().host + STANDING_IN, repository, wait, (name,))
+        back_up_one(standby, read_settings().host + STANDBY_SUFFIX, repository, wait, (name,))
 
 
-def inodes(application: Application) -> str:
+def inode_fingerprint(application: Application) -> str:
     """Return a fingerprint that changes when a shared folder is recreated. It is the same on every host."""
     return "-".join(
         str(Path(folder).stat().st_ino) if Path(folder).is_dir() else "none" for folder in sorted(application.shared)
@@ -225,7 +232,9 @@ def inodes(application: Application) -> str:
 
 def counts(all_snapshots: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
     """Return, by application, the file count of a host's newest backup and the highest count within a week."""
-    host_backups = [backup for backup in listed_backups(all_snapshots) if backup.host == host and not backup.undo]
+    host_backups = [
+        backup for backup in select_file_backups(all_snapshots) if backup.host == host and not backup.undo
+    ]
     recent = [backup for backup in host_backups if now - backup.ended < WEEK_S]
     return {
         name: (files, max(backup.files for backup in recent if backup.application == name))
@@ -250,7 +259,7 @@ def read_checks() -> dict[str, RestoreTest]:
 
 def verify_if_due() -> None:
     """Verify the repositories that this host maintains: once a week, and daily after a failure."""
-    for repository in (*settings().places, *settings().stores):
+    for repository in (*read_settings().places, *read_settings().stores):
         previous = read_checks().get(repository.name, RestoreTest())
         period_s = DAY_S if previous.why else WEEK_S
         # Keep the same sample until it passes: another sample would hide the damage.
@@ -276,7 +285,7 @@ def verify(repository: Repository, sample: int) -> str:
     return "verified"
 
 
-def listed_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+def select_file_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     """Return the file backups among snapshots that are sorted oldest first.
 
     Version 1.0.0 did not sign backups, so a missing signature is no fault before an application's first signed
@@ -295,15 +304,15 @@ def listed_backups(all_snapshots: Sequence[Snapshot]) -> list[Snapshot]:
 
 def list_backups(folder: str = "") -> list[dict[str, object]]:
     """Return the backups of files in every repository."""
-    checks, places = {} if folder else read_checks(), in_folder(settings().places, folder)
-    damage = {store.place: checks[store.name].why for store in settings().stores if store.name in checks}
+    checks, places = {} if folder else read_checks(), repositories_in_folder(read_settings().places, folder)
+    damage = {store.place: checks[store.name].why for store in read_settings().stores if store.name in checks}
     checked_listings = (
-        (listing, checks.get(listing.repository.place, RestoreTest())) for listing in listings(places)
+        (listing, checks.get(listing.repository.place, RestoreTest())) for listing in list_repositories(places)
     )
     return [
         {
             "place": listing.repository.place,
-            "backups": listed_backups(listing.snapshots),
+            "backups": select_file_backups(listing.snapshots),
             "error": listing.error or check.why or damage.get(listing.repository.place, ""),
             "proven": check.proven,
         }
@@ -311,7 +320,7 @@ def list_backups(folder: str = "") -> list[dict[str, object]]:
     ]
 
 
-def differ(repository: Repository, present: Snapshot, backup: Snapshot) -> bool:
+def snapshots_differ(repository: Repository, present: Snapshot, backup: Snapshot) -> bool:
     """Return whether two snapshots differ in their set of files or in a file's content."""
     summary = json.loads(restic(repository, "diff", "--json", "--no-lock", present.id, backup.id).splitlines()[-1])
     kinds = ("files", "dirs", "others")

@@ -11,9 +11,9 @@ from pathlib import Path
 from holdfast.host import records
 from holdfast.host.errors import Failed
 
-from .progress import ROOT, exclusive
+from .progress import ROOT, host_lock
 from .repository import QUERY_TIMEOUT_S, NoRepositoryError, exists, prepare, restic
-from .settings import Repository, settings
+from .settings import Repository, read_settings
 
 STATE = Path("/var/lib/holdfast/state")
 # An `Upload` for each storage.
@@ -39,14 +39,14 @@ def upload_state() -> None:
         return
     # Every change to the folder is a rename or a removal, so its mtime serves as the version.
     version, uploads = STATE.stat().st_mtime, records.read_or(dict[str, Upload], SENT, {})
-    for storage in settings().places:
+    for storage in read_settings().places:
         last_upload, new_upload = uploads.get(storage.place, Upload()), Upload(version, storage.state)
         if not storage.state or last_upload == new_upload:
             continue
         try:
             # Fails unless our key opens the backups: the state there may have the only key that does.
             if not exists(storage):
-                with exclusive():
+                with host_lock():
                     prepare(storage)
             upload(replace(storage, repository=storage.state, sealed=True))
             uploads[storage.place] = new_upload

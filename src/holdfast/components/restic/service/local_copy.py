@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.model.backup_schedule import DAY_S, is_due
 
-from .repository import checked, run
+from .repository import check_result, run
 from .settings import LocalCopy, Repository
 
 CHECK_TIMEOUT_S = 60.0
@@ -32,7 +32,7 @@ def is_current(copy: LocalCopy) -> bool:
     return result.ok
 
 
-def reading_from(copy: LocalCopy, wrapper: tuple[str, ...]) -> tuple[str, ...]:
+def bind_mount_wrapper(copy: LocalCopy, wrapper: tuple[str, ...]) -> tuple[str, ...]:
     """Extend the command prefix ``wrapper`` so that the command sees the copy at the path of the mount."""
     bind_mount = ("unshare", "--mount", "sh", "-ec", COVER_MOUNT, "-", copy.path, copy.mounted)
     return (*bind_mount, *wrapper, *WITHOUT_TRUSTED_ATTRIBUTES)
@@ -48,7 +48,7 @@ def is_mount_due(parent_file: Path) -> bool:
     return is_due(time.time(), parent_file.stat().st_mtime, DAY_S)
 
 
-def is_sound(copy: LocalCopy, repository: Repository, snapshot_id: str, begun: float) -> bool:
+def is_reliable(copy: LocalCopy, repository: Repository, snapshot_id: str, begun: float) -> bool:
     """Return whether a snapshot of the copy is reliable. ``begun`` is its start in Unix time. Raises Failed."""
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, "rb") as listing:
@@ -56,7 +56,7 @@ def is_sound(copy: LocalCopy, repository: Repository, snapshot_id: str, begun: f
         # A reader that has failed must not leave restic waiting.
         is_reused.add_done_callback(lambda _: listing.close())
         with os.fdopen(write_fd, "wb") as pipe:
-            checked(repository, run(repository, "ls", "--json", "--no-lock", snapshot_id, stdout=pipe))
+            check_result(repository, run(repository, "ls", "--json", "--no-lock", snapshot_id, stdout=pipe))
         if is_reused.result():
             print("the shared files are read again through their mount: one has got the inode of another")
             return False

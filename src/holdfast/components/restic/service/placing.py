@@ -22,9 +22,9 @@ from .repository import restic, run
 from .settings import Repository
 
 # Prefix of the staging folder, where files wait until they are moved into place.
-BESIDE = "restoring-"
+STAGING_PREFIX = "restoring-"
 # The folder inside a shared folder to which a bulk load copies the files.
-LOADED = ".import-restored"
+BULK_LOAD_FOLDER = ".import-restored"
 NOGROUP = 65534
 
 
@@ -40,7 +40,7 @@ class NoSpaceError(Failed):
     """There is not enough free space to stage the restored files."""
 
 
-def put_back(
+def restore_via_staging(
     repository: Repository,
     restore_args: tuple[str, ...],
     folder: Path,
@@ -59,21 +59,21 @@ def put_back(
     """
     if bulk_load:
         # Left by a restore that was killed.
-        as_owner(owner, folder, lambda: clear(Path(LOADED)))
+        run_as_owner(owner, folder, lambda: remove_path(Path(BULK_LOAD_FOLDER)))
     # Only one restore runs at a time, so these were left by one that was killed.
-    for leftover in ROOT.glob(f"{BESIDE}*"):
-        clear(leftover)
+    for leftover in ROOT.glob(f"{STAGING_PREFIX}*"):
+        remove_path(leftover)
     # If the snapshot does not fit, this folder's part of it still may.
     is_whole = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
-    changes = [] if is_whole else differences(repository, *restore_args, "--target", str(folder), *options)
+    changes = [] if is_whole else list_differences(repository, *restore_args, "--target", str(folder), *options)
     deleted_paths = [entry.item for entry in changes if entry.action == "deleted"]
     size_bytes = sum(entry.size_bytes for entry in changes if entry.action in ("restored", "updated"))
     if shortage := space_shortage(size_bytes, ROOT, folder):
         raise NoSpaceError(shortage)
-    patterns = wanted(changes)
+    patterns = include_patterns(changes)
     # Free the memory for restic.
     del changes
-    with TemporaryDirectory(dir=ROOT, prefix=BESIDE) as temp_dir:
+    with TemporaryDirectory(dir=ROOT, prefix=STAGING_PREFIX) as temp_dir:
         (staging := Path(temp_dir, "files")).mkdir()
         if is_whole:
             restic(repository, *restore_args, "--quiet", "--target", str(staging))
@@ -89,17 +89,19 @@ def put_back(
                 f"{temp_dir}/patterns",
             )
         commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", staging), DATA_STALL)
-        is_loaded = bool(bulk_load) and not is_empty(staging) and try_bulk_load(bulk_load, staging, folder / LOADED)
+        is_loaded = (
+            bool(bulk_load) and not is_empty(staging) and try_bulk_load(bulk_load, staging, folder / BULK_LOAD_FOLDER)
+        )
 
         def publish() -> None:
             if is_loaded:
                 # Done as the owner, who could have replaced the folder with a symlink.
-                os.chdir(folder / LOADED)
-            move_in(folder, deleted_paths, missing="--overwrite=never" in options)
+                os.chdir(folder / BULK_LOAD_FOLDER)
+            move_into_folder(folder, deleted_paths, missing="--overwrite=never" in options)
             if is_loaded:
-                shutil.rmtree(folder / LOADED)
+                shutil.rmtree(folder / BULK_LOAD_FOLDER)
 
-        as_owner(owner, staging, publish)
+        run_as_owner(owner, staging, publish)
 
 
 def try_bulk_load(command: tuple[str, ...], source: Path, target: Path) -> bool:
@@ -124,7 +126,7 @@ def space_shortage(size_bytes: int, *folders: Path) -> str:
     return ""
 
 
-def differences(repository: Repository, *arguments: str) -> list[Difference]:
+def list_differences(repository: Repository, *arguments: str) -> list[Difference]:
     """Return what restic would do to each file. Raises Failed."""
     read_fd, write_fd = os.pipe()
     with ThreadPoolExecutor(1) as pool, os.fdopen(read_fd, encoding="utf-8", errors="replace") as output:
@@ -153,7 +155,7 @@ def parse_differences(lines: Iterable[str]) -> list[Difference]:
     return entries
 
 
-def wanted(entries: list[Difference]) -> list[str]:
+def include_patterns(entries: list[Difference]) -> list[str]:
     """Return restic's include patterns for the files to restore.
 
     restic tries every pattern on every file, so a directory without unchanged files gets a single pattern.
@@ -171,7 +173,7 @@ def wanted(entries: list[Difference]) -> list[str]:
     return sorted(re.sub(r"[^\w./-]", "?", str(root)) for root in roots)
 
 
-def as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> None:
+def run_as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> None:
     """Run ``work`` in a child process, as ``owner`` and inside ``folder``. Raises Failed with the child's error."""
     reader, writer = os.pipe()
     if not (child := os.fork()):
@@ -194,14 +196,14 @@ def as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> N
         raise Failed(f"the files cannot be put in place: {reason or 'the process that moves them was killed'}")
 
 
-def move_in(folder: Path, deleted_paths: list[str], missing: bool) -> None:
+def move_into_folder(folder: Path, deleted_paths: list[str], missing: bool) -> None:
     """Remove ``deleted_paths``, then move the contents of the current directory into ``folder``.
 
     With ``missing``, existing files are left untouched.
     """
     folder.mkdir(parents=True, exist_ok=True)
     for name in deleted_paths:
-        clear(Path(name))
+        remove_path(Path(name))
     for directory, folders, files in os.walk("."):
         # os.walk lists symlinks to directories among the folders.
         links = [name for name in folders if Path(directory, name).is_symlink()]
@@ -212,7 +214,7 @@ def move_in(folder: Path, deleted_paths: list[str], missing: bool) -> None:
             if missing and os.path.lexists(target):
                 folders.remove(name)
                 continue
-            clear(target)
+            remove_path(target)
             if try_rename(Path(directory, name), target):
                 folders.remove(name)
             else:
@@ -222,7 +224,7 @@ def move_in(folder: Path, deleted_paths: list[str], missing: bool) -> None:
             if not (missing and os.path.lexists(target)):
                 # This includes a symlink to a directory: shutil.move would move the file into it.
                 if target.is_dir():
-                    clear(target)
+                    remove_path(target)
                 shutil.move(Path(directory, name), target)
 
 
@@ -239,7 +241,7 @@ def is_folder(path: Path) -> bool:
     return path.is_dir() and not path.is_symlink()
 
 
-def clear(path: Path) -> None:
+def remove_path(path: Path) -> None:
     """Remove a file, symlink or directory tree, if it exists."""
     if is_folder(path):
         shutil.rmtree(path)

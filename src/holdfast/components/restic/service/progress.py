@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.host import files, locks, records
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .settings import settings
+from .settings import read_settings
 
 ROOT = Path("/var/lib/restic")
 PROGRESS, LOCK = ROOT / "note.json", ROOT / "lock"
@@ -41,38 +41,38 @@ class Progress:
     folders: frozenset[str] = frozenset()
 
 
-def progress() -> Progress:
+def read_progress() -> Progress:
     """Read the state file; return an empty state if it is missing or damaged."""
     return records.read_or(Progress, PROGRESS, Progress())
 
 
-def record(**changes: Any) -> None:
-    """Update fields of the state file. The caller holds `exclusive`."""
-    records.write(PROGRESS, replace(progress(), **changes))
+def update_progress(**changes: Any) -> None:
+    """Update fields of the state file. The caller holds `host_lock`."""
+    records.write(PROGRESS, replace(read_progress(), **changes))
 
 
-def mark(name: str, *restoring_folders: str) -> None:
+def set_restore_status(name: str, *restoring_folders: str) -> None:
     """Record that an application's files are complete, or that ``restoring_folders`` are being restored."""
     files.replace(KNOWN / name, "\n".join((BEGUN, *restoring_folders)) if restoring_folders else "here")
 
 
-def interrupted(name: str) -> list[str]:
+def interrupted_folders(name: str) -> list[str]:
     """Return the folders whose first restore was interrupted."""
     status, *folders = (KNOWN / name).read_text().split("\n") if (KNOWN / name).exists() else [""]
     # Older versions listed no folders, which meant all of them.
-    return (folders or list(settings().applications[name].folders)) if status == BEGUN else []
+    return (folders or list(read_settings().applications[name].folders)) if status == BEGUN else []
 
 
-def is_known(name: str) -> bool:
+def has_complete_files(name: str) -> bool:
     """Return whether an application's files are complete. If not, an empty folder could become the newest backup."""
-    return (KNOWN / name).exists() and not interrupted(name)
+    return (KNOWN / name).exists() and not interrupted_folders(name)
 
 
-def lock_of(name: str) -> Path:
+def application_lock(name: str) -> Path:
     """Return the lock file of an application. A backup that has outlasted its turn holds only this lock."""
     return LOCK.with_name(f"lock-{name}")
 
 
-def exclusive() -> AbstractContextManager[object]:
+def host_lock() -> AbstractContextManager[object]:
     """Return the lock that serialises backup rounds and restores of files on this host. Raises Busy."""
     return locks.locked(LOCK, DATA_TIMEOUT_S)

@@ -14,20 +14,20 @@ from holdfast.model.backup_schedule import WEEK_S
 
 from .progress import ROOT
 from .repository import CACHE, SHORT_LOCK_WAIT, remove_stale_locks, restic
-from .settings import Repository, settings
+from .settings import Repository, read_settings
 
 # The quarantine; a marker that the index must be rebuilt; a spare copy of the indispensable config and keys.
 DAMAGED, OWED, SPARE = ROOT / "damaged", ROOT / "index-owed", ROOT / "spare"
 # Every file but the config is named by the SHA-256 of its content. Small files are verified here. Data files are
 # only checked for being empty; the weekly verification finds other damage.
-SMALL, LARGE = ("keys", "locks", "snapshots", "index"), "data"
-INDEXED = ("index", LARGE)
-NAME = re.compile("[0-9a-f]{64}")
+METADATA_FOLDERS, DATA_FOLDER = ("keys", "locks", "snapshots", "index"), "data"
+INDEXED = ("index", DATA_FOLDER)
+SHA256_NAME = re.compile("[0-9a-f]{64}")
 
 
 def repair(folder: str = "") -> None:
     """Quarantine damaged files and remove stale locks in all local repositories, or only the one in ``folder``."""
-    for repository in (*settings().places, *settings().stores):
+    for repository in (*read_settings().places, *read_settings().stores):
         root = Path(repository.repository)
         if repository.here and folder in ("", repository.repository) and root.is_dir() and any(root.iterdir()):
             try:
@@ -40,7 +40,7 @@ def repair(folder: str = "") -> None:
 def remove_unused_caches() -> None:
     """Remove the caches of repositories that have moved, and of earlier versions. restic touches one at each use."""
     for cache in (*Path(CACHE).glob("*/*"), *Path(CACHE).glob("*")):
-        if NAME.fullmatch(cache.name) and time.time() - cache.stat().st_mtime > WEEK_S:
+        if SHA256_NAME.fullmatch(cache.name) and time.time() - cache.stat().st_mtime > WEEK_S:
             shutil.rmtree(cache, ignore_errors=True)
 
 
@@ -50,7 +50,7 @@ def repair_one(repository: Repository, root: Path) -> None:
         path.with_name(f"{path.name}-databases") if repository.is_store else path for path in (OWED, SPARE)
     )
     entry = None
-    for file in damaged(root):
+    for file in find_damaged_files(root):
         if file.parent.name == "locks":
             file.unlink(missing_ok=True)
             continue
@@ -62,7 +62,7 @@ def repair_one(repository: Repository, root: Path) -> None:
             files.move(file.resolve(), entry / f"{file.parent.name}-{file.name}")
     if entry:
         quarantine.trim(DAMAGED)
-    if not keep_spare(root, spare):
+    if not sync_spare_keys(root, spare):
         return
     if any((root / "locks").glob("*")):
         remove_stale_locks(repository)
@@ -73,7 +73,7 @@ def repair_one(repository: Repository, root: Path) -> None:
         rebuild_marker.unlink(missing_ok=True)
 
 
-def keep_spare(root: Path, spare: Path) -> bool:
+def sync_spare_keys(root: Path, spare: Path) -> bool:
     """Create the spare copy of the config and keys, or restore from it; return whether the repository has them."""
     config, keys = root / "config", root / "keys"
     is_intact = config.exists() and config.stat().st_size > 0 and any(keys.glob("*"))
@@ -95,23 +95,26 @@ def keep_spare(root: Path, spare: Path) -> bool:
     return is_intact
 
 
-def damaged(root: Path) -> Iterator[Path]:
+def find_damaged_files(root: Path) -> Iterator[Path]:
     """Yield the files that are empty or fail their checksum."""
     hashed_files = (
-        file for name in (*SMALL, LARGE) for file in (root / name).rglob("*") if NAME.fullmatch(file.name)
+        file
+        for name in (*METADATA_FOLDERS, DATA_FOLDER)
+        for file in (root / name).rglob("*")
+        if SHA256_NAME.fullmatch(file.name)
     )
     for file in hashed_files:
         try:
-            if not file.stat().st_size or is_wrong(file, root):
+            if not file.stat().st_size or has_wrong_checksum(file, root):
                 yield file
         except FileNotFoundError:
             # A lock that its owner has just removed.
             continue
 
 
-def is_wrong(file: Path, root: Path) -> bool:
+def has_wrong_checksum(file: Path, root: Path) -> bool:
     """Return whether a file's SHA-256 differs from its name. Data files are not read, and always pass."""
-    if file.relative_to(root).parts[0] == LARGE:
+    if file.relative_to(root).parts[0] == DATA_FOLDER:
         return False
     with file.open("rb") as content:
         return hashlib.file_digest(content, "sha256").hexdigest() != file.name

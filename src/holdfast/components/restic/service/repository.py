@@ -21,7 +21,7 @@ from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.host.waiting import polls
 
 from . import receipts
-from .room import refusal
+from .room import refusal_reason
 from .settings import Repository
 
 ENGINE, CACHE = "restic", "/var/cache/restic"
@@ -34,7 +34,7 @@ NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
 # The tag of a backup of what a restore is about to replace.
 UNDO = "undo"
 # Appended to the name of a host that backs up shared folders on behalf of their usual host.
-STANDING_IN = " (shared)"
+STANDBY_SUFFIX = " (shared)"
 VANISHED = "no such file or directory"
 # ESTALE, with the path. A name that is not UTF-8 arrives changed, and would seem to be gone.
 STALE = re.compile(
@@ -91,7 +91,7 @@ class Snapshot:
     @property
     def stands_in(self) -> bool:
         """Whether it has shared folders that another host usually backs up."""
-        return self.host.endswith(STANDING_IN)
+        return self.host.endswith(STANDBY_SUFFIX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ def run(
     options = commands.Options(env=os.environ | repository.environment | secrets, stdout=stdout)
     try:
         result = (
-            disks.run_backup(argv, timeout_s, partial(refusal, repository), **options)
+            disks.run_backup(argv, timeout_s, partial(refusal_reason, repository), **options)
             if "backup" in arguments
             else commands.run(argv, timeout_s, **options)
         )
@@ -133,7 +133,7 @@ def run(
     if result.exit_code == NO_REPOSITORY:
         raise NoRepositoryError(f"{repository.place} has no repository yet")
     if result.exit_code == LOCKED:
-        lines = plain_errors(result.stderr)
+        lines = extract_error_lines(result.stderr)
         lock_description = next(
             (line.partition("repository is ")[2] for line in lines if "already locked" in line), "locked"
         )
@@ -147,12 +147,12 @@ def restic(
     repository: Repository, *arguments: str, timeout_s: commands.Limit = DATA_STALL, by: tuple[str, ...] = ()
 ) -> str:
     """Run restic and return its stdout. Raises Failed, NoRepositoryError, LockedError."""
-    return checked(repository, run(repository, *arguments, timeout_s=timeout_s, by=by))
+    return check_result(repository, run(repository, *arguments, timeout_s=timeout_s, by=by))
 
 
-def checked(repository: Repository, result: commands.Result) -> str:
+def check_result(repository: Repository, result: commands.Result) -> str:
     """Return the stdout of a restic run. Raises Failed with the last error if the run failed."""
-    lines = plain_errors(result.stderr)
+    lines = extract_error_lines(result.stderr)
     errors = [line for line in lines if line.startswith("error: ") and not is_harmless(line)]
     if not result.ok and (result.exit_code != INCOMPLETE or errors):
         # If a command whose output is being stored fails, restic's own error gives only the exit code.
@@ -163,7 +163,7 @@ def checked(repository: Repository, result: commands.Result) -> str:
     return result.stdout
 
 
-def plain_errors(stderr: str) -> list[str]:
+def extract_error_lines(stderr: str) -> list[str]:
     """Return restic's error lines as it prints them without --json, and without stack traces."""
 
     def plain_text(line: str) -> str:
@@ -238,11 +238,13 @@ def remove_stale_locks(repository: Repository) -> None:
     restic tests a local lock by signalling its PID, which could kill an unrelated process that has reused the PID.
     So it runs in a new PID namespace, unless another restic is running on this host.
     """
-    wrapper = () if ENGINE in map(name_of, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
+    wrapper = (
+        () if ENGINE in map(read_process_name, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
+    )
     restic(repository, "unlock", timeout_s=QUERY_TIMEOUT_S, by=wrapper)
 
 
-def name_of(comm_file: Path) -> str:
+def read_process_name(comm_file: Path) -> str:
     """Return a process's name from its ``comm`` file, or "" if the process has exited."""
     try:
         return comm_file.read_text().strip()
@@ -266,13 +268,13 @@ def prepare(repository: Repository) -> None:
 def snapshots(repository: Repository) -> list[Snapshot]:
     """Return the snapshots in a repository, oldest first. Raises Failed when it does not answer."""
     try:
-        entries = json.loads(snapshots_json(repository)) or []
+        entries = json.loads(fetch_snapshots_json(repository)) or []
     except NoRepositoryError:
         return []
     backups, attached = dict[str, Snapshot](), defaultdict[str, list[Snapshot]](list)
     for entry in entries:
         if all(entry.get(key) for key in ("tags", "summary", "paths")):
-            snapshot = snapshot_of(entry)
+            snapshot = parse_snapshot(entry)
             if subject := snapshot.words.get("receipt", snapshot.name[:8] if snapshot.what == "test" else ""):
                 attached[subject].append(snapshot)
             else:
@@ -305,7 +307,7 @@ def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
     return replace(backup, fault=fault, tested=last.ended, attachments=tuple(test.id for test in tests))
 
 
-def snapshots_json(repository: Repository) -> str:
+def fetch_snapshots_json(repository: Repository) -> str:
     """Return restic's JSON list of snapshots, retrying after a timeout while the cache grows. Raises Failed.
 
     Every uncached snapshot takes several round trips, and a binlog adds two a minute. A longer timeout would let
@@ -325,7 +327,7 @@ def cached_snapshots() -> set[Path]:
     return {path for path in Path(CACHE).glob("*/*/snapshots/*/*") if re.fullmatch("[0-9a-f]{64}", path.name)}
 
 
-def snapshot_of(entry: dict[str, Any]) -> Snapshot:
+def parse_snapshot(entry: dict[str, Any]) -> Snapshot:
     """Return a snapshot from restic's JSON."""
     summary, tags, paths = entry["summary"], entry["tags"], tuple(entry["paths"])
     begun, ended = (
@@ -347,7 +349,7 @@ def snapshot_of(entry: dict[str, Any]) -> Snapshot:
     )
 
 
-def listings(repositories: Sequence[Repository]) -> list[Listing]:
+def list_repositories(repositories: Sequence[Repository]) -> list[Listing]:
     """List the snapshots of all repositories, in parallel because an unreachable one is slow to fail."""
 
     def listing(repository: Repository) -> Listing:

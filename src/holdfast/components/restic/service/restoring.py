@@ -16,20 +16,20 @@ from holdfast.host.files import flush
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import DAY_S, utc
 
-from .backups import back_up, differ, start_upkeep, without_links
-from .placing import NoSpaceError, differences, is_empty, put_back
-from .progress import ROOT, interrupted, mark, progress, record
+from .backups import back_up, no_symlinks_wrapper, snapshots_differ, start_upkeep
+from .placing import NoSpaceError, is_empty, list_differences, restore_via_staging
+from .progress import ROOT, interrupted_folders, read_progress, set_restore_status, update_progress
 from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
-from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, snapshots
-from .settings import Application, Repository, in_folder, settings
+from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, list_repositories, lock_option, restic, snapshots
+from .settings import Application, Repository, read_settings, repositories_in_folder
 
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
 # How long a new server waits for an unreachable repository, which may be starting on another new host.
-SILENT_TIMEOUT_S = 20.0
+UNREACHABLE_TIMEOUT_S = 20.0
 # A restore that is repeated within this time does not change the state that --undo returns to.
 REPEATED_WITHIN_S = DAY_S
 # A backup, and the folders that are restored from it.
-Part = tuple[Repository, Snapshot, Application]
+RestoreSource = tuple[Repository, Snapshot, Application]
 
 
 def first(name: str, may_be_empty: bool = False) -> None:
@@ -37,60 +37,60 @@ def first(name: str, may_be_empty: bool = False) -> None:
 
     Raises Failed while it is unknown whether backups exist: an empty folder must not be served or backed up then.
     """
-    application = settings().applications[name]
+    application = read_settings().applications[name]
     empty_folders = tuple(
-        folder for folder in application.folders if folder in interrupted(name) or is_empty(Path(folder))
+        folder for folder in application.folders if folder in interrupted_folders(name) or is_empty(Path(folder))
     )
     if empty_folders and (choice := last_backup(name, may_be_empty)):
-        parts = list(parts_of(name, choice, replace(application, folders=empty_folders), math.inf))
+        parts = list(split_by_source(name, choice, replace(application, folders=empty_folders), math.inf))
         refuse_unverified(parts)
-        mark(name, *empty_folders)
+        set_restore_status(name, *empty_folders)
         notes = [note for part in parts for note in restore_folders(*part, missing=False, was_empty=True)]
         notes += add_newer_files(name, parts, math.inf, missing=False)
         print(f"the files of {name} are those of {utc(choice[1].begun)}, from {choice[0].place}", *notes, sep="; ")
-    mark(name)
+    set_restore_status(name)
     start_upkeep()
 
 
 def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
     """Return an application's newest backup, or None if it has none or that one was rejected. Raises Failed."""
-    for _ in polls(SILENT_TIMEOUT_S, 1.0):
-        repository_listings = listings(settings().places)
+    for _ in polls(UNREACHABLE_TIMEOUT_S, 1.0):
+        repository_listings = list_repositories(read_settings().places)
         errors = [listing.error for listing in repository_listings if listing.error]
         if not errors or may_be_empty:
             # The clock of a new server may be behind all backups.
             choices = filter(
-                None, (newest_of(name, repository_listings, before) for before in (time.time(), math.inf))
+                None, (find_best_backup(name, repository_listings, before) for before in (time.time(), math.inf))
             )
-            best = max(choices, key=lambda choice: preference(choice[1])[:-1], default=None)
+            best = max(choices, key=lambda choice: backup_rank(choice[1])[:-1], default=None)
             return None if best and (ROOT / f"reject-{best[1].id}").exists() else best
-    hint = f"to go on with what the others have, run this on {settings().host}: {PROGRAM} first {name} --empty"
+    hint = f"to go on with what the others have, run this on {read_settings().host}: {PROGRAM} first {name} --empty"
     raise Failed(f"nobody knows whether {name} has files in these backups: {'; '.join(errors)}; {hint}")
 
 
-def preference(backup: Snapshot) -> tuple[bool, bool, float]:
+def backup_rank(backup: Snapshot) -> tuple[bool, bool, float]:
     """Return the sort key for choosing a backup: signed over unsigned, complete over incomplete, then the newest."""
     return backup.fault not in (UNSIGNED, REPAIRED), backup.undo or backup.fault in ("", UNSIGNED), backup.begun
 
 
 def is_unverified(backup: Snapshot) -> bool:
     """Return whether a backup may be forged or damaged, and no operator has accepted it."""
-    may_be_forged = backup.fault == UNSIGNED and settings().applications[backup.application].has_outsiders
+    may_be_forged = backup.fault == UNSIGNED and read_settings().applications[backup.application].has_outsiders
     return (may_be_forged or backup.fault == REPAIRED) and not (ROOT / f"accept-{backup.id}").exists()
 
 
-def refuse_unverified(parts: Iterable[Part]) -> None:
+def refuse_unverified(parts: Iterable[RestoreSource]) -> None:
     """Raise Failed if a restore would use a backup that `is_unverified`."""
     for repository, backup, _ in parts:
         if is_unverified(backup):
             raise Failed(
                 f"backup {backup.id} of {utc(backup.begun)} on {repository.place} {backup.fault}. If you trust it "
-                f"(version 1.0.0 signed none), run this on {settings().host}, and try again: touch "
+                f"(version 1.0.0 signed none), run this on {read_settings().host}, and try again: touch "
                 f"{ROOT}/accept-{backup.id}; a new server starts empty after: touch {ROOT}/reject-{backup.id}"
             )
 
 
-def add_newer_files(name: str, parts: Iterable[Part], before: float, missing: bool) -> Iterator[str]:
+def add_newer_files(name: str, parts: Iterable[RestoreSource], before: float, missing: bool) -> Iterator[str]:
     """Restore the newest later incomplete backup on top of the restored one; yield notes. Raises Failed."""
     for repository, restored, application in parts:
         later = (backup for backup in snapshots(repository) if restored.begun < backup.begun <= before)
@@ -103,15 +103,15 @@ def add_newer_files(name: str, parts: Iterable[Part], before: float, missing: bo
             yield f"newer files are from the backup of {utc(incomplete[-1].begun)}, which {INCOMPLETE}"
 
 
-def newest_of(
+def find_best_backup(
     name: str, repository_listings: Iterable[Listing], before: float, undo: bool = False, own: bool = False
 ) -> tuple[Repository, Snapshot] | None:
-    """Return the best backup (see `preference`) of an application that began before a time, and its repository.
+    """Return the best backup (see `backup_rank`) of an application that began before a time, and its repository.
 
     ``undo`` selects the backups made before restores instead of the regular ones. ``own`` selects only this host's;
     otherwise backups of its shared folders count too, which another host may have made before the hosts changed.
     """
-    host, application = settings().host, settings().applications.get(name)
+    host, application = read_settings().host, read_settings().applications.get(name)
     shared = set(application.shared if application else ())
     candidates = (
         (listing.repository, snapshot)
@@ -120,14 +120,14 @@ def newest_of(
         if (snapshot.application, snapshot.undo) == (name, undo) and snapshot.begun <= before
         if snapshot.host == host or (not own and shared.intersection(snapshot.paths))
     )
-    return max(candidates, key=lambda pair: preference(pair[1]), default=None)
+    return max(candidates, key=lambda pair: backup_rank(pair[1]), default=None)
 
 
-def parts_of(
+def split_by_source(
     name: str, choice: tuple[Repository, Snapshot], application: Application, before: float
-) -> Iterator[Part]:
+) -> Iterator[RestoreSource]:
     """Yield the backups to restore from, with their folders. Another host's backup supplies only shared folders."""
-    if choice[1].host == settings().host:
+    if choice[1].host == read_settings().host:
         yield (*choice, application)
         return
     yield (
@@ -136,72 +136,76 @@ def parts_of(
     )
     local_folders = tuple(folder for folder in application.folders if folder not in application.shared)
     if local_folders and (
-        local_choice := newest_of(name, listings(settings().places), before, choice[1].undo, own=True)
+        local_choice := find_best_backup(
+            name, list_repositories(read_settings().places), before, choice[1].undo, own=True
+        )
     ):
         yield (*local_choice, replace(application, folders=local_folders))
 
 
 def restore(name: str, target: str, missing: bool) -> None:
     """Back up an application's current files, then restore those of ``target``. Raises Failed."""
-    application = settings().applications.get(name)
+    application = read_settings().applications.get(name)
     if application is None:
         raise Failed(f"no files of {name} on this host")
-    undo_times, (target, _, folder) = progress().undo, target.partition("@")
+    undo_times, (target, _, folder) = read_progress().undo, target.partition("@")
     if target == UNDO and name not in undo_times:
         raise Failed(f"the files of {name} were never restored here")
     until = {"latest": time.time(), UNDO: undo_times.get(name)}.get(target) or datetime.fromisoformat(
         target
     ).timestamp()
-    repository, backup = choice = backup_for(name, target, until, folder)
-    parts = list(parts_of(name, choice, application, until))
+    repository, backup = choice = resolve_target(name, target, until, folder)
+    parts = list(split_by_source(name, choice, application, until))
     refuse_unverified(parts)
     # Also after an interrupted restore: the application has taken uploads since.
-    saved = save(name, repository, missing)
+    saved = save_undo_backup(name, repository, missing)
     saved_at = time.time()
     is_recent = saved_at - undo_times.get(name, 0) < REPEATED_WITHIN_S
-    is_resumed = progress().unfinished == name
-    if saved and not folder and not is_resumed and not differ(repository, saved, backup):
-        record(undo=undo_times if is_recent else undo_times | {name: saved_at})
-        finish(name, f"nothing was restored: the files of {name} are those of {utc(backup.begun)} already")
+    is_resumed = read_progress().unfinished == name
+    if saved and not folder and not is_resumed and not snapshots_differ(repository, saved, backup):
+        update_progress(undo=undo_times if is_recent else undo_times | {name: saved_at})
+        finish_restore(name, f"nothing was restored: the files of {name} are those of {utc(backup.begun)} already")
         return
     # `restic diff` cannot compare across repositories.
     is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*part) for part in parts)))
     # A repeated undo must find the same backup, and a half-restored folder must not become the state to undo to.
     keeps_undo = target == UNDO or is_repeated
-    record(undo=undo_times if keeps_undo else undo_times | {name: saved_at}, unfinished=name)
+    update_progress(undo=undo_times if keeps_undo else undo_times | {name: saved_at}, unfinished=name)
     notes = [note for part in parts for note in restore_folders(*part, missing)]
     notes += add_newer_files(name, parts, until, missing)
     if is_resumed and not missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
         notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
-    mark(name)
+    set_restore_status(name)
     if target == UNDO:
-        record(undo=undo_times | {name: saved_at})
+        update_progress(undo=undo_times | {name: saved_at})
     message = f"the files of {name} {'were compared with' if missing else 'are'} those of {utc(backup.begun)}"
-    finish(name, "; ".join((f"{message}, from {repository.place}", *notes)))
+    finish_restore(name, "; ".join((f"{message}, from {repository.place}", *notes)))
 
 
-def backup_for(name: str, target: str, until: float, folder: str) -> tuple[Repository, Snapshot]:
+def resolve_target(name: str, target: str, until: float, folder: str) -> tuple[Repository, Snapshot]:
     """Return the backup for a target. A time may also select a backup made before a restore. Raises Failed."""
-    repository_listings = listings(in_folder(settings().places, folder))
+    repository_listings = list_repositories(repositories_in_folder(read_settings().places, folder))
     kinds = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
-    if choices := [choice for undo in kinds if (choice := newest_of(name, repository_listings, until, undo))]:
-        return max(choices, key=lambda pair: preference(pair[1]))
+    if choices := [choice for undo in kinds if (choice := find_best_backup(name, repository_listings, until, undo))]:
+        return max(choices, key=lambda pair: backup_rank(pair[1]))
     errors = "".join(f"; {listing.error}" for listing in repository_listings if listing.error)
     raise Failed(f"found no backup of the files of {name} on this host that is that old{errors}")
 
 
-def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
+def save_undo_backup(name: str, repository: Repository, missing: bool) -> Snapshot | None:
     """Back up the current files to every repository; return the snapshot in ``repository``, if it was made.
 
     Raises Failed if all repositories fail, unless only ``missing`` files are restored, which overwrites nothing.
     """
-    repositories = settings().places
+    repositories = read_settings().places
     failures = back_up(name, repositories, UNDO, wait=SHORT_LOCK_WAIT)
     if len(failures) == len(repositories) and not missing:
         raise Failed(f"what is there now cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
     choice = (
-        None if repository.place in failures else newest_of(name, listings([repository]), time.time(), True, own=True)
+        None
+        if repository.place in failures
+        else find_best_backup(name, list_repositories([repository]), time.time(), True, own=True)
     )
     return choice[1] if choice else None
 
@@ -214,17 +218,17 @@ def is_in_place(repository: Repository, backup: Snapshot, application: Applicati
         change.action in ("unchanged", "restored") and os.path.lexists(folder + change.item)
         for folder in application.folders
         if folder in backup.paths
-        for change in differences(repository, *arguments, f"{backup.id}:{folder}", "--target", folder)
+        for change in list_differences(repository, *arguments, f"{backup.id}:{folder}", "--target", folder)
     )
 
 
-def finish(name: str, message: str) -> None:
+def finish_restore(name: str, message: str) -> None:
     """Record that a restore has ended, and print ``message``."""
-    record(unfinished="", restored=progress().restored | {name: time.time()})
+    update_progress(unfinished="", restored=read_progress().restored | {name: time.time()})
     print(message)
 
 
-def before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
+def path_before_sharing(folder: str, application: Application, paths: Iterable[str]) -> str:
     """Return the local path that a shared folder had before it was shared, or "". See `model/folders.py`."""
     name, state_dir = PurePath(folder).name.partition("+")[2].replace("+", "/"), f"/var/lib/{application.user}/"
     former_paths = (
@@ -257,7 +261,9 @@ def restore_folders(
     """
     state_dir, notes = Path("/var/lib", application.user), list[str]()
     for folder in application.folders:
-        if not (source := folder if folder in backup.paths else before_sharing(folder, application, backup.paths)):
+        if not (
+            source := folder if folder in backup.paths else path_before_sharing(folder, application, backup.paths)
+        ):
             notes.append(f"but that backup lacks {folder}, which is unchanged")
             continue
         options: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always",)
@@ -270,27 +276,36 @@ def restore_folders(
         # Holes in sparse files took no space when they were backed up, and must not fill the disk now.
         restore_args = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
         if missing:
-            changes = differences(repository, *restore_args, "--target", folder, *options)
+            changes = list_differences(repository, *restore_args, "--target", folder, *options)
             count = sum(not os.path.lexists(folder + item) for item in {change.item for change in changes})
             notes.append(f"restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
         bulk_load = application.bulk_load if folder in application.shared else ()
         if state_dir.exists() and (owner := state_dir.lstat()).st_uid:
-            put_back(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)
+            restore_via_staging(repository, restore_args, Path(folder), options, owner, bulk_load, backup.data_bytes)
             continue
         # The application has never run here, but writes to a shared folder from other hosts.
         if bulk_load:
             with suppress(NoSpaceError):
-                put_back(
+                restore_via_staging(
                     repository, restore_args, Path(folder), options, Path(folder).stat(), bulk_load, backup.data_bytes
                 )
                 continue
         # Restore in place: a new server may lack the space for a staged copy of the whole folder.
         Path(folder).mkdir(parents=True, exist_ok=True)
-        restic(repository, *restore_args, "--quiet", "--target", folder, *options, by=without_links(application))
+        restic(
+            repository, *restore_args, "--quiet", "--target", folder, *options, by=no_symlinks_wrapper(application)
+        )
         # The user may have another UID on a new server. Before the application's first start the user does not
         # exist, and systemd changes the folder's owner at that start.
         commands.run(
-            (*without_links(application), "chown", "-hR", f"{application.user}:{application.user}", "--", folder),
+            (
+                *no_symlinks_wrapper(application),
+                "chown",
+                "-hR",
+                f"{application.user}:{application.user}",
+                "--",
+                folder,
+            ),
             DATA_STALL,
         )
     # The files must be on disk before a state file records them as restored.

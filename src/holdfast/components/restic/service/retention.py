@@ -12,11 +12,11 @@ from holdfast.host.restore_tests import RestoreTest
 from holdfast.model.backup_schedule import DAY_S, SKEW_S, is_due, retention_start
 
 from .backups import read_checks
-from .progress import progress, record
+from .progress import read_progress, update_progress
 from .pruning import prune
 from .repository import RETENTION_LOCK_WAIT, Snapshot, restic, snapshots
-from .room import refusal
-from .settings import Repository, settings
+from .room import refusal_reason
+from .settings import Repository, read_settings
 from .streams import FULL
 
 # Every backup of files is kept for this long, and then one a day for the rest of the retention.
@@ -25,41 +25,43 @@ KEEP_ALL_S = 2 * DAY_S
 
 def expire(repository: Repository) -> None:
     """Forget expired snapshots; prune once a day, and whenever disk space is short. Raises Failed."""
-    now, all_snapshots, prune_times = time.time(), snapshots(repository), progress().thinned
+    now, all_snapshots, prune_times = time.time(), snapshots(repository), read_progress().thinned
     # On a full disk, time without backups must count towards the retention: only expiry lets backups resume.
-    clean_times = [] if refusal(repository) else [snapshot.ended for snapshot in all_snapshots if not snapshot.fault]
-    keep_s = now - retention_start(clean_times, now, settings().days * DAY_S)
-    expired_ids = expired(all_snapshots, arrivals(repository), now, keep_s, is_store=repository.is_store)
-    expired_ids += superseded(repository, all_snapshots, now - keep_s)
+    clean_times = (
+        [] if refusal_reason(repository) else [snapshot.ended for snapshot in all_snapshots if not snapshot.fault]
+    )
+    keep_s = now - retention_start(clean_times, now, read_settings().days * DAY_S)
+    expired_ids = find_expired(all_snapshots, arrival_times(repository), now, keep_s, is_store=repository.is_store)
+    expired_ids += superseded_streams(repository, all_snapshots, now - keep_s)
     expired_ids += [
         attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
     ]
     # In a damaged repository an old backup may be the only intact one.
     if expired_ids and not read_checks().get(repository.name, RestoreTest()).why:
         restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *expired_ids)
-    if refusal(repository):
+    if refusal_reason(repository):
         # Repacking would need free space first.
         prune(repository, "--max-repack-size=0")
     elif is_due(now, prune_times.get(repository.name, 0), DAY_S):
         prune(repository)
-        record(thinned=prune_times | {repository.name: now})
+        update_progress(thinned=prune_times | {repository.name: now})
 
 
-def superseded(repository: Repository, all_snapshots: Sequence[Snapshot], since: float) -> list[str]:
+def superseded_streams(repository: Repository, all_snapshots: Sequence[Snapshot], since: float) -> list[str]:
     """Return the streams that an earlier version stored with the files, once the store reaches back to ``since``."""
     streams = [] if repository.is_store else [snapshot.id for snapshot in all_snapshots if snapshot.of]
-    stores = (store for store in settings().stores if streams and store.place == repository.place)
+    stores = (store for store in read_settings().stores if streams and store.place == repository.place)
     fulls = (snapshot for store in stores for snapshot in snapshots(store) if snapshot.what == FULL)
     return streams if any(snapshot.ended <= since for snapshot in fulls) else []
 
 
-def arrivals(repository: Repository) -> dict[str, float]:
+def arrival_times(repository: Repository) -> dict[str, float]:
     """Return the arrival time of every snapshot by its short id; empty unless the repository is on this host."""
     paths = Path(repository.repository, "snapshots").glob("*") if repository.here else ()
     return {path.name[:8]: path.stat().st_mtime for path in paths}
 
 
-def expired(
+def find_expired(
     all_snapshots: Sequence[Snapshot], arrived: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
 ) -> list[str]:
     """Return the ids of all snapshots that have expired. ``is_store``: the repository is that of databases."""
@@ -67,7 +69,7 @@ def expired(
     timely = [
         snapshot
         for snapshot in all_snapshots
-        if is_true(snapshot, min(arrived.get(snapshot.id, snapshot.ended), now))
+        if has_plausible_times(snapshot, min(arrived.get(snapshot.id, snapshot.ended), now))
     ]
     # In a copied repository all times are suspect, so its backups stay until there are newer ones.
     if is_store:
@@ -76,22 +78,22 @@ def expired(
         suspect_ids = [stream.id for stream in untimely if arrived.get(stream.id, now) < bases.get(stream.of, 0)]
         return [*expired_streams(timely, since), *suspect_ids]
     clean = [snapshot for snapshot in timely if not snapshot.fault]
-    newest = {owner_of(snapshot): snapshot.ended for snapshot in sorted(clean, key=lambda snapshot: snapshot.ended)}
+    newest = {series_key(snapshot): snapshot.ended for snapshot in sorted(clean, key=lambda snapshot: snapshot.ended)}
     suspect_ids = [
         snapshot.id
         for snapshot in all_snapshots
         if snapshot.application and snapshot not in clean
-        if arrived.get(snapshot.id, snapshot.ended) < min(since, newest.get(owner_of(snapshot), 0))
+        if arrived.get(snapshot.id, snapshot.ended) < min(since, newest.get(series_key(snapshot), 0))
     ]
     return [*expired_files(clean, keep_s), *suspect_ids]
 
 
-def is_true(snapshot: Snapshot, arrived: float) -> bool:
+def has_plausible_times(snapshot: Snapshot, arrived: float) -> bool:
     """Return whether the times of a snapshot match the time of its arrival."""
     return snapshot.begun <= snapshot.ended + SKEW_S and abs(snapshot.ended - arrived) <= SKEW_S
 
 
-def owner_of(snapshot: Snapshot) -> tuple[str, ...]:
+def series_key(snapshot: Snapshot) -> tuple[str, ...]:
     """Return the key that is shared by all snapshots that replace each other."""
     return (snapshot.of,) if snapshot.of else (snapshot.application, snapshot.host, str(snapshot.undo))
 
@@ -102,19 +104,19 @@ def expired_files(all_snapshots: Iterable[Snapshot], keep_s: float) -> list[str]
     The ages of a standby host's backups count from the newest backup that has the same folders.
     """
     backups = sorted((backup for backup in all_snapshots if backup.application), key=lambda backup: backup.ended)
-    newest = {owner_of(backup): backup.ended for backup in backups}
+    newest = {series_key(backup): backup.ended for backup in backups}
     by_folder = {path: backup.ended for backup in backups if not backup.undo for path in backup.paths}
     newest |= {
-        owner_of(backup): min(by_folder.get(path, 0) for path in backup.paths)
+        series_key(backup): min(by_folder.get(path, 0) for path in backup.paths)
         for backup in backups
         if backup.stands_in
     }
-    daily = {(owner_of(backup), backup.ended // DAY_S): backup.id for backup in backups}
+    daily = {(series_key(backup), backup.ended // DAY_S): backup.id for backup in backups}
     return [
         backup.id
         for backup in backups
-        if (age_s := newest[owner_of(backup)] - backup.ended) > KEEP_ALL_S
-        and (age_s > keep_s or daily[owner_of(backup), backup.ended // DAY_S] != backup.id)
+        if (age_s := newest[series_key(backup)] - backup.ended) > KEEP_ALL_S
+        and (age_s > keep_s or daily[series_key(backup), backup.ended // DAY_S] != backup.id)
     ]
 
 

@@ -15,12 +15,12 @@ from holdfast.host.waiting import FOREVER, polls
 from .settings import Repository
 
 # The REST server treats this as the config of a repository named "full", and returns 200 while it exists.
-MARK = "full/config"
-UPKEEP = "restic-upkeep.service"
-ASK_TIMEOUT_S = 2.0
+FULL_MARKER = "full/config"
+MAINTENANCE_UNIT = "restic-upkeep.service"
+REQUEST_TIMEOUT_S = 2.0
 
 
-def refusal(repository: Repository) -> str:
+def refusal_reason(repository: Repository) -> str:
     """Return why a repository refuses backups now; "" if it accepts them or cannot be asked."""
     if repository.here:
         return disks.refuses_backups(Path(repository.repository))
@@ -30,8 +30,8 @@ def refusal(repository: Repository) -> str:
     try:
         context = ssl.create_default_context(cafile=ca_file)
         context.load_cert_chain(client_pem)
-        with closing(peers.connect("{}:{}".format(*repository.address), context, ASK_TIMEOUT_S)) as connection:
-            connection.request("HEAD", f"/{MARK}")
+        with closing(peers.connect("{}:{}".format(*repository.address), context, REQUEST_TIMEOUT_S)) as connection:
+            connection.request("HEAD", f"/{FULL_MARKER}")
             return disks.NO_BACKUPS if connection.getresponse().status == http.client.OK else ""
     except peers.TROUBLE:
         return ""
@@ -39,23 +39,23 @@ def refusal(repository: Repository) -> str:
 
 def serve(folder: Path, server_argv: Sequence[str]) -> int:
     """Run a folder's REST server and keep the marker up to date; return the server's exit code. Raises OSError."""
-    marker = folder / MARK
+    marker = folder / FULL_MARKER
     with commands.started(server_argv, FOREVER, stdout=None, stderr=None) as process:
         for _ in polls(FOREVER, disks.WATCH_S):
             if process.poll() is not None:
                 break
             if (is_full := bool(disks.refuses_backups(folder))) != marker.exists():
-                set_mark(marker, is_full=is_full)
+                set_full_marker(marker, is_full=is_full)
         return process.returncode
 
 
-def set_mark(marker: Path, *, is_full: bool) -> None:
+def set_full_marker(marker: Path, *, is_full: bool) -> None:
     """Create or remove the marker. Creating it also starts maintenance, which prunes the aborted backup's data."""
     try:
         if is_full:
             marker.parent.mkdir(exist_ok=True)
             marker.touch()
-            commands.systemctl("start", "--no-block", UPKEEP)
+            commands.systemctl("start", "--no-block", MAINTENANCE_UNIT)
         else:
             files.remove(marker)
     except OSError as error:

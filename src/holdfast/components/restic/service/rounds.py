@@ -16,13 +16,13 @@ from holdfast.host.errors import Failed
 from holdfast.host.peers import background
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, HOUR_S, is_due
 
-from .backups import back_up_to, counts, oversized, prepare_all
-from .progress import exclusive, is_known, lock_of, progress, record
+from .backups import back_up_to, counts, find_oversized_file, prepare_all
+from .progress import application_lock, has_complete_files, host_lock, read_progress, update_progress
 from .repair import remove_unused_caches, repair
-from .repository import LONG_LOCK_WAIT, LockedError, listings, prepare
+from .repository import LONG_LOCK_WAIT, LockedError, list_repositories, prepare
 from .retention import expire
-from .room import refusal
-from .settings import Repository, settings
+from .room import refusal_reason
+from .settings import Repository, read_settings
 
 # After this long without a backup of a shared folder, the second host makes one.
 LATE_S = 1.5 * HOUR_S
@@ -48,14 +48,14 @@ class Backup:
     outcome: Future[Outcome] = field(default_factory=Future)
 
 
-def start(name: str, ready: Sequence[Repository], late_s: float) -> Backup:
+def start_backup(name: str, ready: Sequence[Repository], late_s: float) -> Backup:
     """Start the backup of an application in a background thread."""
     backup = Backup(time.time())
 
     def work() -> None:
         try:
-            with locks.locked(lock_of(name), DATA_TIMEOUT_S):
-                left_out = oversized(settings().applications[name])
+            with locks.locked(application_lock(name), DATA_TIMEOUT_S):
+                left_out = find_oversized_file(read_settings().applications[name])
                 failures = back_up_to(name, ready, wait=LONG_LOCK_WAIT, late_s=late_s)
             backup.outcome.set_result(Outcome(failures, left_out))
         except Exception as error:
@@ -67,18 +67,18 @@ def start(name: str, ready: Sequence[Repository], late_s: float) -> Backup:
     return backup
 
 
-def make_round(
+def run_round(
     running: dict[str, Backup], repositories: Sequence[Repository], late_s: float = LATE_S
 ) -> dict[str, str]:
     """Give each application its turn, and record the finished backups. Returns the failures, by repository.
 
-    ``running`` holds the backups that have outlasted their turn; it is updated. The caller holds `exclusive`.
+    ``running`` holds the backups that have outlasted their turn; it is updated. The caller holds `host_lock`.
     """
     begun, folders, failures = time.time(), known_folders(), prepare_all(repositories)
     ready = [repository for repository in repositories if repository.place not in failures]
-    for name in filter(is_known, settings().applications):
+    for name in filter(has_complete_files, read_settings().applications):
         if ready and name not in running:
-            running[name] = backup = start(name, ready, late_s)
+            running[name] = backup = start_backup(name, ready, late_s)
             if wait([backup.outcome], TURN_S).done:
                 errors = backup.outcome.result().failures
                 ready = [
@@ -88,43 +88,43 @@ def make_round(
     for outcome in ended.values():
         failures = {place: str(error) for place, error in outcome.failures.items()} | failures
     succeeded = {repository.place: begun for repository in repositories if repository.place not in failures}
-    previous, names = progress(), settings().applications.keys()
-    untried = {repository.place for repository in settings().places} - succeeded.keys()
+    previous, names = read_progress(), read_settings().applications.keys()
+    untried = {repository.place for repository in read_settings().places} - succeeded.keys()
     slow = {name: begun_at for name, begun_at in previous.slow.items() if name in names - ended.keys()}
     left_out = previous.left_out | {name: result.left_out for name, result in ended.items()}
-    record(
+    update_progress(
         at=begun,
         newest=previous.newest | succeeded,
         wrong={place: reason for place, reason in previous.wrong.items() if place in untried} | failures,
         slow={name: slow_backup.begun for name, slow_backup in running.items()} | slow,
         left_out={name: path for name, path in left_out.items() if path and name in names},
-        folders=folders if len(repositories) == len(settings().places) else previous.folders,
+        folders=folders if len(repositories) == len(read_settings().places) else previous.folders,
     )
-    for listing in listings(
+    for listing in list_repositories(
         [repository for repository in repositories if repository.place in succeeded and names][:1]
     ):
-        record(counts=counts(listing.snapshots, settings().host, time.time()))
+        update_progress(counts=counts(listing.snapshots, read_settings().host, time.time()))
     return failures
 
 
 def back_up_all(repositories: Sequence[Repository], late_s: float = LATE_S) -> dict[str, str]:
     """Back up all applications of this host, however long that takes. Returns the failures, by repository."""
     running = dict[str, Backup]()
-    with exclusive():
-        failures = make_round(running, repositories, late_s)
+    with host_lock():
+        failures = run_round(running, repositories, late_s)
     if running:
         wait([backup.outcome for backup in running.values()])
-        with exclusive():
-            failures = make_round(running, ()) | failures
+        with host_lock():
+            failures = run_round(running, ()) | failures
     return failures
 
 
-def upkeep() -> bool:
+def run_maintenance() -> bool:
     """Run due work until no backup is running; return whether the last round succeeded. Raises Failed."""
     running = dict[str, Backup]()
     while True:
-        with exclusive():
-            is_ok = do_what_is_due(running)
+        with host_lock():
+            is_ok = run_due_work(running)
         if not running:
             return is_ok
         wait([backup.outcome for backup in running.values()], PAUSE_S)
@@ -134,15 +134,15 @@ def known_folders() -> frozenset[str]:
     """Return the folders that a round would back up now."""
     return frozenset(
         folder
-        for name, application in settings().applications.items()
-        if is_known(name)
+        for name, application in read_settings().applications.items()
+        if has_complete_files(name)
         for folder in application.folders
     )
 
 
 def due_repositories() -> list[Repository]:
     """Return the repositories whose hourly backup is due; all of them if a folder is new."""
-    state, repositories = progress(), settings().places
+    state, repositories = read_progress(), read_settings().places
     if known_folders() - state.folders:
         return list(repositories)
     # A repository whose last backup failed is due at once; otherwise that failure would be forgotten.
@@ -150,24 +150,24 @@ def due_repositories() -> list[Repository]:
     return [repository for repository in repositories if is_due(time.time(), newest.get(repository.place, 0), HOUR_S)]
 
 
-def do_what_is_due(running: dict[str, Backup]) -> bool:
+def run_due_work(running: dict[str, Backup]) -> bool:
     """Make the hourly backups that are due and apply the retention; return whether all succeeded. Raises Failed."""
     if not running:
         repair()
         remove_unused_caches()
-    for store in settings().stores:
+    for store in read_settings().stores:
         # This comes first because database backups wait for it. Their hosts report an unreachable store.
         with suppress(Failed):
             if store.kept:
                 prepare(store)
-    failures = make_round(running, due_repositories())
+    failures = run_round(running, due_repositories())
     is_ok = not failures
     # Stores first: a long backup of files, also of another host, keeps the other repositories locked.
-    for repository in (*settings().stores, *settings().places):
+    for repository in (*read_settings().stores, *read_settings().places):
         is_unlocked = repository.is_store or not (running or repository.place in failures)
         try:
             # Retention always runs on a full repository, to free space.
-            if repository.kept and (is_unlocked or refusal(repository)):
+            if repository.kept and (is_unlocked or refusal_reason(repository)):
                 expire(repository)
         except Failed as error:
             print(error)

@@ -65,7 +65,7 @@ class LocalCopy:
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class ResticSettings:
     """The host's settings. ``days`` is the retention; ``places`` hold files; ``stores`` (if any) hold databases."""
 
     host: str
@@ -76,7 +76,7 @@ class Settings:
     local_copy: LocalCopy | None = None
 
 
-def in_folder(repositories: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:
+def repositories_in_folder(repositories: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:
     """Return the off-site repositories of the site that uses ``folder``; without a folder, ``repositories``."""
 
     def relocate(repository: Repository) -> Repository:
@@ -92,6 +92,6 @@ def in_folder(repositories: tuple[Repository, ...], folder: str) -> tuple[Reposi
     )
 
 
-def settings() -> Settings:
+def read_settings() -> ResticSettings:
     """Read the settings. Raises OSError, Malformed."""
-    return records.read(Settings, SETTINGS)
+    return records.read(ResticSettings, SETTINGS)

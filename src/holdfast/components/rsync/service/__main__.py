@@ -19,7 +19,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.site_state import Report, SiteView, Term
 
-from .copying import GROUP, TICK_S, History, Settings, SuspectSourceError, copy
+from .copying import GROUP, TICK_S, History, MirrorSettings, SuspectSourceError, copy
 from .steps import State, Step, latest_generation, next_step, origin_of
 
 # At the top of the shared folder, where only root writes.
@@ -30,12 +30,12 @@ SETTLE_S = 3.0
 PAUSE_S = 5.0
 
 
-def save(state: State) -> None:
+def save_state(state: State) -> None:
     """Write the state file. Raises OSError, also if the folder is no longer mounted and so has no path."""
     records.write(Path.cwd() / STATE, state)
 
 
-def look(settings: Settings) -> tuple[State, SiteView]:
+def report_and_read_view(settings: MirrorSettings) -> tuple[State, SiteView]:
     """Report the folder's state; return that state and this host's view of both sites. Raises Failed, OSError."""
     state = records.parse(State, STATE.read_text())
     sites.report(settings.layer, state.report())
@@ -50,10 +50,10 @@ def set_mode(mode: int) -> None:
         print("the folder is open" if mode == OPEN else "the folder is closed")
 
 
-def take(
+def take_step(
     step: Step,
     sources: Mapping[str, Report],
-    settings: Settings,
+    settings: MirrorSettings,
     state: State,
     term: Term,
     passes: dict[str, History],
@@ -64,7 +64,7 @@ def take(
         passes.clear()
 
     def check_term_unchanged() -> None:
-        if look(settings)[1].term != term:
+        if report_and_read_view(settings)[1].term != term:
             raise Failed("a new term began during the copy")
 
     if step is Step.CLOSE:
@@ -94,9 +94,11 @@ def take(
     return State(term.number, opened=term.number, origin=state.origin, generation=generation)
 
 
-def due(settings: Settings, last_step_at: float) -> tuple[Step, Mapping[str, Report], State, Term] | None:
+def find_due_step(
+    settings: MirrorSettings, last_step_at: float
+) -> tuple[Step, Mapping[str, Report], State, Term] | None:
     """Report, update the folder's mode and generation, and return the step that is due. Raises Failed, OSError."""
-    state, view = look(settings)
+    state, view = report_and_read_view(settings)
     far_reports = view.reports(settings.layer, settings.far)
     step, sources = next_step(settings.site, view.term, state, far_reports)
     if step is not Step.CLOSE:
@@ -105,28 +107,30 @@ def due(settings: Settings, last_step_at: float) -> tuple[Step, Mapping[str, Rep
         lost_term, pass_count = state.generation
         # A full disk must not stop the reports.
         with suppress(OSError):
-            save(replace(state, generation=(lost_term, pass_count + 1)))
+            save_state(replace(state, generation=(lost_term, pass_count + 1)))
     if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - last_step_at < PAUSE_S):
         Path(settings.run, "failure").unlink(missing_ok=True)
         return None
     return step, {host: far_reports[host] for host in sources}, state, view.term
 
 
-def work(settings: Settings) -> None:
+def run_steps(settings: MirrorSettings) -> None:
     """Perform steps as they become due, until one fails. Raises Failed, OSError."""
     last_step_at, passes = -PAUSE_S, dict[str, History]()
     while True:
-        step, sources, state, term = wait_until("a step", partial(due, settings, last_step_at), FOREVER, TICK_S)
+        step, sources, state, term = wait_until(
+            "a step", partial(find_due_step, settings, last_step_at), FOREVER, TICK_S
+        )
         try:
-            state = take(step, sources, settings, state, term, passes)
+            state = take_step(step, sources, settings, state, term, passes)
         except (Failed, OSError):
-            save(replace(state, follows=False))
+            save_state(replace(state, follows=False))
             raise
-        save(state)
+        save_state(state)
         last_step_at = time.monotonic()
 
 
-def reconcile(settings: Settings) -> None:
+def reconcile(settings: MirrorSettings) -> None:
     """Perform the steps if the lock is free; otherwise report the state once. Raises Failed, OSError."""
     # Relative paths fail when the mount disappears. Absolute ones would lead to the empty mount point.
     os.chdir(settings.root)
@@ -136,16 +140,16 @@ def reconcile(settings: Settings) -> None:
         with locks.locked(Path.cwd() / LOCK, timeout_s=0):
             time.sleep(SETTLE_S)
             if not STATE.exists():
-                save(State(origin=uuid4().hex))
-            work(settings)
+                save_state(State(origin=uuid4().hex))
+            run_steps(settings)
     except locks.Busy:
         # The lock holder may be replacing the state file right now. A missing report is noticed anyway.
         with suppress(Failed, OSError):
-            look(settings)
+            report_and_read_view(settings)
         Path(settings.run, "failure").unlink(missing_ok=True)
 
 
-def main(settings: Settings) -> None:
+def main(settings: MirrorSettings) -> None:
     """Reconcile forever. An error releases the lock, so that another host can try."""
     for _ in polls(FOREVER, TICK_S):
         try:
@@ -156,4 +160,4 @@ def main(settings: Settings) -> None:
 
 
 if __name__ == "__main__":
-    main(records.read(Settings, Path(sys.argv[1])))
+    main(records.read(MirrorSettings, Path(sys.argv[1])))

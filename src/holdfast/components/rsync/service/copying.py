@@ -28,10 +28,10 @@ MANY_FILES = 10
 # rsync's exit codes when a file was deleted while it ran, and when it has skipped deletions.
 VANISHED, DELETIONS_SKIPPED = 24, 25
 # The exit codes for errors that affect only some files, such as one that cannot be written or read.
-SOME_FILES = (11, 23, DELETIONS_SKIPPED)
+PARTIAL_FAILURE_CODES = (11, 23, DELETIONS_SKIPPED)
 LIST_TIMEOUT_S = 60.0
 TICK_S = 0.5
-EVERYTHING = ("--recursive", "--delete-delay")
+FULL_PASS_OPTIONS = ("--recursive", "--delete-delay")
 # Quick passes are used only if a full pass takes SLOW_PASS_S. A full one then runs every FULL_EVERY_S, for safety.
 SLOW_PASS_S, FULL_EVERY_S = 2.0, 6 * 3600.0
 
@@ -49,7 +49,7 @@ class SuspectSourceError(Failed):
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class MirrorSettings:
     """The mirror's settings. ``run`` is the folder for reports.
 
     ``owners`` maps shared folders to their users' UIDs, and ``far`` maps the other site's hosts to addresses.
@@ -120,7 +120,7 @@ class Transfer:
 
 
 def copy(
-    settings: Settings,
+    settings: MirrorSettings,
     source: str,
     on_tick: Callable[[], object],
     passes: dict[str, History],
@@ -139,7 +139,7 @@ def copy(
     )
     _prune_replaced(on_tick)
     # A second attempt must not overwrite the files that the first one has saved.
-    backup_root = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _hour(time.time()))
+    backup_root = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _format_hour(time.time()))
     incomplete = list[Failed]()
     for name, owner in settings.owners.items():
         command = (
@@ -153,7 +153,7 @@ def copy(
         transfer = Transfer(
             name=name,
             command=command,
-            backup=("--backup", f"--backup-dir={settings.root}/{_own_folder(backup_root / name, owner)}"),
+            backup=("--backup", f"--backup-dir={settings.root}/{_make_backup_folder(backup_root / name, owner)}"),
             source=f"rsync://{source}/{name}/",
             target=f"{settings.root}/{name}/",
             local_source=f"rsync://{source}/+{name}/",
@@ -188,10 +188,10 @@ def copy_folder(transfer: Transfer, history: History | None) -> History | None:
 def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
     """Make a full pass through the mounts; return the updated paths, or None if there are too many."""
     # Most passes delete nothing, and so need not ask whether the source is empty.
-    runs = [transfer.write(*EVERYTHING, "--max-delete=0", tolerated=SOME_FILES)]
+    runs = [transfer.write(*FULL_PASS_OPTIONS, "--max-delete=0", tolerated=PARTIAL_FAILURE_CODES)]
     if runs[0].exit_code:
         transfer.refuse_empty_source()
-        runs.append(transfer.write(*EVERYTHING))
+        runs.append(transfer.write(*FULL_PASS_OPTIONS))
     updated_sets = [run.changes.updated for run in runs if run.changes]
     return frozenset[bytes]().union(*updated_sets) if len(updated_sets) == len(runs) else None
 
@@ -199,7 +199,7 @@ def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
 def _find_changes(transfer: Transfer) -> Changes | None:
     """Compare the local copies of both sites; None if one cannot be used, or too much differs."""
     # The times on disk are those of the local write, and differ slightly from those in the mounted folder.
-    options = ("--dry-run", *EVERYTHING, "--modify-window=1", "--omit-dir-times", "--omit-link-times")
+    options = ("--dry-run", *FULL_PASS_OPTIONS, "--modify-window=1", "--omit-dir-times", "--omit-link-times")
     argv = (*transfer.command, *options, transfer.local_source, transfer.local_target)
     try:
         return _run(argv, transfer.environment, transfer.meanwhile).changes
@@ -214,7 +214,7 @@ def _copy_only(transfer: Transfer, changes: Changes) -> Changes | None:
             Path(file.name).write_bytes(content)
         if changes.deleted:
             transfer.refuse_empty_source()
-            transfer.write(*EVERYTHING, "--from0", f"--include-from={rules.name}", "--exclude=*")
+            transfer.write(*FULL_PASS_OPTIONS, "--from0", f"--include-from={rules.name}", "--exclude=*")
         if changes.updated:
             return transfer.write("--from0", f"--files-from={names.name}", "--ignore-missing-args").changes
     return Changes()
@@ -263,14 +263,14 @@ def _run(
             process.communicate()
             raise
         if process.returncode not in (0, VANISHED, *tolerated):
-            raise (IncompleteError if process.returncode in SOME_FILES else RsyncError)(
+            raise (IncompleteError if process.returncode in PARTIAL_FAILURE_CODES else RsyncError)(
                 stderr.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
             )
         items.seek(0)
         return Outcome(process.returncode, parse_changes(items))
 
 
-def _own_folder(folder: Path, owner: int) -> Path:
+def _make_backup_folder(folder: Path, owner: int) -> Path:
     """Make and return a folder for the files that a copy deletes or overwrites. Only root writes above it."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     os.chown(folder, owner, GROUP, follow_symlinks=False)
@@ -279,10 +279,10 @@ def _own_folder(folder: Path, owner: int) -> Path:
 
 def _prune_replaced(on_tick: Callable[[], object]) -> None:
     for folder in REPLACED.glob("[0-9]*"):
-        if folder.name < _hour(time.time() - RETENTION_S):
+        if folder.name < _format_hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
     # Only once an hour, because trimming examines every file there.
-    if not (REPLACED / _hour(time.time())).exists():
+    if not (REPLACED / _format_hour(time.time())).exists():
         _trim_replaced(on_tick)
     for folder in (*REPLACED.glob(f"{LOST}*/*/*"), *REPLACED.glob(f"{LOST}*/*")):
         # Removes only the empty folders of attempts that saved no files.
@@ -297,12 +297,14 @@ def _trim_replaced(on_tick: Callable[[], object]) -> None:
         on_tick()
         sizes[folder] = quarantine.disk_usage_bytes(folder)
     for folder in list(sizes)[:-1]:
-        is_protected = folder.name >= _hour(time.time() - MIN_RETENTION_S) and not disks.refuses_copy(Path.cwd())
+        is_protected = folder.name >= _format_hour(time.time() - MIN_RETENTION_S) and not disks.refuses_copy(
+            Path.cwd()
+        )
         if is_protected or sum(sizes.values()) <= quarantine.limit_bytes(REPLACED):
             return
         shutil.rmtree(folder)
         del sizes[folder]
 
 
-def _hour(timestamp: float) -> str:
+def _format_hour(timestamp: float) -> str:
     return time.strftime("%Y-%m-%dT%H", time.gmtime(timestamp))

@@ -22,7 +22,7 @@ IN_CHARGE, STANDBY = Path(site_state.IN_CHARGE), Path(site_state.STANDBY)
 TICK_S = 0.2
 
 
-class Settings(NamedTuple):
+class SitekeeperSettings(NamedTuple):
     """The service's settings. ``sites`` names both sites; the first one is in charge initially.
 
     ``near`` and ``far`` map the hosts of this and the other site to their addresses.
@@ -38,7 +38,7 @@ class Settings(NamedTuple):
     tls: str
 
 
-def term_in(path: Path) -> Term | None:
+def read_term(path: Path) -> Term | None:
     """Return the term in a file, None without the file. Raises Malformed: a guess could revive an old term."""
     return records.read(Term, path) if path.exists() else None
 
@@ -52,9 +52,9 @@ def set_flag(path: Path, instead_of: Path, term: Term) -> None:
         print(f"{path.name} in term {term.number}")
 
 
-def reconcile(settings: Settings, previous_term: Term, messages: Mapping[str, Message]) -> Message:
+def reconcile(settings: SitekeeperSettings, previous_term: Term, messages: Mapping[str, Message]) -> Message:
     """Adopt the highest known term, open or close the gate, and return this host's message for the others."""
-    order = term_in(ORDER)
+    order = read_term(ORDER)
     known_terms = (order, *(message.term for message in messages.values()))
     term = max(
         [previous_term, *(candidate for candidate in known_terms if candidate and candidate.site in settings.sites)]
@@ -73,9 +73,9 @@ def reconcile(settings: Settings, previous_term: Term, messages: Mapping[str, Me
     )
 
 
-def run(settings: Settings) -> None:
+def run(settings: SitekeeperSettings) -> None:
     """Reconcile and publish the view until the unit is stopped."""
-    view = SiteView(0.0, term_in(KEPT) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
+    view = SiteView(0.0, read_term(KEPT) or Term(1, settings.sites[0]), IN_CHARGE.exists(), {})
     others = {name: address for name, address in (settings.near | settings.far).items() if name != settings.host}
     gossip = Gossip(others, settings.port, settings.tls, Message(view.term, view.in_charge, {}))
     for _ in polls(FOREVER, TICK_S):
@@ -91,4 +91,4 @@ if __name__ == "__main__":
     if sys.argv[2:]:
         records.write(ORDER, records.parse(Term, sys.argv[2]))
     else:
-        run(records.read(Settings, Path(sys.argv[1])))
+        run(records.read(SitekeeperSettings, Path(sys.argv[1])))

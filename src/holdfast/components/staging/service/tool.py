@@ -32,14 +32,14 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 START_TIMEOUT_S, STOP_TIMEOUT_S = 180.0, 300.0
 LINE_BYTES = 3 * 2**16
 # Larger files are never promoted, and a sparse file of any size costs nothing to create.
-HASHED_BYTES = 2**28
-CERTIFICATE = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj /CN=127.0.0.1"
+MAX_HASHED_BYTES = 2**28
+CERTIFICATE_ARGUMENTS = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj /CN=127.0.0.1"
 # Exit code 1: a file has changed while it was read.
-PACK = "{{ {} --create --hard-dereference --directory={} . || [ $? = 1 ]; }}"
+PACK_COMMAND = "{{ {} --create --hard-dereference --directory={} . || [ $? = 1 ]; }}"
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class StagingSettings:
     """``user``, ``folder``, ``state``, ``units`` and the addresses in ``listens`` belong to the staging copy.
 
     ``original`` is production's user, ``release`` its code, and ``files`` has its path for each upload folder.
@@ -74,7 +74,7 @@ def as_user(user: str, *argv: str | Path) -> str:
     return shlex.join((*become, "--", *map(str, argv)))
 
 
-def shell(settings: Settings, script: str) -> str:
+def run_shell(settings: StagingSettings, script: str) -> str:
     """Run a shell script and return its stdout. It is stopped if the disk gets too full. Raises Failed."""
     # timeout forwards the signal to all processes of the script.
     argv = ("timeout", "0", "bash", "-o", "pipefail", "-ec", script)
@@ -84,43 +84,47 @@ def shell(settings: Settings, script: str) -> str:
     return result.stdout
 
 
-def copy_folder(settings: Settings, source: Path, target: Path) -> None:
+def copy_folder(settings: StagingSettings, source: Path, target: Path) -> None:
     """Copy a folder of production. Raises Failed."""
-    sizes = shell(settings, f"{as_user(settings.original, 'du', '--summarize', '--bytes', f'{source}/')} || true")
+    sizes = run_shell(settings, f"{as_user(settings.original, 'du', '--summarize', '--bytes', f'{source}/')} || true")
     if reason := disks.refuses_copy(settings.folder, int(next(iter(sizes.split()), 0))):
         raise Failed(reason)
-    pack = PACK.format(as_user(settings.original, "tar"), shlex.quote(str(source)))
+    pack = PACK_COMMAND.format(as_user(settings.original, "tar"), shlex.quote(str(source)))
     unpack = as_user(settings.user, "tar", "--extract", "--no-overwrite-dir", f"--directory={target}")
-    shell(settings, f"{as_user(settings.user, 'mkdir', '--parents', target)}; {pack} | {unpack}")
+    run_shell(settings, f"{as_user(settings.user, 'mkdir', '--parents', target)}; {pack} | {unpack}")
 
 
-def copy_files(settings: Settings) -> None:
+def copy_files(settings: StagingSettings) -> None:
     """Copy the uploads to where the application looks for them. Raises Failed."""
     for name, source in settings.files.items():
         print(f"copying {name}", flush=True)
         in_code = settings.files_in_code and name != "."
         target = (settings.code if in_code else settings.state) / name
         if name != ".":
-            shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state / name))
+            run_shell(settings, as_user(settings.user, "rm", "-rf", "--", target, settings.state / name))
         copy_folder(settings, source, target)
         if in_code:
             parent = as_user(settings.user, "mkdir", "--parents", (settings.state / name).parent)
-            shell(
+            run_shell(
                 settings,
                 f"{parent}; {as_user(settings.user, 'ln', '-sfT', settings.release / name, settings.state / name)}",
             )
 
 
-def copy_database(settings: Settings, dump: Sequence[str]) -> None:
+def copy_database(settings: StagingSettings, dump: Sequence[str]) -> None:
     """Create the database from a dump, and a certificate that only the copy trusts. Raises Failed."""
     print("restoring the database", flush=True)
     key, certificate = settings.folder / "tls.key", settings.folder / "tls.crt"
-    create_certificate = f"openssl {CERTIFICATE} -addext subjectAltName=IP:127.0.0.1 -keyout {key} -out {certificate}"
-    shell(settings, f"{create_certificate}; chgrp {settings.user} {key} {certificate}; chmod 640 {key} {certificate}")
-    shell(settings, f"{shlex.join(dump)} | {as_user(settings.user, *settings.load)}")
+    create_certificate = (
+        f"openssl {CERTIFICATE_ARGUMENTS} -addext subjectAltName=IP:127.0.0.1 -keyout {key} -out {certificate}"
+    )
+    run_shell(
+        settings, f"{create_certificate}; chgrp {settings.user} {key} {certificate}; chmod 640 {key} {certificate}"
+    )
+    run_shell(settings, f"{shlex.join(dump)} | {as_user(settings.user, *settings.load)}")
 
 
-def empty(settings: Settings) -> None:
+def clear_copy(settings: StagingSettings) -> None:
     """Remove the copy's code, files and database."""
     user = pwd.getpwnam(settings.user)
     files.remove(settings.folder / "made")
@@ -130,17 +134,17 @@ def empty(settings: Settings) -> None:
         files.make_folder(folder, 0o700, user.pw_uid, user.pw_gid)
 
 
-def copy_code_and_files(settings: Settings, settings_path: str) -> str:
+def copy_code_and_files(settings: StagingSettings, settings_path: str) -> str:
     """Empty the copy, then copy code and uploads into it. Return the code's digests as JSON. Raises Failed."""
-    empty(settings)
+    clear_copy(settings)
     # Resolve the link first, because a new release may change it meanwhile.
     copy_folder(settings, settings.release.resolve(), settings.code)
-    listing = json.loads(shell(settings, shlex.join((sys.executable, sys.argv[0], settings_path, "list"))))
+    listing = json.loads(run_shell(settings, shlex.join((sys.executable, sys.argv[0], settings_path, "list"))))
     copy_files(settings)
     return json.dumps(listing["now"])
 
 
-def fill(settings: Settings, settings_path: str, dump: Sequence[str]) -> None:
+def fill(settings: StagingSettings, settings_path: str, dump: Sequence[str]) -> None:
     """Replace code, files and database. A failed copy is emptied to free its disk space. Raises Failed."""
     commands.systemctl("stop", *settings.units, timeout_s=STOP_TIMEOUT_S).checked()
     try:
@@ -152,11 +156,11 @@ def fill(settings: Settings, settings_path: str, dump: Sequence[str]) -> None:
         files.replace(settings.folder / "made", str(time.time()))
     except BaseException:
         with suppress(OSError):
-            empty(settings)
+            clear_copy(settings)
         raise
     finally:
         commands.systemctl("start", *settings.units, timeout_s=START_TIMEOUT_S)
-    if not holds_within(lambda: all(map(is_open, settings.listens)), START_TIMEOUT_S):
+    if not holds_within(lambda: all(map(is_listening, settings.listens)), START_TIMEOUT_S):
         journal = commands.run(
             ("journalctl", "-o", "cat", "-n", "8", *(f"--unit={unit}" for unit in settings.units)), 60.0
         )
@@ -164,35 +168,35 @@ def fill(settings: Settings, settings_path: str, dump: Sequence[str]) -> None:
     print("the copy runs")
 
 
-def is_open(address: tuple[str, int]) -> bool:
+def is_listening(address: tuple[str, int]) -> bool:
     """Return whether an address accepts TCP connections."""
     with suppress(OSError), socket.create_connection(address, 2.0):
         return True
     return False
 
 
-def digests(settings: Settings) -> Iterator[tuple[str, tuple[str, int]]]:
+def hash_code_files(settings: StagingSettings) -> Iterator[tuple[str, tuple[str, int]]]:
     """Yield each code file's name, digest and size. Links, special and oversized files get a marker as digest."""
     uploads = {settings.code / entry for entry in settings.files if settings.files_in_code}
-    for parent, folders, file_names in os.walk(settings.code, onerror=refuse):
+    for parent, folders, file_names in os.walk(settings.code, onerror=reraise):
         folders[:] = [entry for entry in folders if Path(parent, entry) not in uploads]
         for path in (Path(parent, entry) for entry in (*folders, *file_names)):
             file_stat, name = path.lstat(), str(path.relative_to(settings.code))
             if stat.S_ISLNK(file_stat.st_mode):
                 yield name, (files.link_mark(str(path.readlink())), 0)
-            elif stat.S_ISREG(file_stat.st_mode) and file_stat.st_size <= HASHED_BYTES:
+            elif stat.S_ISREG(file_stat.st_mode) and file_stat.st_size <= MAX_HASHED_BYTES:
                 with files.reading(path) as file:
                     yield name, (hashlib.file_digest(file, "sha256").hexdigest(), file_stat.st_size)
             elif not stat.S_ISDIR(file_stat.st_mode):
                 yield name, ("other", file_stat.st_size)
 
 
-def refuse(error: OSError) -> None:
+def reraise(error: OSError) -> None:
     """Raise an error from ``os.walk``, so that an unreadable folder is not mistaken for an empty one."""
     raise error
 
 
-def send(settings: Settings, names: Sequence[str]) -> None:
+def send(settings: StagingSettings, names: Sequence[str]) -> None:
     """Print the named code files in base64. Raises OSError."""
     for name in names:
         with files.reading(settings.code / name) as file:
@@ -203,7 +207,7 @@ def send(settings: Settings, names: Sequence[str]) -> None:
 
 def main(settings_path: str, verb: str, *dump: str) -> None:
     """Run a verb. Raises Failed, OSError."""
-    settings = records.read(Settings, Path(settings_path))
+    settings = records.read(StagingSettings, Path(settings_path))
     before = json.loads(settings.before.read_text()) if settings.before.exists() else {}
     if verb == "fill":
         fill(settings, settings_path, dump)
@@ -217,7 +221,11 @@ def main(settings_path: str, verb: str, *dump: str) -> None:
         else:
             print(
                 json.dumps(
-                    {"before": before, "now": dict(digests(settings)), "why": disks.refuses_copy(settings.folder)}
+                    {
+                        "before": before,
+                        "now": dict(hash_code_files(settings)),
+                        "why": disks.refuses_copy(settings.folder),
+                    }
                 )
             )
 

@@ -19,11 +19,11 @@ USER = "valkey"
 TIMEOUT_S = 0.7
 # valkey-cli exits 0 for an error reply, so errors are recognised by their text.
 REFUSAL = re.compile(r"(ERR|NOAUTH|NOPERM|WRONGPASS|NOGOODSLAVE|INPROG|NOREPLICAS|READONLY|IDONTKNOW)")
-Found = TypeVar("Found")
+ResultT = TypeVar("ResultT")
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class CacheSettings:
     """The settings of one cache on one host.
 
     ``group``: the cache's name in the sentinels. ``own``: this host's address. ``data``, ``sentinels``: the
@@ -61,7 +61,7 @@ class Leadership(NamedTuple):
 class Cache:
     """A client for the cache's servers and sentinels."""
 
-    def __init__(self, facts: Facts) -> None:
+    def __init__(self, facts: CacheSettings) -> None:
         self.facts = facts
         state = Path(facts.state)
         # The configuration files that the engines start with.
@@ -132,7 +132,7 @@ class Cache:
         """Return the primary with the highest known epoch, and a description of the evidence."""
         facts = self.facts
         others = [address for address in facts.sentinels if address != facts.own]
-        live = [leadership for leadership in everywhere(self.sentinel_leadership, others) if leadership]
+        live = [leadership for leadership in query_all(self.sentinel_leadership, others) if leadership]
         claims = [
             leadership for leadership in (*live, self.remembered()) if leadership and leadership.primary in facts.data
         ]
@@ -144,7 +144,7 @@ class Cache:
         if following and following.group(1) in facts.data:
             return Leadership(0, following.group(1)), "the last one this server followed"
         # A single server has no sentinel, and need not be the first of the hosts that join it.
-        roles = zip(facts.data, everywhere(self.info, facts.data), strict=True)
+        roles = zip(facts.data, query_all(self.info, facts.data), strict=True)
         if primaries := [address for address, answer in roles if answer.get("role") == "master"]:
             return Leadership(0, primaries[0]), "it leads already"
         return Leadership(0, facts.data[0]), "the first host, as nobody knows another"
@@ -154,7 +154,7 @@ class Cache:
         files.replace(path, text, 0o600, pwd.getpwnam(USER).pw_uid, grp.getgrnam(USER).gr_gid)
 
 
-def everywhere(function: Callable[[str], Found], addresses: Iterable[str]) -> list[Found]:
+def query_all(function: Callable[[str], ResultT], addresses: Iterable[str]) -> list[ResultT]:
     """Call ``function`` for all addresses in parallel, so that dead hosts cost only one timeout in total."""
     with ThreadPoolExecutor(max_workers=8) as pool:
         return list(pool.map(function, addresses))
@@ -162,10 +162,10 @@ def everywhere(function: Callable[[str], Found], addresses: Iterable[str]) -> li
 
 def read_cache(path: str) -> Cache:
     """Return the cache that a settings file describes."""
-    return Cache(records.parse(Facts, Path(path).read_text()))
+    return Cache(records.parse(CacheSettings, Path(path).read_text()))
 
 
-def carry_out(action: Callable[..., None], path: str, *arguments: str) -> None:
+def run_action(action: Callable[..., None], path: str, *arguments: str) -> None:
     """Call ``action`` with the cache of a settings file. If it raises Failed, print the error and exit with 1."""
     try:
         action(read_cache(path), *arguments)

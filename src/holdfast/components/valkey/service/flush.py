@@ -2,7 +2,7 @@
 
 import sys
 
-from .cache import Cache, carry_out
+from .cache import Cache, run_action
 
 
 def flush(cache: Cache) -> None:
@@ -11,4 +11,4 @@ def flush(cache: Cache) -> None:
 
 
 if __name__ == "__main__":
-    carry_out(flush, *sys.argv[1:])
+    run_action(flush, *sys.argv[1:])

@@ -8,7 +8,7 @@ import re
 import sys
 from pathlib import Path
 
-from .cache import Cache, Facts, carry_out
+from .cache import Cache, CacheSettings, run_action
 
 # The state that a sentinel must keep across restarts: its id, the epochs, and the known replicas and sentinels.
 LEARNED = re.compile(r"sentinel (myid|current-epoch|config-epoch|leader-epoch|known-replica|known-sentinel) ")
@@ -23,7 +23,7 @@ LEARNED = re.compile(r"sentinel (myid|current-epoch|config-epoch|leader-epoch|kn
 # a connection.
 TIMING = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
 # This short timeout (ms) is safe only with those intervals, so the configuration file has a longer one.
-DOWN_AFTER = "1150"
+DOWN_AFTER_MS = "1150"
 
 
 def start(cache: Cache) -> None:
@@ -34,7 +34,7 @@ def start(cache: Cache) -> None:
         # old state with a new primary would make that primary its own replica.
         primary, reason = saved.primary, "as remembered"
         lines = cache.sentinel_file.read_text(errors="replace").splitlines()
-        learned = [line for line in lines if LEARNED.match(line) and is_still_there(facts, line)]
+        learned = [line for line in lines if LEARNED.match(line) and is_still_member(facts, line)]
     else:
         leadership, reason = cache.find_primary()
         primary = leadership.primary
@@ -48,19 +48,21 @@ def start(cache: Cache) -> None:
     print(f"watching {primary} ({reason})")
 
 
-def is_still_there(facts: Facts, line: str) -> bool:
+def is_still_member(facts: CacheSettings, line: str) -> bool:
     """Return False if a saved line names a server or sentinel that has left the cluster."""
     fields = line.split()
     addresses = {"known-replica": facts.data, "known-sentinel": facts.sentinels}.get(fields[1])
     return addresses is None or fields[3] in addresses
 
 
-def timing(cache: Cache) -> None:
+def set_timing(cache: Cache) -> None:
     """Set the polling intervals of this host's sentinel, which it loses at each restart. Raises Failed."""
     address, port, group = cache.facts.own, cache.facts.sentinel_port, cache.facts.group
     cache.ask(address, port, "operator", "SENTINEL", "DEBUG", *TIMING, timeout_s=5)
-    cache.ask(address, port, "operator", "SENTINEL", "SET", group, "down-after-milliseconds", DOWN_AFTER, timeout_s=5)
+    cache.ask(
+        address, port, "operator", "SENTINEL", "SET", group, "down-after-milliseconds", DOWN_AFTER_MS, timeout_s=5
+    )
 
 
 if __name__ == "__main__":
-    carry_out({"start": start, "timing": timing}[sys.argv[2]], sys.argv[1])
+    run_action({"start": start, "timing": set_timing}[sys.argv[2]], sys.argv[1])

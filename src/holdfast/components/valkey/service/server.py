@@ -19,10 +19,10 @@ from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import polls
 
-from .cache import USER, Cache, carry_out, everywhere
+from .cache import USER, Cache, query_all, run_action
 
 # Log messages which show that the previous start could not read the data.
-UNREADABLE = (
+DAMAGE_PATTERN = (
     "Bad file format reading|Unrecoverable error|MANIFEST FILE ERROR|Unable to obtain the AOF file"
     "|Unexpected end of file"
 )
@@ -43,7 +43,7 @@ def start(cache: Cache) -> None:
     leadership, reason = cache.find_primary()
     primary = leadership.primary
     if primary == facts.own:
-        primary, reason = own_turn_or_successor(cache, reason)
+        primary, reason = await_successor(cache, reason)
     if primary == facts.own and not cache.has_copy():
         require_empty_peers(cache)
         files.remove(cache.no_copy_file)
@@ -51,9 +51,9 @@ def start(cache: Cache) -> None:
         require_current_copy(cache)
     if primary != facts.own or facts.data == [facts.own]:
         # A replica can copy the data again. A primary must not start empty, as its replicas would be emptied too.
-        argv = (facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir")
+        argv = (facts.put_aside, facts.server, USER, facts.state, DAMAGE_PATTERN, "", "appendonlydir")
         commands.run(argv, DATA_STALL, stdout=None, stderr=None)
-    lines = [f"include {facts.folder}/holdfast.conf", *remembered_size(cache)]
+    lines = [f"include {facts.folder}/holdfast.conf", *read_saved_maxmemory(cache)]
     if primary != facts.own:
         lines.append(f"replicaof {primary} {facts.port}")
         if cache.has_copy():
@@ -65,7 +65,7 @@ def start(cache: Cache) -> None:
     print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({reason})")
 
 
-def remembered_size(cache: Cache) -> list[str]:
+def read_saved_maxmemory(cache: Cache) -> list[str]:
     """Return the ``maxmemory`` line that `sizing.py` last saved; none if the cluster file sets the size."""
     if not cache.facts.claims or not files.is_file(cache.server_file):
         return []
@@ -78,7 +78,7 @@ def require_empty_peers(cache: Cache) -> None:
     others = [address for address in cache.facts.data if address != cache.facts.own]
     silent = others
     for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
-        answers = dict(zip(others, everywhere(cache.info, others), strict=True))
+        answers = dict(zip(others, query_all(cache.info, others), strict=True))
         for address, fields in answers.items():
             has_keys = fields.get("loading") == "1" or any(name.startswith("db") for name in fields)
             if has_keys or fields.get("role") == "master":
@@ -106,10 +106,10 @@ def require_current_copy(cache: Cache) -> None:
     needs_answer = len(others) > 1
     leads_s: list[float] = []
     for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):
-        answers = [fields for fields in everywhere(cache.info, others) if fields]
+        answers = [fields for fields in query_all(cache.info, others) if fields]
         if any(fields.get("role") == "master" for fields in answers):
             raise Failed("another server has been promoted meanwhile")
-        leads_s = [_lead_s(fields, written_at) for fields in answers]
+        leads_s = [_write_lead_s(fields, written_at) for fields in answers]
         if any(abs(lead_s) <= WRITE_TOLERANCE_S for lead_s in leads_s):
             return
         if len(answers) == len(others):
@@ -120,7 +120,7 @@ def require_current_copy(cache: Cache) -> None:
         raise Failed(f"{', '.join(others)} may have newer data: start the cache there")
 
 
-def _lead_s(replica: Mapping[str, str], written_at: int) -> float:
+def _write_lead_s(replica: Mapping[str, str], written_at: int) -> float:
     """Return how many seconds after ``written_at`` a replica last wrote, given its INFO fields.
 
     Returns 0 if the replica has followed a primary since its start, and minus infinity if it started empty.
@@ -146,11 +146,11 @@ def await_copy(cache: Cache) -> None:
     raise Failed("this replica has no copy yet")
 
 
-def own_turn_or_successor(cache: Cache, reason: str) -> tuple[str, str]:
+def await_successor(cache: Cache, reason: str) -> tuple[str, str]:
     """Wait while this host may be being replaced as primary. Return the primary to use, and the reason."""
     others = [address for address in cache.facts.data if address != cache.facts.own]
     for _ in polls(ELECTION_TIMEOUT_S, interval_s=0.2):
-        answers = zip(others, everywhere(cache.info, others), strict=True)
+        answers = zip(others, query_all(cache.info, others), strict=True)
         primaries = [address for address, answer in answers if answer.get("role") == "master"]
         if primaries:
             return primaries[0], "it leads already"
@@ -161,7 +161,7 @@ def own_turn_or_successor(cache: Cache, reason: str) -> tuple[str, str]:
 
 def is_being_replaced(cache: Cache) -> bool:
     """Return whether any sentinel considers the primary down or is failing it over."""
-    flags = [fields.get("flags", "") for fields in everywhere(cache.sentinel_fields, cache.facts.sentinels)]
+    flags = [fields.get("flags", "") for fields in query_all(cache.sentinel_fields, cache.facts.sentinels)]
     return any("down" in primary_flags or "failover" in primary_flags for primary_flags in flags)
 
 
@@ -176,4 +176,4 @@ def reload(cache: Cache) -> None:
 
 
 if __name__ == "__main__":
-    carry_out({"start": start, "await-copy": await_copy, "reload": reload}[sys.argv[2]], sys.argv[1])
+    run_action({"start": start, "await-copy": await_copy, "reload": reload}[sys.argv[2]], sys.argv[1])

@@ -14,7 +14,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.memory_budget import divide
 
-from .cache import Cache, Facts, carry_out, everywhere
+from .cache import Cache, CacheSettings, query_all, run_action
 
 POLL_S, TIMEOUT_S = 5.0, 5.0
 # INFO does not reflect a container's limit, so each server publishes its host's memory in its process title: a free
@@ -22,7 +22,7 @@ POLL_S, TIMEOUT_S = 5.0, 5.0
 TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode} host-mb="
 
 
-def common_size_mb(facts: Facts, totals_mb: Mapping[str, int]) -> int:
+def common_size_mb(facts: CacheSettings, totals_mb: Mapping[str, int]) -> int:
     """Return the smallest share of the cache on any host; ``totals_mb``: address → memory."""
     return min(divide(totals_mb[address], claims)[facts.layer] for address, claims in facts.claims.items())
 
@@ -56,7 +56,7 @@ def resize(cache: Cache) -> None:
         return
     configure(cache, facts.own, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
     for _ in polls(FOREVER, POLL_S):
-        answers = dict(zip(facts.data, everywhere(cache.info, facts.data), strict=True))
+        answers = dict(zip(facts.data, query_all(cache.info, facts.data), strict=True))
         sizes_mb = {
             address: int(info["maxmemory"]) // MIB for address, info in answers.items() if "maxmemory" in info
         }
@@ -76,4 +76,4 @@ def resize(cache: Cache) -> None:
 
 
 if __name__ == "__main__":
-    carry_out(resize, sys.argv[1])
+    run_action(resize, sys.argv[1])

@@ -6,32 +6,32 @@ import sys
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import wait_until
 
-from .cache import Cache, carry_out, everywhere
+from .cache import Cache, query_all, run_action
 
 POLL_S = 0.05
 # For replies that the switchover depends on. It is long, so that a busy host is not mistaken for a dead one.
 ANSWER_TIMEOUT_S = 10.0
 
 
-def replicas_of(server_info: dict[str, str]) -> dict[str, int]:
+def read_replica_offsets(server_info: dict[str, str]) -> dict[str, int]:
     """Return the offset of each online replica by address, from the primary's INFO fields."""
     lines = [text for name, text in server_info.items() if re.fullmatch(r"slave\d+", name)]
     fields = [dict(pair.split("=", 1) for pair in line.split(",")) for line in lines]
     return {replica["ip"]: int(replica["offset"]) for replica in fields if replica["state"] == "online"}
 
 
-def prefer(cache: Cache, target: str) -> None:
+def prefer_replica(cache: Cache, target: str) -> None:
     """Make the sentinels choose ``target`` by giving it the lowest priority number. Raises Failed."""
     command = ("CONFIG", "SET", "replica-priority", "1")
     cache.ask(target, cache.facts.port, "operator", *command, timeout_s=ANSWER_TIMEOUT_S)
 
     def all_see_preference() -> bool:
-        return all(everywhere(lambda sentinel: sees(cache, sentinel, target), cache.facts.sentinels))
+        return all(query_all(lambda sentinel: sees_preference(cache, sentinel, target), cache.facts.sentinels))
 
     wait_until(f"all sentinels to see that {target} is preferred", all_see_preference, 15, POLL_S)
 
 
-def sees(cache: Cache, sentinel: str, target: str) -> bool:
+def sees_preference(cache: Cache, sentinel: str, target: str) -> bool:
     """Return whether a sentinel has seen the new priority of ``target``. An unreachable one counts as True."""
     command = ("SENTINEL", "REPLICAS", cache.facts.group)
     try:
@@ -53,13 +53,13 @@ def switch_over(cache: Cache, target: str = "") -> None:
     if server_info.get("role") != "master":
         print("this host is not the primary of the cache: no switchover is needed")
         return
-    offsets = replicas_of(server_info)
+    offsets = read_replica_offsets(server_info)
     if not offsets:
         raise Failed("no replica follows this primary: nobody can take over")
     # Always pick a target, because the sentinels might choose a replica that has not caught up.
     target = target or max(offsets, key=lambda address: offsets[address])
     try:
-        prefer(cache, target)
+        prefer_replica(cache, target)
         promote(cache, target)
     finally:
         cache.ask(own_address, port, "operator", "CLIENT", "UNPAUSE", timeout_s=ANSWER_TIMEOUT_S)
@@ -68,7 +68,7 @@ def switch_over(cache: Cache, target: str = "") -> None:
     def is_agreed() -> bool:
         return all(
             leadership.primary != own_address
-            for leadership in everywhere(cache.sentinel_leadership, cache.facts.sentinels)
+            for leadership in query_all(cache.sentinel_leadership, cache.facts.sentinels)
             if leadership
         )
 
@@ -113,4 +113,4 @@ def ask_any_sentinel(cache: Cache, *command: str) -> str:
 
 
 if __name__ == "__main__":
-    carry_out(switch_over, *sys.argv[1:])
+    run_action(switch_over, *sys.argv[1:])

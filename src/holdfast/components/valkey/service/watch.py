@@ -10,13 +10,13 @@ import sys
 
 from holdfast.host.peers import credentials
 
-from .cache import TIMEOUT_S, Facts, read_cache
+from .cache import TIMEOUT_S, CacheSettings, read_cache
 
 
 class Session:
     """A persistent connection to this host's server. Starting a process for every query would cost too much."""
 
-    def __init__(self, facts: Facts, context: ssl.SSLContext) -> None:
+    def __init__(self, facts: CacheSettings, context: ssl.SSLContext) -> None:
         connection = socket.create_connection((facts.own, facts.port), TIMEOUT_S)
         self.line = context.wrap_socket(connection, server_hostname=facts.own)
         self.file = self.line.makefile("rb")

@@ -27,11 +27,13 @@ from holdfast.host import files
 from holdfast.host.waiting import FOREVER, polls
 
 # Query results include the stream fields, which the receiving server derives again.
-OF_THE_ANSWER = "ignore_fields=_stream,_stream_id"
-INSERT = f"/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file&{OF_THE_ANSWER}"
-FORM = "application/x-www-form-urlencoded"
+IGNORE_STREAM_FIELDS = "ignore_fields=_stream,_stream_id"
+INSERT_PATH = (
+    f"/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file&{IGNORE_STREAM_FIELDS}"
+)
+FORM_CONTENT_TYPE = "application/x-www-form-urlencoded"
 # With any other content type, the server reports success but stores nothing.
-LINES = "application/stream+json"
+LINES_CONTENT_TYPE = "application/stream+json"
 # New lines become searchable after a short delay, and not in order.
 SETTLED_S = 15.0
 # For a source that this server has no lines of, lines older than this are assumed not to be on their way.
@@ -56,12 +58,12 @@ class Server:
 
     def lines(self, query: str) -> Iterator[bytes]:
         """Yield the result of a query, one JSON line at a time. Raises OSError, HTTPException."""
-        with self._answer("/select/logsql/query", urlencode({"query": query}), FORM) as response:
+        with self._answer("/select/logsql/query", urlencode({"query": query}), FORM_CONTENT_TYPE) as response:
             yield from response
 
     def insert(self, lines: Iterable[bytes]) -> None:
         """Add lines. Raises OSError, HTTPException."""
-        with self._answer(INSERT, lines, LINES):
+        with self._answer(INSERT_PATH, lines, LINES_CONTENT_TYPE):
             pass
 
     @contextmanager
@@ -79,12 +81,12 @@ class Server:
     def counts(self, condition: str, step_s: int) -> dict[tuple[Source, int], int]:
         """Return the number of matching lines per source and interval of ``step_s``, keyed by its start."""
         rows = map(json.loads, self.lines(f"{condition} | stats by (_time:{step_s}s, host, file) count() n"))
-        return {(source_of(row), int(timestamp(row["_time"]))): int(row["n"]) for row in rows}
+        return {(source_of(row), int(parse_timestamp(row["_time"]))): int(row["n"]) for row in rows}
 
     def newest(self) -> dict[Source, float]:
         """Return when the newest line of each source was written."""
         rows = map(json.loads, self.lines("* | stats by (host, file) max(_time) newest"))
-        return {source_of(row): timestamp(row["newest"]) for row in rows}
+        return {source_of(row): parse_timestamp(row["newest"]) for row in rows}
 
 
 def source_of(line: dict[str, Any]) -> Source:
@@ -92,40 +94,40 @@ def source_of(line: dict[str, Any]) -> Source:
     return line.get("host", ""), line.get("file", "")
 
 
-def timestamp(text: str) -> float:
+def parse_timestamp(text: str) -> float:
     """Convert one of the server's timestamps to Unix time."""
     return datetime.fromisoformat(text).timestamp()
 
 
-def span(source: Source, begin_s: float, end_s: float) -> str:
+def span_condition(source: Source, begin_s: float, end_s: float) -> str:
     """Return the query condition for a source's lines from ``begin_s`` up to, but excluding, ``end_s``."""
     begin, end = (f"{datetime.fromtimestamp(time_s, UTC):%FT%T.%fZ}" for time_s in (begin_s, end_s))
     host, file = map(json.dumps, source)
     return f"_time:[{begin}, {end}) host:={host} file:={file}"
 
 
-def missing(local_lines: Iterable[bytes], remote_lines: Iterable[bytes]) -> Iterator[bytes]:
+def find_missing(local_lines: Iterable[bytes], remote_lines: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the remote lines that are missing locally. Repeated lines are matched by count."""
-    unmatched = Counter(map(_same, local_lines))
+    unmatched = Counter(map(_normalize_line, local_lines))
     for line in remote_lines:
-        if unmatched[_same(line)]:
-            unmatched[_same(line)] -= 1
+        if unmatched[_normalize_line(line)]:
+            unmatched[_normalize_line(line)] -= 1
         else:
             yield line
 
 
-def _same(line: bytes) -> str:
+def _normalize_line(line: bytes) -> str:
     return json.dumps(json.loads(line), sort_keys=True)
 
 
-def repair(local: Server, remote: Server, ends: dict[Source, float]) -> int:
+def copy_missing_lines(local: Server, remote: Server, ends: dict[Source, float]) -> int:
     """Copy missing lines from ``remote`` to ``local``, up to each source's time in ``ends``. Return the count."""
     local_hours, copied = local.counts("*", HOUR_S), 0
     for (source, begin_s), count in sorted(remote.counts("*", HOUR_S).items()):
         end_s = min(begin_s + HOUR_S, ends.get(source, time.time() - SILENT_S))
         if local_hours.get((source, begin_s), 0) >= count or end_s <= begin_s:
             continue
-        hour = span(source, begin_s, end_s)
+        hour = span_condition(source, begin_s, end_s)
         local_minutes, remote_minutes = local.counts(hour, MINUTE_S), remote.counts(hour, MINUTE_S)
         if not local_minutes and remote_minutes:
             local.insert(remote.lines(hour))
@@ -133,8 +135,8 @@ def repair(local: Server, remote: Server, ends: dict[Source, float]) -> int:
             continue
         for key in sorted(remote_minutes):
             if local_minutes.get(key, 0) < remote_minutes[key]:
-                minute = span(source, key[1], min(key[1] + MINUTE_S, end_s))
-                lines = list(missing(local.lines(minute), remote.lines(minute)))
+                minute = span_condition(source, key[1], min(key[1] + MINUTE_S, end_s))
+                lines = list(find_missing(local.lines(minute), remote.lines(minute)))
                 local.insert(lines)
                 copied += len(lines)
     return copied
@@ -151,10 +153,10 @@ def backfill(new: Server, old: Server) -> None:
         if elapsed_s - changed_s >= (SETTLED_S if reached == ends else STALLED_S):
             break
     # End times are exclusive, so add a millisecond to include the last line.
-    repair(new, old, {source: end_s + 0.001 for source, end_s in ends.items()})
+    copy_missing_lines(new, old, {source: end_s + 0.001 for source, end_s in ends.items()})
 
 
-def archive(server: Server, folder: Path, now_s: float) -> None:
+def archive_hours(server: Server, folder: Path, now_s: float) -> None:
     """Write each finished hour to a file with the line count in its name. Rewrite it if lines arrived late."""
     end_s = now_s // HOUR_S * HOUR_S
     hours: Counter[int] = Counter()
@@ -204,13 +206,13 @@ def main() -> None:
         other, host = Server(address, folder), address.partition(":")[0]
         try:
             settled = {source: newest_s - SETTLED_S for source, newest_s in server.newest().items()}
-            if copied := repair(server, other, settled):
+            if copied := copy_missing_lines(server, other, settled):
                 print(f"{copied} lines that were missing here came from {host}", flush=True)
         except (OSError, HTTPException) as error:
             print(f"the lines here cannot be compared with those of {host}: {error}", flush=True)
     if retention := settings["archive"]:
         try:
-            archive(server, Path(retention["folder"]), time.time())
+            archive_hours(server, Path(retention["folder"]), time.time())
             prune(Path(retention["folder"]), retention["days"], retention["room_bytes"], time.time())
         except (OSError, HTTPException) as error:
             print(f"finished hours cannot be written, which is tried again: {error}", flush=True)

@@ -10,31 +10,31 @@ from types import FrameType
 from holdfast.host import peers, records
 
 from .crashes import guard_process
-from .dcs import Dcs, follow, reload_certificates, tls
-from .fencing import load_rules, removal
+from .dcs import Dcs, create_tls_context, reload_certificates, watch_changes
+from .fencing import load_rules, removal_rules
 from .hangs import guard_greetings, guard_logins
-from .heartbeats import Heartbeats, beat, question, question_database
-from .local import Local
+from .heartbeats import Heartbeats, check_silent_databases, check_silent_peers, exchange_heartbeats
+from .local import LocalDatabase
 from .local_dcs import TABLE as LOCAL_DCS
 from .local_dcs import keep_dcs_leader_away, keep_manager_local
 from .self_fencing import TABLE as SELF_FENCE
 from .self_fencing import SelfFencing, watch_self_fencing
-from .settings import Settings
+from .settings import WatcherSettings
 from .watcher import Watcher
 
 
 def main(path: str, verb: str = "run") -> None:
     """Start the threads and run the main loop until SIGTERM."""
-    settings = records.read(Settings, Path(path))
-    contexts = {use: tls(files) for use, files in settings.tls.items()}
+    settings = records.read(WatcherSettings, Path(path))
+    contexts = {use: create_tls_context(files) for use, files in settings.tls.items()}
     heartbeats = Heartbeats(settings)
     dcs = Dcs(settings, contexts["store"])
-    local = Local(settings, contexts, lambda text: print(text, flush=True))
+    local = LocalDatabase(settings, contexts, lambda text: print(text, flush=True))
     self_fencing = SelfFencing(settings, heartbeats, local, local.say)
     watcher = Watcher(settings, dcs, heartbeats, local, self_fencing)
     watcher.restore()
     # Remove rules that an earlier process may have left.
-    load_rules(removal(SELF_FENCE) + removal(LOCAL_DCS))
+    load_rules(removal_rules(SELF_FENCE) + removal_rules(LOCAL_DCS))
     if verb == "restore":
         return
 
@@ -49,12 +49,12 @@ def main(path: str, verb: str = "run") -> None:
 
     signal.signal(signal.SIGTERM, on_sigterm)
     signal.signal(signal.SIGHUP, on_sighup)
-    threading.excepthook = give_up
+    threading.excepthook = exit_on_thread_failure
     for thread_function, *arguments in (
-        (beat, heartbeats),
-        (question, heartbeats),
-        (question_database, heartbeats, settings, contexts["database"]),
-        (follow, dcs, watcher.changed),
+        (exchange_heartbeats, heartbeats),
+        (check_silent_peers, heartbeats),
+        (check_silent_databases, heartbeats, settings, contexts["database"]),
+        (watch_changes, dcs, watcher.changed),
         (guard_process, local),
         (guard_greetings, local),
         (guard_logins, local),
@@ -67,7 +67,7 @@ def main(path: str, verb: str = "run") -> None:
     watcher.run()
 
 
-def give_up(failure: threading.ExceptHookArgs) -> None:
+def exit_on_thread_failure(failure: threading.ExceptHookArgs) -> None:
     """Exit when a thread fails, because a partly working service would mislead its peers."""
     print(f"{failure.thread.name if failure.thread else 'a thread'} failed: {failure.exc_value!r}", flush=True)
     os._exit(1)

@@ -10,26 +10,26 @@ from holdfast.host import commands
 from holdfast.host.peers import TROUBLE, ask
 from holdfast.host.waiting import FOREVER, holds_within, polls
 
-from .local import API_S, Line, Local
+from .local import API_TIMEOUT_S, ApiConnection, LocalDatabase
 
-NEW_PID_S = 0.25
+PID_POLL_S = 0.25
 # The delay before reconnecting to the manager.
-LINE_AGAIN_S = 1.0
+RECONNECT_S = 1.0
 # This niceness gives the processes that detect a crash about 28 times the usual share of a busy processor.
-FIRST_NICE, FIRST_TIMEOUT_S = -15, 2.0
+BOOST_NICE, BOOST_TIMEOUT_S = -15, 2.0
 # How long to wait for a dead process to be reaped, and how often to check.
-COLLECTED_S, COLLECTED_LOOK_S = 0.5, 0.005
+REAP_TIMEOUT_S, REAP_POLL_S = 0.5, 0.005
 
 
-def guard_process(local: Local) -> None:
+def guard_process(local: LocalDatabase) -> None:
     """Wake the manager whenever the database's process dies. Runs forever in its own thread."""
     pid_file = Path(local.settings.database.pid_file)
     known_pid = 0
     # init reaps the dead process, and this service reports it.
-    put_first(1)
-    put_first(os.getpid())
-    for _ in polls(FOREVER, NEW_PID_S):
-        pid = _pid(pid_file)
+    boost_priority(1)
+    boost_priority(os.getpid())
+    for _ in polls(FOREVER, PID_POLL_S):
+        pid = _read_pid(pid_file)
         if pid <= 0 or pid == known_pid:
             continue
         try:
@@ -37,17 +37,17 @@ def guard_process(local: Local) -> None:
         except OSError:
             continue
         known_pid = local.pid = pid
-        put_first(pid)
-        connection = _until_dead(local, pidfd)
+        boost_priority(pid)
+        connection = _wait_for_exit(local, pidfd)
         died_at = time.monotonic()
         os.close(pidfd)
         local.pid = 0
         local.deaths += 1
-        until_collected(pid)
-        _wake(local, pid, died_at, connection)
+        wait_until_reaped(pid)
+        _wake_manager(local, pid, died_at, connection)
 
 
-def put_first(pid: int, proc: Path = Path("/proc")) -> None:
+def boost_priority(pid: int, proc: Path = Path("/proc")) -> None:
     """Raise the scheduling priority of a process's session.
 
     Linux gives every session (each service, each database process) an equal share of the processors, regardless of
@@ -55,9 +55,9 @@ def put_first(pid: int, proc: Path = Path("/proc")) -> None:
     this service and the manager would have to wait for them. A kernel without autogroups has no such file. A kernel
     with them accepts one change per 0.1 s.
     """
-    for _ in polls(FIRST_TIMEOUT_S, NEW_PID_S):
+    for _ in polls(BOOST_TIMEOUT_S, PID_POLL_S):
         try:
-            (proc / str(pid) / "autogroup").write_text(f"{FIRST_NICE}\n")
+            (proc / str(pid) / "autogroup").write_text(f"{BOOST_NICE}\n")
         except BlockingIOError:
             continue
         except OSError:
@@ -66,22 +66,22 @@ def put_first(pid: int, proc: Path = Path("/proc")) -> None:
             return
 
 
-def _pid(pid_file: Path) -> int:
+def _read_pid(pid_file: Path) -> int:
     try:
         return int(pid_file.read_text().split("\n", 1)[0])
     except (OSError, ValueError):
         return 0
 
 
-def _until_dead(local: Local, pidfd: int) -> Line | None:
+def _wait_for_exit(local: LocalDatabase, pidfd: int) -> ApiConnection | None:
     """Wait for a process to exit. Return a connection to its manager that was opened meanwhile, or None.
 
     The connection is opened in advance because the handshake takes 0.01 s on an idle host, but 0.1 to 0.2 s when a
     database has just died and all its clients reconnect.
     """
-    connection: Line | None = None
+    connection: ApiConnection | None = None
     while True:
-        connection = connection or _opened(local)
+        connection = connection or _connect_to_manager(local)
         if _has_ended(pidfd, connection):
             return connection
         if connection and not _stays_open(connection):
@@ -91,58 +91,58 @@ def _until_dead(local: Local, pidfd: int) -> Line | None:
                 return None
 
 
-def _opened(local: Local) -> Line | None:
+def _connect_to_manager(local: LocalDatabase) -> ApiConnection | None:
     connection = local.line()
     try:
         connection.connect()
     except OSError:
         connection.close()
         return None
-    put_first(_manager(local.settings.database.unit))
+    boost_priority(_manager_pid(local.settings.database.unit))
     return connection
 
 
-def _manager(unit: str) -> int:
-    pid = commands.systemctl("show", "--property=MainPID", "--value", unit, timeout_s=API_S).stdout.strip()
+def _manager_pid(unit: str) -> int:
+    pid = commands.systemctl("show", "--property=MainPID", "--value", unit, timeout_s=API_TIMEOUT_S).stdout.strip()
     return int(pid) if pid.isdigit() else 0
 
 
-def _has_ended(pidfd: int, connection: Line | None) -> bool:
+def _has_ended(pidfd: int, connection: ApiConnection | None) -> bool:
     """Return True once the process exits; False if the connection gets readable or it is time to reconnect."""
     poll = select.poll()
     poll.register(pidfd, select.POLLIN)
     if connection:
         poll.register(connection.sock, select.POLLIN)
-    return pidfd in {fd for fd, _ in poll.poll(None if connection else 1000 * LINE_AGAIN_S)}
+    return pidfd in {fd for fd, _ in poll.poll(None if connection else 1000 * RECONNECT_S)}
 
 
-def _stays_open(connection: Line) -> bool:
+def _stays_open(connection: ApiConnection) -> bool:
     """Read unsolicited data, and return whether it was only a TLS message and the connection is still usable."""
     connection.sock.settimeout(0)
     try:
         connection.sock.recv(1)
     except (ssl.SSLWantReadError, BlockingIOError):
-        connection.sock.settimeout(API_S)
+        connection.sock.settimeout(API_TIMEOUT_S)
         return True
     except OSError:
         return False
     return False
 
 
-def until_collected(pid: int, proc: Path = Path("/proc")) -> None:
-    """Wait until a dead process has been reaped, for at most `COLLECTED_S`.
+def wait_until_reaped(pid: int, proc: Path = Path("/proc")) -> None:
+    """Wait until a dead process has been reaped, for at most `REAP_TIMEOUT_S`.
 
     Patroni mistakes a zombie for a running process (psutil's `is_running`). If woken that early, it queries the dead
     database, retries, and loses a second.
     """
-    holds_within(lambda: not (proc / str(pid)).exists(), COLLECTED_S, COLLECTED_LOOK_S)
+    holds_within(lambda: not (proc / str(pid)).exists(), REAP_TIMEOUT_S, REAP_POLL_S)
 
 
-def _wake(local: Local, pid: int, died_at: float, connection: Line | None) -> None:
+def _wake_manager(local: LocalDatabase, pid: int, died_at: float, connection: ApiConnection | None) -> None:
     """Wake the manager with a no-op request, over the open ``connection`` if possible, and log the outcome."""
-    error = _woken(local, connection) if connection else "no line"
+    error = _send_wake_request(local, connection) if connection else "no line"
     if error:
-        error = _woken(local, local.line())
+        error = _send_wake_request(local, local.line())
     if error:
         local.say(f"the database (process {pid}) died; its manager could not be woken: {error}")
         return
@@ -150,7 +150,7 @@ def _wake(local: Local, pid: int, died_at: float, connection: Line | None) -> No
     local.say(f"the database (process {pid}) died; its manager was woken after {took_ms:.0f} ms")
 
 
-def _woken(local: Local, connection: Line) -> str:
+def _send_wake_request(local: LocalDatabase, connection: ApiConnection) -> str:
     """Send the no-op request and close the connection. Return the error message, or "" on success."""
     try:
         ask(connection, "PATCH", local.settings.database.wake_path, {"holdfast": None})

@@ -9,8 +9,8 @@ from holdfast.host.dcs import DcsError, Gateway
 from holdfast.host.peers import TROUBLE, connect
 from holdfast.host.waiting import FOREVER, polls
 
-from .dcs_json import look_request, snapshot_of, txn_request, watch_request
-from .settings import Certificates, Settings
+from .dcs_json import parse_snapshot, snapshot_request, txn_request, watch_request
+from .settings import Certificates, WatcherSettings
 from .values import Snapshot, Txn
 
 # The dcs answers in milliseconds, so a slower request goes to another member.
@@ -18,10 +18,10 @@ TIMEOUT_S = 0.7
 # A doubt must expire soon if the host that wrote it goes silent too.
 DOUBT_TTL_S = 5
 # A watch stream that is idle for this long is reopened. The engine's own client also tolerates such a silence.
-STREAM_S = 3600.0
+STREAM_TIMEOUT_S = 3600.0
 
 
-def tls(files: Certificates) -> ssl.SSLContext:
+def create_tls_context(files: Certificates) -> ssl.SSLContext:
     """Return a client context that presents one certificate and trusts only one CA."""
     context = ssl.create_default_context(cafile=files.ca)
     reload_certificates(context, files)
@@ -37,7 +37,7 @@ def reload_certificates(context: ssl.SSLContext, files: Certificates) -> None:
 class Dcs(Gateway):
     """A dcs client with one open connection, to the member that answered last. Used by a single thread."""
 
-    def __init__(self, settings: Settings, context: ssl.SSLContext) -> None:
+    def __init__(self, settings: WatcherSettings, context: ssl.SSLContext) -> None:
         dcs = settings.store
         super().__init__(dcs.endpoints, dcs.gateway, lambda: context, timeout_s=TIMEOUT_S, stays=True)
         self.nearest = self.endpoints[0]
@@ -47,9 +47,9 @@ class Dcs(Gateway):
 
     def look(self) -> Snapshot:
         """Return a linearizable snapshot. Raises DcsError."""
-        response = self.post("/kv/txn", look_request(self.prefix, self.ours), self.tries)
+        response = self.post("/kv/txn", snapshot_request(self.prefix, self.ours), self.tries)
         try:
-            return snapshot_of(response, self.prefix, self.ours)
+            return parse_snapshot(response, self.prefix, self.ours)
         except (KeyError, ValueError, TypeError) as error:
             raise DcsError(f"the dcs answers strangely: {error!r}") from error
 
@@ -66,19 +66,19 @@ class Dcs(Gateway):
             self.leave()
 
 
-def follow(dcs: Dcs, changed: threading.Event) -> None:
+def watch_changes(dcs: Dcs, changed: threading.Event) -> None:
     """Set ``changed`` whenever the leader key or a watcher key changes. Runs forever in its own thread."""
     endpoints = list(dcs.endpoints)
     for _ in polls(FOREVER, interval_s=1.0):
         try:
-            for _ in _changes(dcs, endpoints[0]):
+            for _ in _stream_changes(dcs, endpoints[0]):
                 changed.set()
         except TROUBLE:
             endpoints.append(endpoints.pop(0))
 
 
-def _changes(dcs: Dcs, endpoint: str) -> Iterator[bytes]:
-    connection = connect(endpoint, dcs.context(), STREAM_S)
+def _stream_changes(dcs: Dcs, endpoint: str) -> Iterator[bytes]:
+    connection = connect(endpoint, dcs.context(), STREAM_TIMEOUT_S)
     body = "".join(json.dumps(request) + "\n" for request in watch_request(dcs.ours, dcs.prefix))
     connection.request("POST", dcs.path + "/watch", body, {"Content-Type": "application/json"})
     response = connection.getresponse()

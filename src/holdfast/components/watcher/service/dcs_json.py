@@ -6,41 +6,44 @@ from typing import Any
 
 from holdfast.host.dcs import decoded, encoded
 
-from .values import ANSWERS, DOUBTS, PROMISES, Lead, Note, Snapshot, Standing, Sync, Txn
+from .values import ANSWERS, DOUBTS, PROMISES, LeaderKey, MemberKey, Snapshot, SyncKey, Txn, WatcherKey
 
 Json = dict[str, Any]
 
 
-def look_request(prefix: str, watcher_prefix: str) -> Json:
+def snapshot_request(prefix: str, watcher_prefix: str) -> Json:
     """Return the request that reads all relevant keys at one revision."""
     keys = ({"key": f"{prefix}leader"}, {"key": f"{prefix}sync"}, {"key": f"{prefix}config"})
     folders = (f"{prefix}members/", watcher_prefix)
     ranges = [{"key": encoded(key["key"])} for key in keys]
-    ranges += [_folder(folder) for folder in folders]
+    ranges += [_prefix_range(folder) for folder in folders]
     return {"compare": [], "success": [{"request_range": key_range} for key_range in ranges]}
 
 
-def _folder(path: str) -> Json:
+def _prefix_range(path: str) -> Json:
     return {"key": encoded(path), "range_end": encoded(path[:-1] + chr(ord(path[-1]) + 1))}
 
 
 def watch_request(watcher_prefix: str, prefix: str) -> tuple[Json, ...]:
     """Return the requests that watch the watchers' keys and the leader key."""
-    return ({"create_request": _folder(watcher_prefix)}, {"create_request": {"key": encoded(f"{prefix}leader")}})
+    return (
+        {"create_request": _prefix_range(watcher_prefix)},
+        {"create_request": {"key": encoded(f"{prefix}leader")}},
+    )
 
 
-def snapshot_of(answer: Json, prefix: str, watcher_prefix: str) -> Snapshot:
-    """Parse the response to `look_request`. Raises KeyError or ValueError if it is malformed."""
+def parse_snapshot(answer: Json, prefix: str, watcher_prefix: str) -> Snapshot:
+    """Parse the response to `snapshot_request`. Raises KeyError or ValueError if it is malformed."""
     leader, sync, config, members, watcher_pairs = (_pairs(response) for response in answer["responses"])
     pairs_by_name = {decoded(pair["key"]).removeprefix(watcher_prefix): pair for pair in watcher_pairs}
     return Snapshot(
-        lead=next((Lead(decoded(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
-        sync=next((_sync(pair) for pair in sync), None),
-        standings={decoded(pair["key"]).rsplit("/", 1)[1]: _standing(pair) for pair in members},
-        doubts=_notes(pairs_by_name, DOUBTS),
-        answers=_notes(pairs_by_name, ANSWERS),
-        promises=_notes(pairs_by_name, PROMISES),
-        paused=any(_object(pair).get("pause") is True for pair in config),
+        lead=next((LeaderKey(decoded(pair["value"]), int(pair["mod_revision"])) for pair in leader), None),
+        sync=next((_parse_sync(pair) for pair in sync), None),
+        standings={decoded(pair["key"]).rsplit("/", 1)[1]: _parse_member(pair) for pair in members},
+        doubts=_parse_records(pairs_by_name, DOUBTS),
+        answers=_parse_records(pairs_by_name, ANSWERS),
+        promises=_parse_records(pairs_by_name, PROMISES),
+        paused=any(_parse_object(pair).get("pause") is True for pair in config),
     )
 
 
@@ -49,31 +52,33 @@ def _pairs(response: Json) -> list[Json]:
     return pairs
 
 
-def _object(pair: Json) -> Json:
+def _parse_object(pair: Json) -> Json:
     value = json.loads(decoded(pair["value"]))
     return value if isinstance(value, dict) else {}
 
 
-def _sync(pair: Json) -> Sync:
-    value = _object(pair)
+def _parse_sync(pair: Json) -> SyncKey:
+    value = _parse_object(pair)
     voters = tuple(sorted(name.strip() for name in (value.get("sync_standby") or "").split(",") if name.strip()))
     text = decoded(pair["value"])
-    return Sync(value.get("leader") or "", voters, int(value.get("quorum") or 0), int(pair["mod_revision"]), text)
+    return SyncKey(value.get("leader") or "", voters, int(value.get("quorum") or 0), int(pair["mod_revision"]), text)
 
 
-def _standing(pair: Json) -> Standing:
-    value = _object(pair)
+def _parse_member(pair: Json) -> MemberKey:
+    value = _parse_object(pair)
     timeline = int(value.get("timeline") or 0)
-    return Standing(str(value.get("role")), str(value.get("state")), timeline, int(pair["mod_revision"]))
+    return MemberKey(str(value.get("role")), str(value.get("state")), timeline, int(pair["mod_revision"]))
 
 
-def _notes(pairs_by_name: Mapping[str, Json], kind: str) -> dict[str, Note]:
-    return {name.removeprefix(kind): _note(pair) for name, pair in pairs_by_name.items() if name.startswith(kind)}
+def _parse_records(pairs_by_name: Mapping[str, Json], kind: str) -> dict[str, WatcherKey]:
+    return {
+        name.removeprefix(kind): _parse_record(pair) for name, pair in pairs_by_name.items() if name.startswith(kind)
+    }
 
 
-def _note(pair: Json) -> Note:
-    value = _object(pair)
-    return Note(str(value["about"]), int(value["under"]), int(pair["mod_revision"]))
+def _parse_record(pair: Json) -> WatcherKey:
+    value = _parse_object(pair)
+    return WatcherKey(str(value["about"]), int(value["under"]), int(pair["mod_revision"]))
 
 
 def txn_request(txn: Txn, prefix: str, watcher_prefix: str, lease: str = "") -> Json:
@@ -98,7 +103,7 @@ def txn_request(txn: Txn, prefix: str, watcher_prefix: str, lease: str = "") -> 
     }
 
 
-def metrics(values: Iterable[tuple[str, str, str, float]]) -> str:
+def format_metrics(values: Iterable[tuple[str, str, str, float]]) -> str:
     """Format (name, kind, help, value) tuples in Prometheus' text format."""
     return "".join(
         f"# HELP holdfast_watch_{name} {text}\n# TYPE holdfast_watch_{name} {kind}\nholdfast_watch_{name} {value:g}\n"

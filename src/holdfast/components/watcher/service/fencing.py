@@ -15,12 +15,12 @@ from typing import NamedTuple
 from holdfast.host import commands, files, records
 from holdfast.host.waiting import holds_within
 
-from .settings import COMMAND_TIMEOUT_S, STATE, Database, table
+from .settings import COMMAND_TIMEOUT_S, STATE, DatabaseSettings, table_name
 from .values import Fence
 
 NFT = "/usr/sbin/nft"
-TABLE = table("fence")
-FILE = STATE / "fence.json"
+TABLE = table_name("fence")
+FENCE_FILE = STATE / "fence.json"
 STOP_TIMEOUT_S = 0.4
 
 
@@ -38,25 +38,25 @@ def load() -> tuple[Fence, float] | None:
 
     An unreadable file counts as no fence, because the promise in the dcs restores the fence.
     """
-    saved = records.read_or(SavedFence, FILE, None)
+    saved = records.read_or(SavedFence, FENCE_FILE, None)
     return (Fence(saved.target, saved.under, saved.asked), saved.since) if saved else None
 
 
 def save(fence: Fence, since: float) -> None:
     """Save a fence so that it survives a power cut."""
-    records.write(FILE, SavedFence(fence.target, fence.under, fence.asked, since))
+    records.write(FENCE_FILE, SavedFence(fence.target, fence.under, fence.asked, since))
 
 
-def enforce(address: str, database: Database) -> None:
+def enforce(address: str, database: DatabaseSettings) -> None:
     """Load the rules, in one transaction. Raises Failed."""
-    load_rules(rules(address, database.port, database.api_port))
+    load_rules(fence_rules(address, database.port, database.api_port))
 
 
-def rules(address: str, port: int, api_port: int) -> str:
+def fence_rules(address: str, port: int, api_port: int) -> str:
     """Return the nft script that fences an address."""
     comment = 'comment "holdfast-watch: an old leader gets no acknowledgement from here"'
     return (
-        f"{removal(TABLE)}table inet {TABLE} {{\n"
+        f"{removal_rules(TABLE)}table inet {TABLE} {{\n"
         f" chain output {{ type filter hook output priority -10; policy accept;\n"
         # A reset ends open connections and refuses new ones immediately.
         f"  ip daddr {address} tcp dport {{ {port}, {api_port} }} counter reject with tcp reset {comment}\n }}\n"
@@ -73,11 +73,11 @@ def is_enforced(address: str) -> bool:
 
 def lift() -> None:
     """Remove the rules, then the state file. Raises Failed."""
-    load_rules(removal(TABLE))
-    files.remove(FILE)
+    load_rules(removal_rules(TABLE))
+    files.remove(FENCE_FILE)
 
 
-def removal(table: str) -> str:
+def removal_rules(table: str) -> str:
     """Return the nft script that removes a table, whether or not it exists."""
     return f"add table inet {table}\ndelete table inet {table}\n"
 
@@ -93,23 +93,23 @@ def stop_receivers(keyword: str) -> bool:
     A receiver writes all received data to the WAL before it exits. The engine starts a new one, which the fence
     blocks.
     """
-    pids = titled(keyword)
+    pids = find_processes(keyword)
     for pid in pids:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGTERM)
     return holds_within(lambda: not any(Path(f"/proc/{pid}").exists() for pid in pids), STOP_TIMEOUT_S, 0.005)
 
 
-def titled(keyword: str) -> tuple[int, ...]:
+def find_processes(keyword: str) -> tuple[int, ...]:
     """Return the pids whose process title contains ``keyword``. Database processes show their job in the title."""
     pids = []
     for folder in Path("/proc").iterdir():
-        if folder.name.isdigit() and keyword.encode() in _title(folder):
+        if folder.name.isdigit() and keyword.encode() in _read_title(folder):
             pids.append(int(folder.name))
     return tuple(pid for pid in pids if pid != os.getpid())
 
 
-def _title(folder: Path) -> bytes:
+def _read_title(folder: Path) -> bytes:
     try:
         return (folder / "cmdline").read_bytes()
     except OSError:

@@ -17,24 +17,24 @@ from typing import Any, NamedTuple
 
 from holdfast.host import commands, killing, records
 
-from .local import Local
+from .local import LocalDatabase
 from .settings import COMMAND_TIMEOUT_S, STATE
 from .values import DatabaseRole
 
 # A process that answers no greeting for HUNG_S is hung. That is more than twice the 2 s stall that a starved host is
 # allowed. A fresh connection then gets one more second.
-KNOCK_EVERY_S, HUNG_S, AGAIN_S = 1.0, 5.0, 1.0
+GREETING_EVERY_S, HUNG_S, GREETING_RETRY_S = 1.0, 5.0, 1.0
 # The timeout is counted in slices, so that a pause of this program (a paused machine) uses up only one slice.
 SLICE_S = 0.25
 # Slow and refused logins count as answered. Only timeouts count as failures.
-LOGIN_EVERY_S, LOGIN_AGAIN_S, LOGIN_S, LOGIN_FAILS = 10.0, 0.5, 5.0, 3
+LOGIN_EVERY_S, LOGIN_RETRY_S, LOGIN_TIMEOUT_S, LOGIN_FAILS = 10.0, 0.5, 5.0, 3
 # The host itself is slow if an empty low-priority program, or a tiny disk write, takes longer than this.
 SLOW_S, SLOW_DISK_S = 0.5, 1.0
 # An older dcs snapshot is not acted upon, because no replica could take over without the dcs.
-OLD_S = 6.0
+ROLE_MAX_AGE_S = 6.0
 # If the database hangs again so soon, killing it does not help.
 KILL_EVERY_S = 300.0
-FILE = STATE / "killed.json"
+KILL_FILE = STATE / "killed.json"
 
 
 class Kill(NamedTuple):
@@ -44,9 +44,9 @@ class Kill(NamedTuple):
     why: str
 
 
-def spared(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
+def reason_to_spare(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
     """Return why a hung database must not be killed, or "" if it may be. ``now`` is on the monotonic clock."""
-    if not role.at or now - role.at > OLD_S:
+    if not role.at or now - role.at > ROLE_MAX_AGE_S:
         return "the dcs does not answer, so nobody could take over"
     if role.paused:
         return "an operator has paused automatic failover"
@@ -59,17 +59,17 @@ def spared(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
     return ""
 
 
-def last_kill() -> Kill | None:
+def read_last_kill() -> Kill | None:
     """Return the last kill; None if there was none, or its record cannot be read."""
     try:
-        return records.read(Kill, FILE)
+        return records.read(Kill, KILL_FILE)
     except (OSError, records.Malformed):
         return None
 
 
 def killed_ago_s() -> float:
     """Return the seconds since the last kill, including kills by an earlier process of this service."""
-    previous_kill = last_kill()
+    previous_kill = read_last_kill()
     # A clock that was set back must not prevent kills forever.
     return abs(time.time() - previous_kill.at) if previous_kill else KILL_EVERY_S
 
@@ -77,18 +77,18 @@ def killed_ago_s() -> float:
 # Greetings
 
 
-def guard_greetings(local: Local) -> None:
+def guard_greetings(local: LocalDatabase) -> None:
     """Greet the database once a second, and kill it if it does not reply. Runs forever in its own thread."""
     while True:
-        time.sleep(KNOCK_EVERY_S)
+        time.sleep(GREETING_EVERY_S)
         pid = local.pid
-        if pid == 0 or greets(local, pid, HUNG_S) or greets(local, pid, AGAIN_S):
-            well(local, "greeting")
+        if pid == 0 or answers_greeting(local, pid, HUNG_S) or answers_greeting(local, pid, GREETING_RETRY_S):
+            record_success(local, "greeting")
         elif local.pid == pid:
-            kill(local, pid, "greeting", f"has greeted nobody for {HUNG_S + AGAIN_S:g} s")
+            kill_database(local, pid, "greeting", f"has greeted nobody for {HUNG_S + GREETING_RETRY_S:g} s")
 
 
-def greets(local: Local, pid: int, timeout_s: float) -> bool:
+def answers_greeting(local: LocalDatabase, pid: int, timeout_s: float) -> bool:
     """Return False only if the greeting times out and ``pid`` is still the database's process."""
     database, remaining_s = local.settings.database, timeout_s
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
@@ -117,63 +117,67 @@ def greets(local: Local, pid: int, timeout_s: float) -> bool:
 # Logins
 
 
-def guard_logins(local: Local) -> None:
+def guard_logins(local: LocalDatabase) -> None:
     """Test logins while this host leads, and kill the database if they hang. Runs forever in its own thread."""
     failures = known_pid = 0
     while True:
-        time.sleep(LOGIN_AGAIN_S if failures else LOGIN_EVERY_S)
+        time.sleep(LOGIN_RETRY_S if failures else LOGIN_EVERY_S)
         pid = local.pid
         should_check = local.role.leads and pid and (pid == known_pid or not failures)
-        failures, known_pid = (failures + 1 if should_check and not logs_in(local) else 0), pid
+        failures, known_pid = (failures + 1 if should_check and not completes_login(local) else 0), pid
         if failures == 0:
-            well(local, "login")
+            record_success(local, "login")
         elif failures >= LOGIN_FAILS and local.pid == pid:
-            kill(local, pid, "login", f"has served none of {LOGIN_FAILS} logins within {LOGIN_S:g} s each")
+            kill_database(
+                local, pid, "login", f"has served none of {LOGIN_FAILS} logins within {LOGIN_TIMEOUT_S:g} s each"
+            )
 
 
-def logs_in(local: Local) -> bool:
+def completes_login(local: LocalDatabase) -> bool:
     """Return whether a login with a tiny write finishes in time, successfully or not."""
-    return not commands.run((local.settings.database.login,), LOGIN_S).timed_out
+    return not commands.run((local.settings.database.login,), LOGIN_TIMEOUT_S).timed_out
 
 
 # Reacting to a hang
 
 
-def well(local: Local, check: str) -> None:
+def record_success(local: LocalDatabase, check: str) -> None:
     """Record that a check has passed, and log the recovery if it was failing."""
     if local.unanswered.pop(check, None):
         local.say(f"the database answers again ({check})")
 
 
-def kill(local: Local, pid: int, check: str, symptom: str) -> bool:
+def kill_database(local: LocalDatabase, pid: int, check: str, symptom: str) -> bool:
     """Kill a database that fails ``check``, or log why it is spared. Return whether it was killed."""
-    reason = spared(local.role, time.monotonic(), killed_ago_s()) or killing.held(pid) or slow_host()
+    reason = (
+        reason_to_spare(local.role, time.monotonic(), killed_ago_s()) or killing.held(pid) or describe_slow_host()
+    )
     if reason:
         since, previous_message = local.unanswered.get(check, (time.time(), ""))
         local.unanswered[check] = (since, f"the database {symptom}, but is left alone: {reason}")
         if previous_message != local.unanswered[check][1]:
             local.say(local.unanswered[check][1])
         return False
-    reason = f"the database (process {pid}) {symptom}: killing it, so that {_hope(local.role)}"
+    reason = f"the database (process {pid}) {symptom}: killing it, so that {_expected_outcome(local.role)}"
     # Record it first: if this service dies halfway, the next process must not kill again at once.
-    _note(reason)
+    _record_kill(reason)
     local.kills += 1
     local.say(reason)
     local.say(killing.end(pid, Path(local.settings.database.pid_file)))
     return True
 
 
-def _hope(role: DatabaseRole) -> str:
+def _expected_outcome(role: DatabaseRole) -> str:
     return "a replica takes over" if role.leads else "it is restarted"
 
 
-def _note(reason: str) -> None:
+def _record_kill(reason: str) -> None:
     STATE.mkdir(parents=True, exist_ok=True)
     # Not flushed, because the disk may be what hangs, and the record is only informational.
-    FILE.write_text(records.text(Kill(time.time(), reason)))
+    KILL_FILE.write_text(records.text(Kill(time.time(), reason)))
 
 
-def slow_host() -> str:
+def describe_slow_host() -> str:
     """Describe what is slow on this host, or return "". On a slow host, a timeout does not prove a hang."""
     started_at = time.monotonic()
     # This service has a raised priority, so nice puts the test program below the database.
@@ -181,12 +185,12 @@ def slow_host() -> str:
     if time.monotonic() - started_at > SLOW_S:
         return "this host has no time for any program"
     started_at = time.monotonic()
-    if not _writes():
+    if not _can_write():
         return "this host's disk does not take a small file"
     return "this host's disk is slow" if time.monotonic() - started_at > SLOW_DISK_S else ""
 
 
-def _writes() -> bool:
+def _can_write() -> bool:
     try:
         STATE.mkdir(parents=True, exist_ok=True)
         with (STATE / "probe").open("wb") as file:
@@ -198,16 +202,16 @@ def _writes() -> bool:
     return True
 
 
-def hang_status(local: Local) -> dict[str, Any]:
+def hang_status(local: LocalDatabase) -> dict[str, Any]:
     """Return the status fields for a current hang and for the last kill."""
-    hang, previous_kill = next(iter(local.unanswered.copy().values()), None), last_kill()
+    hang, previous_kill = next(iter(local.unanswered.copy().values()), None), read_last_kill()
     return {
-        "hang": {"since": _iso(hang[0]), "why": hang[1]} if hang else None,
-        "killed": {"at": previous_kill.at, "since": _iso(previous_kill.at), "why": previous_kill.why}
+        "hang": {"since": _format_time(hang[0]), "why": hang[1]} if hang else None,
+        "killed": {"at": previous_kill.at, "since": _format_time(previous_kill.at), "why": previous_kill.why}
         if previous_kill
         else None,
     }
 
 
-def _iso(unix_time: float) -> str:
+def _format_time(unix_time: float) -> str:
     return datetime.fromtimestamp(unix_time, UTC).isoformat(timespec="seconds")

@@ -9,17 +9,17 @@ import time
 
 from holdfast.host import peers
 
-from .settings import Settings
+from .settings import WatcherSettings
 
 # Ten datagrams a second: with 30 % of them lost, ten in a row are lost once in 170,000 times.
-BEAT_S = 0.1
+HEARTBEAT_S = 0.1
 # The silence after which a peer is checked, is doubted in the dcs, and is acted upon. A pause of 0.8 s (a stalled
 # disk, a snapshot) must not trigger action. Peers see it last one heartbeat longer, plus the time until the resumed
 # host schedules its next heartbeat (1.05 to 1.15 s of silence were measured).
-ODD_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
+SUSPECT_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
 # If the loop is later than this, this host was paused, and the peers' silence proves nothing.
 STOPPED_S = 0.3
-ASK_S = 0.3
+CHECK_TIMEOUT_S = 0.3
 # A datagram lists the peers received from within this time, a little over two heartbeats.
 NAMED_S = 0.25
 GREETING = "holdfast-watch"
@@ -35,7 +35,7 @@ class Heartbeats:
     ``odd``: an event that is set while a peer is silent or no majority is reached, for other threads to wait on.
     """
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: WatcherSettings) -> None:
         self.name = settings.name
         self.peers = {name: address for name, address in settings.hosts.items() if name != settings.name}
         self.address, self.port = settings.hosts[settings.name], settings.port
@@ -50,7 +50,7 @@ class Heartbeats:
     def silent(self, for_s: float) -> frozenset[str]:
         """Return the peers silent for at least ``for_s``; none while this host's own heartbeat loop is late."""
         now = time.monotonic()
-        if now - self.beaten > BEAT_S + STOPPED_S:
+        if now - self.beaten > HEARTBEAT_S + STOPPED_S:
             return frozenset()
         return frozenset(name for name, seen_at in self.heard.items() if now - seen_at >= for_s)
 
@@ -100,12 +100,12 @@ class Heartbeats:
             self.heard[name] = min(time.monotonic(), self.heard[name] + gap_s)
 
 
-def beat(heartbeats: Heartbeats) -> None:
+def exchange_heartbeats(heartbeats: Heartbeats) -> None:
     """Exchange heartbeats and answer liveness checks. Runs forever in its own thread, so nothing delays it."""
     names = {address: name for name, address in heartbeats.peers.items()}
     with selectors.DefaultSelector() as selector:
-        datagrams = _socket(socket.SOCK_DGRAM, heartbeats)
-        listener = _socket(socket.SOCK_STREAM, heartbeats)
+        datagrams = _bind_socket(socket.SOCK_DGRAM, heartbeats)
+        listener = _bind_socket(socket.SOCK_STREAM, heartbeats)
         listener.listen(16)
         selector.register(datagrams, selectors.EVENT_READ)
         selector.register(listener, selectors.EVENT_READ)
@@ -113,22 +113,22 @@ def beat(heartbeats: Heartbeats) -> None:
         while True:
             ready = selector.select(max(0.0, next_beat - time.monotonic()))
             now = time.monotonic()
-            if late := now - previous_loop > BEAT_S + STOPPED_S:
+            if late := now - previous_loop > HEARTBEAT_S + STOPPED_S:
                 heartbeats.forgive(now - previous_loop)
             for key, _ in ready:
                 if key.fileobj is datagrams:
-                    _hear(datagrams, names, heartbeats, late)
+                    _receive(datagrams, names, heartbeats, late)
                 else:
-                    _answer(listener, heartbeats.alone)
+                    _answer_check(listener, heartbeats.alone)
             previous_loop = heartbeats.beaten = now
             if now >= next_beat:
-                next_beat = now + BEAT_S
+                next_beat = now + HEARTBEAT_S
                 _send(datagrams, heartbeats)
-                healthy = heartbeats.reaches_majority(ODD_S) and not heartbeats.silent(ODD_S)
+                healthy = heartbeats.reaches_majority(SUSPECT_S) and not heartbeats.silent(SUSPECT_S)
                 heartbeats.odd.clear() if healthy else heartbeats.odd.set()
 
 
-def _socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.socket:
+def _bind_socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.socket:
     bound_socket = socket.socket(socket.AF_INET, kind)
     bound_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     bound_socket.bind((heartbeats.address, heartbeats.port))
@@ -146,7 +146,7 @@ def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
             continue
 
 
-def _hear(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeats, late: bool) -> None:
+def _receive(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeats, late: bool) -> None:
     """Receive one datagram or, after a pause of this host, all queued ones, since they are all late."""
     try:
         while True:
@@ -159,7 +159,7 @@ def _hear(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeat
         return
 
 
-def _answer(listener: socket.socket, alone: bool) -> None:
+def _answer_check(listener: socket.socket, alone: bool) -> None:
     try:
         connection, _ = listener.accept()
         with connection:
@@ -168,22 +168,22 @@ def _answer(listener: socket.socket, alone: bool) -> None:
         return
 
 
-def question(heartbeats: Heartbeats) -> None:
+def check_silent_peers(heartbeats: Heartbeats) -> None:
     """Check over TCP whether the services of silent peers answer. Runs forever in its own thread.
 
     A refused connection is a sign of life: the host is up, and only this service is down. An accepted connection
     without a reply is not, because the kernel accepts connections even when all programs have stopped.
     """
     while heartbeats.odd.wait():
-        for name in heartbeats.silent(ODD_S):
+        for name in heartbeats.silent(SUSPECT_S):
             if _is_alive(heartbeats.peers[name], heartbeats.port):
                 heartbeats.answers(name)
-        time.sleep(BEAT_S)
+        time.sleep(HEARTBEAT_S)
 
 
 def _is_alive(address: str, port: int) -> bool:
     try:
-        with socket.create_connection((address, port), ASK_S) as connection:
+        with socket.create_connection((address, port), CHECK_TIMEOUT_S) as connection:
             return connection.recv(6) == b"alive\n"
     except (ConnectionRefusedError, ConnectionResetError):
         return True
@@ -191,26 +191,26 @@ def _is_alive(address: str, port: int) -> bool:
         return False
 
 
-def question_database(heartbeats: Heartbeats, settings: Settings, context: ssl.SSLContext) -> None:
+def check_silent_databases(heartbeats: Heartbeats, settings: WatcherSettings, context: ssl.SSLContext) -> None:
     """Check the database API of silent peers forever, since a host may be alive while its watcher hangs.
 
     The fenced host (``unasked``) is skipped, because the local fence refuses these connections.
     """
     database = settings.database
     while heartbeats.odd.wait():
-        for name in heartbeats.silent(ODD_S):
+        for name in heartbeats.silent(SUSPECT_S):
             url = f"https://{heartbeats.peers[name]}:{database.api_port}"
-            if name == heartbeats.unasked or not _answers(url, database.status_path, context):
+            if name == heartbeats.unasked or not _api_responds(url, database.status_path, context):
                 continue
             # The fence may have been raised meanwhile.
             if name != heartbeats.unasked:
                 heartbeats.answers(name)
-        time.sleep(BEAT_S)
+        time.sleep(HEARTBEAT_S)
 
 
-def _answers(url: str, path: str, context: ssl.SSLContext) -> bool:
+def _api_responds(url: str, path: str, context: ssl.SSLContext) -> bool:
     try:
-        peers.get(object, url, path, context, ASK_S)
+        peers.get(object, url, path, context, CHECK_TIMEOUT_S)
     except ValueError:
         # A bad status or body is an answer, too.
         return True

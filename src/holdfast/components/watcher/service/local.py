@@ -8,31 +8,31 @@ from typing import Any
 
 from holdfast.host.peers import ask, connect
 
-from .settings import Settings
+from .settings import WatcherSettings
 from .values import DatabaseRole
 
-Say = Callable[[str], None]
-Line = http.client.HTTPConnection
-API_S = 2.0
+LogFunction = Callable[[str], None]
+ApiConnection = http.client.HTTPConnection
+API_TIMEOUT_S = 2.0
 
 
-class Local:
+class LocalDatabase:
     """The state of this host's database, shared between threads. ``pid`` is 0 while no process is known to run.
 
     ``unanswered``: for each failing check, the Unix time since which it fails and why the database is spared.
     """
 
-    def __init__(self, settings: Settings, contexts: Mapping[str, ssl.SSLContext], say: Say) -> None:
+    def __init__(self, settings: WatcherSettings, contexts: Mapping[str, ssl.SSLContext], say: LogFunction) -> None:
         self.settings, self.contexts, self.say = settings, contexts, say
         self.role = DatabaseRole()
         self.pid = 0
         self.unanswered: dict[str, tuple[float, str]] = {}
         self.deaths = self.kills = self.moves = self.turns = 0
 
-    def line(self) -> Line:
+    def line(self) -> ApiConnection:
         """Return an unopened connection to the local database's API."""
         url = f"https://{self.settings.hosts[self.settings.name]}:{self.settings.database.api_port}"
-        return connect(url, self.contexts["database"], API_S)
+        return connect(url, self.contexts["database"], API_TIMEOUT_S)
 
     def api(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
         """Send a request to the local database's API. Raises one of `peers.TROUBLE`."""

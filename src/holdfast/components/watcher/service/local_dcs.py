@@ -18,52 +18,52 @@ from holdfast.host.dcs import Data, ask_once, encoded
 from holdfast.host.errors import Failed
 from holdfast.host.peers import TROUBLE
 
-from .fencing import load_rules, removal
-from .hangs import OLD_S
-from .local import API_S, Local
-from .settings import COMMAND_TIMEOUT_S, Settings, table
+from .fencing import load_rules, removal_rules
+from .hangs import ROLE_MAX_AGE_S
+from .local import API_TIMEOUT_S, LocalDatabase
+from .settings import COMMAND_TIMEOUT_S, WatcherSettings, table_name
 
-TABLE = table("local_dcs")
+TABLE = table_name("local_dcs")
 CONNECTIONS = Path("/proc/net/tcp")
 ESTABLISHED = "01"
-STATUS = "/maintenance/status"
-SOCKETS = ("ss", "-HtnieO", "state", "established")
+STATUS_PATH = "/maintenance/status"
+SS_COMMAND = ("ss", "-HtnieO", "state", "established")
 # The manager sends a request once a second.
-LATELY_MS = 1800
+RECENT_MS = 1800
 # The manager must be remote in several consecutive checks, as a brief switch may correct itself. A check costs 20 ms
 # because the kernel scans its whole connection table, so checks are rare unless the last one found something.
-LOOK_EVERY_S, AGAIN_S, LOOKS = 10.0, 2.0, 2
+CHECK_EVERY_S, RECHECK_S, CONSECUTIVE_CHECKS = 10.0, 2.0, 2
 # Longer than the manager's request interval. The kernel expires the block even if this service dies.
 REFUSED_S = 2
 # The local member is healthy if it completes a quorum read within this time.
-WELL_S = 0.5
+HEALTH_TIMEOUT_S = 0.5
 # The pause after an attempt that had no effect.
-REST_S = 30.0
+BACKOFF_S = 30.0
 # The dcs leader is moved only after both leaders have been here for a while, to let a failover settle first.
 LEADER_EVERY_S, MOVE_EVERY_S = 4.0, 60.0
 
 
-def keep_manager_local(local: Local) -> None:
+def keep_manager_local(local: LocalDatabase) -> None:
     """Force the manager back to the local dcs member when it uses a remote one. Runs forever in its own thread."""
-    local_endpoint, remote_members = local.settings.store.near, _far(local.settings)
+    local_endpoint, remote_members = local.settings.store.near, _remote_members(local.settings)
     streak = 0
     while local_endpoint and remote_members:
-        time.sleep(AGAIN_S if streak else LOOK_EVERY_S)
-        used_members = asked(_owner(local), remote_members)
-        streak = streak + 1 if used_members and _calm(local) else 0
-        if streak >= LOOKS and _is_well(local, local_endpoint):
+        time.sleep(RECHECK_S if streak else CHECK_EVERY_S)
+        used_members = find_members_in_use(_database_uid(local), remote_members)
+        streak = streak + 1 if used_members and _has_leader(local) else 0
+        if streak >= CONSECUTIVE_CHECKS and _is_member_healthy(local, local_endpoint):
             streak = 0
-            turn_back(local, used_members)
-            if asked(_owner(local), remote_members):
-                time.sleep(REST_S)
+            force_manager_local(local, used_members)
+            if find_members_in_use(_database_uid(local), remote_members):
+                time.sleep(BACKOFF_S)
 
 
-def _far(settings: Settings) -> frozenset[tuple[str, int]]:
+def _remote_members(settings: WatcherSettings) -> frozenset[tuple[str, int]]:
     urls = map(urlsplit, settings.store.far)
     return frozenset((url.hostname or "", url.port or 0) for url in urls)
 
 
-def _owner(local: Local) -> int:
+def _database_uid(local: LocalDatabase) -> int:
     """Return the uid of the database and its manager, or -1 while there is no data directory."""
     try:
         return Path(local.settings.database.pid_file).parent.stat().st_uid
@@ -71,76 +71,78 @@ def _owner(local: Local) -> int:
         return -1
 
 
-def _calm(local: Local) -> bool:
+def _has_leader(local: LocalDatabase) -> bool:
     """Return whether a recent snapshot shows a leader. No connections may be refused during an election."""
     role = local.role
-    return bool(role.leader) and time.monotonic() - role.at <= OLD_S
+    return bool(role.leader) and time.monotonic() - role.at <= ROLE_MAX_AGE_S
 
 
-def asked(uid: int, remote_members: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
+def find_members_in_use(uid: int, remote_members: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
     """Return the remote members to which a user has just sent data."""
-    if not connected(CONNECTIONS, uid, remote_members):
+    if not find_connected_members(CONNECTIONS, uid, remote_members):
         return frozenset()
     # Abandoned connections stay open for a while. Only the detailed list from ss shows when data was last sent.
-    return remote_members & sent_to(commands.run(SOCKETS, COMMAND_TIMEOUT_S).stdout, uid)
+    return remote_members & parse_recent_destinations(commands.run(SS_COMMAND, COMMAND_TIMEOUT_S).stdout, uid)
 
 
-def connected(connections: Path, uid: int, remote_members: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
+def find_connected_members(
+    connections: Path, uid: int, remote_members: frozenset[tuple[str, int]]
+) -> frozenset[tuple[str, int]]:
     """Return the remote members to which a user is connected, according to a file like /proc/net/tcp."""
     try:
         lines = connections.read_text().splitlines()[1:]
     except OSError:
         return frozenset()
     rows = (line.split() for line in lines)
-    return remote_members & {_address(row[2]) for row in rows if row[3] == ESTABLISHED and int(row[7]) == uid}
+    return remote_members & {_parse_address(row[2]) for row in rows if row[3] == ESTABLISHED and int(row[7]) == uid}
 
 
-def sent_to(sockets: str, uid: int) -> frozenset[tuple[str, int]]:
+def parse_recent_destinations(sockets: str, uid: int) -> frozenset[tuple[str, int]]:
     """Return the addresses and ports to which a user recently sent data, from the one-line output of ss."""
     destinations = set()
     for line in sockets.splitlines():
         fields = line.split()
         last_sent_ms = next((field.removeprefix("lastsnd:") for field in fields if field.startswith("lastsnd:")), "0")
-        if f"uid:{uid}" in fields and int(last_sent_ms) < LATELY_MS:
+        if f"uid:{uid}" in fields and int(last_sent_ms) < RECENT_MS:
             address, _, port = fields[3].rpartition(":")
             destinations.add((address, int(port)))
     return frozenset(destinations)
 
 
-def _address(text: str) -> tuple[str, int]:
+def _parse_address(text: str) -> tuple[str, int]:
     """Parse a hexadecimal address and port. The address is in host byte order (0C034E0A is 10.78.3.12)."""
     address, port = text.split(":")
     return socket.inet_ntoa(int(address, 16).to_bytes(4, sys.byteorder)), int(port, 16)
 
 
-def _is_well(local: Local, local_endpoint: str) -> bool:
+def _is_member_healthy(local: LocalDatabase, local_endpoint: str) -> bool:
     key = encoded(f"{local.settings.database.prefix}leader")
     try:
         # Reads need a quorum by default.
-        return bool(ask_dcs(local, local_endpoint, "/kv/range", {"key": key}, WELL_S).get("kvs"))
+        return bool(ask_dcs(local, local_endpoint, "/kv/range", {"key": key}, HEALTH_TIMEOUT_S).get("kvs"))
     except (*TROUBLE, AttributeError):
         return False
 
 
-def turn_back(local: Local, used_members: frozenset[tuple[str, int]]) -> None:
+def force_manager_local(local: LocalDatabase, used_members: frozenset[tuple[str, int]]) -> None:
     """Briefly refuse the manager's connections to ``used_members``, so that it switches to the local member."""
     local.turns += 1
     hosts = ", ".join(sorted(address for address, _ in used_members))
     local.say(f"the database's manager asks the dcs of {hosts}, though this host's is well: it is turned back")
     try:
-        load_rules(rules(used_members, _owner(local)))
+        load_rules(reject_rules(used_members, _database_uid(local)))
         time.sleep(REFUSED_S)
-        load_rules(removal(TABLE))
+        load_rules(removal_rules(TABLE))
     except Failed as error:
         local.say(f"the database's manager could not be turned back: {error}")
 
 
-def rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
+def reject_rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
     """Return the nft script that briefly refuses a user's connections to ``used_members``."""
     comment = 'comment "holdfast-watch: ask this host\'s own member"'
     members = ", ".join(f"{address} . {port} timeout {REFUSED_S}s" for address, port in sorted(used_members))
     return (
-        f"{removal(TABLE)}table inet {TABLE} {{\n"
+        f"{removal_rules(TABLE)}table inet {TABLE} {{\n"
         f" set far {{ type ipv4_addr . inet_service; flags timeout; elements = {{ {members} }}\n }}\n"
         f" chain output {{ type filter hook output priority -10; policy accept;\n"
         f"  meta skuid {uid} meta l4proto tcp ip daddr . tcp dport @far counter reject with tcp reset {comment}\n"
@@ -148,15 +150,15 @@ def rules(used_members: frozenset[tuple[str, int]], uid: int) -> str:
     )
 
 
-def keep_dcs_leader_away(local: Local) -> None:
+def keep_dcs_leader_away(local: LocalDatabase) -> None:
     """Keep the dcs leader off the database leader's host, as losing both costs an extra election. Runs forever."""
     streak = 0
     while True:
         time.sleep(LEADER_EVERY_S)
         try:
-            leader = _dcs_leader_here(local) if local.role.leads else ""
+            leader = _local_dcs_leader_id(local) if local.role.leads else ""
             streak = streak + 1 if leader else 0
-            moved = streak >= LOOKS and _move(local, leader)
+            moved = streak >= CONSECUTIVE_CHECKS and _move_dcs_leader(local, leader)
         except (*TROUBLE, KeyError):
             # The main loop already reports dcs failures, and the next attempt follows soon.
             moved = False
@@ -165,20 +167,20 @@ def keep_dcs_leader_away(local: Local) -> None:
             time.sleep(MOVE_EVERY_S)
 
 
-def _dcs_leader_here(local: Local) -> str:
+def _local_dcs_leader_id(local: LocalDatabase) -> str:
     """Return the member id of the dcs leader if it is this host's member, else ""."""
     local_endpoint = local.settings.store.near
     if not local_endpoint:
         return ""
-    status = ask_dcs(local, local_endpoint, STATUS, {})
+    status = ask_dcs(local, local_endpoint, STATUS_PATH, {})
     return str(status["leader"]) if status["leader"] == status["header"]["member_id"] else ""
 
 
-def _move(local: Local, leader: str) -> bool:
+def _move_dcs_leader(local: LocalDatabase, leader: str) -> bool:
     store = local.settings.store
     for endpoint in store.far:
         try:
-            status = ask_dcs(local, endpoint, STATUS, {})
+            status = ask_dcs(local, endpoint, STATUS_PATH, {})
         except TROUBLE:
             continue
         if status["leader"] == leader and not status.get("isLearner"):
@@ -190,6 +192,6 @@ def _move(local: Local, leader: str) -> bool:
     return False
 
 
-def ask_dcs(local: Local, endpoint: str, path: str, body: Data, timeout_s: float = API_S) -> Any:
+def ask_dcs(local: LocalDatabase, endpoint: str, path: str, body: Data, timeout_s: float = API_TIMEOUT_S) -> Any:
     """Send a request to one dcs member. Raises one of `TROUBLE`."""
     return ask_once(endpoint, local.settings.store.gateway + path, body, local.contexts["store"], timeout_s)

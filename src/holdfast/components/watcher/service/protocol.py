@@ -16,31 +16,31 @@ import json
 from .values import (
     ANSWERS,
     DOUBTS,
-    NOBODY,
+    MISSING_KEY,
     PROMISES,
     VERDICT,
     Compare,
     DatabaseRole,
     Decision,
     Fence,
-    Note,
+    HostIdentity,
     Observed,
-    Self,
     Snapshot,
-    Sync,
+    SyncKey,
     Txn,
+    WatcherKey,
 )
 
-REPLICA, RUNNING = "replica", ("running", "streaming")
+REPLICA, RUNNING_STATES = "replica", ("running", "streaming")
 
 
-def decide(me: Self, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
+def decide(me: HostIdentity, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
     """Return this host's next step. Call it again after every step, with a fresh snapshot."""
     if fence:
-        return _fenced(me, view, fence, observed)
-    if (promise := view.promises.get(me.name, NOBODY)).about:
+        return _decide_with_fence(me, view, fence, observed)
+    if (promise := view.promises.get(me.name, MISSING_KEY)).about:
         if promise.about not in me.hosts:
-            return _take_down(
+            return _retract_or_unfence(
                 me, Fence(promise.about, promise.under), promise, f"{promise.about} has left the database", ()
             )
         # A promise without a fence means that the fence's state file was lost. The promise must still be kept.
@@ -50,52 +50,56 @@ def decide(me: Self, view: Snapshot, fence: Fence | None, observed: Observed) ->
     if view.lead is None:
         return Decision("rest", "nobody leads: the election is the database's own affair")
     if view.lead.name == me.name:
-        return _accused(me, view, observed)
-    return _watching(me, view, observed)
+        return _decide_as_leader(me, view, observed)
+    return _decide_as_replica(me, view, observed)
 
 
 # The leader's own host
 
 
-def _accused(me: Self, view: Snapshot, observed: Observed) -> Decision:
+def _decide_as_leader(me: HostIdentity, view: Snapshot, observed: Observed) -> Decision:
     """Answer the peers' doubts through the dcs to prove that this host is alive. Resign if it stays isolated."""
-    lead, answer = view.lead, view.answers.get(me.name, NOBODY)
-    doubts = _doubts(me, view)
+    lead, answer = view.lead, view.answers.get(me.name, MISSING_KEY)
+    doubts = _current_doubts(me, view)
     if lead is None or not doubts:
         return Decision("rest", "this host leads and nobody doubts it")
     if observed.isolated and _is_stuck(me, view, doubts):
-        return _resigning(me, view, f"reaches the dcs, but not {_names(doubts)}, without whom no commit ends")
+        return _resign(me, view, f"reaches the dcs, but not {_join_names(doubts)}, without whom no commit ends")
     if answer.revision > max(doubt.revision for doubt in doubts.values()):
         return Decision("rest", "this host leads and nobody doubts it unanswered")
-    txn = Txn((Compare("db:leader", lead.revision),), ((f"our:{ANSWERS}{me.name}", _note(me.name, lead.revision)),))
-    return Decision("answer", f"{_names(doubts)} cannot reach this host, but it is alive and reaches the dcs", txn)
+    txn = Txn(
+        (Compare("db:leader", lead.revision),), ((f"our:{ANSWERS}{me.name}", _encode_record(me.name, lead.revision)),)
+    )
+    return Decision(
+        "answer", f"{_join_names(doubts)} cannot reach this host, but it is alive and reaches the dcs", txn
+    )
 
 
-def _resigning(me: Self, view: Snapshot, reason: str) -> Decision:
+def _resign(me: HostIdentity, view: Snapshot, reason: str) -> Decision:
     """Decide to kill the database and withdraw the answer, so that the peers depose this leader like a dead one."""
-    answer = view.answers.get(me.name, NOBODY)
+    answer = view.answers.get(me.name, MISSING_KEY)
     if answer.revision <= 0:
         return Decision("rest", f"the leader here {reason}: it is to be deposed")
     key = f"our:{ANSWERS}{me.name}"
     return Decision("resign", reason, Txn((Compare(key, answer.revision),), (), (key,)))
 
 
-def _is_stuck(me: Self, view: Snapshot, doubts: dict[str, Note]) -> bool:
+def _is_stuck(me: HostIdentity, view: Snapshot, doubts: dict[str, WatcherKey]) -> bool:
     """Return whether a majority doubts the leader, and no commit can be acknowledged without the doubters."""
     sync = view.sync
-    if sync is None or _stays_out(me, view):
+    if sync is None or _reason_to_await_lease(me, view):
         return False
     doubting_voters = sum(name in doubts for name in sync.voters)
-    return doubting_voters >= needed(sync) and len(doubts) > len(me.hosts) // 2
+    return doubting_voters >= fences_needed(sync) and len(doubts) > len(me.hosts) // 2
 
 
 # The other hosts, while they stream or follow
 
 
-def _watching(me: Self, view: Snapshot, observed: Observed) -> Decision:
+def _decide_as_replica(me: HostIdentity, view: Snapshot, observed: Observed) -> Decision:
     lead = view.lead
     assert lead is not None
-    doubt = view.doubts.get(me.name, NOBODY)
+    doubt = view.doubts.get(me.name, MISSING_KEY)
     doubted = doubt.about == lead.name and doubt.under == lead.revision
     if lead.name not in observed.silent:
         if doubt.about:
@@ -104,24 +108,27 @@ def _watching(me: Self, view: Snapshot, observed: Observed) -> Decision:
                 "withdraw", f"{doubt.about} is heard again", Txn((Compare(key, doubt.revision),), (), (key,))
             )
         return Decision("rest", f"{lead.name} leads and is heard")
-    if reason := _stays_out(me, view):
+    if reason := _reason_to_await_lease(me, view):
         return Decision("rest", reason)
     if not doubted:
         txn = Txn(
             (Compare("db:leader", lead.revision),),
-            ((f"our:{DOUBTS}{me.name}", _note(lead.name, lead.revision)),),
+            ((f"our:{DOUBTS}{me.name}", _encode_record(lead.name, lead.revision)),),
             leased=True,
         )
         return Decision("doubt", f"{lead.name}, which leads, gives no sign of life here", txn)
-    if reason := _unsure(me, view, observed):
+    if reason := _reason_to_wait(me, view, observed):
         return Decision("rest", reason)
     if me.name in _voters(view):
-        reason = f"{_names(_doubts(me, view))} agree that {lead.name} is gone: fencing it before it is deposed"
+        reason = (
+            f"{_join_names(_current_doubts(me, view))} agree that {lead.name} is gone: "
+            "fencing it before it is deposed"
+        )
         return Decision("fence", reason, None, lead.name, lead.revision)
     return _depose(me, view)
 
 
-def _stays_out(me: Self, view: Snapshot) -> str:
+def _reason_to_await_lease(me: HostIdentity, view: Snapshot) -> str:
     """Return why failover must wait for the leader's lease to expire, or "" if early failover is possible."""
     lead, sync = view.lead, view.sync
     name = lead.name if lead else ""
@@ -136,22 +143,22 @@ def _stays_out(me: Self, view: Snapshot) -> str:
     return ""
 
 
-def _unsure(me: Self, view: Snapshot, observed: Observed) -> str:
+def _reason_to_wait(me: HostIdentity, view: Snapshot, observed: Observed) -> str:
     """Return why the leader's silence is not yet enough to act on, or "" if it is."""
     lead = view.lead
     assert lead is not None
-    doubts = _doubts(me, view)
-    answer = view.answers.get(lead.name, NOBODY)
+    doubts = _current_doubts(me, view)
+    answer = view.answers.get(lead.name, MISSING_KEY)
     if lead.name not in observed.gone or not observed.waited:
         return f"{lead.name} is doubted: it may still answer"
     if len(doubts) <= len(me.hosts) // 2:
-        return f"only {_names(doubts)} of {len(me.hosts)} hosts cannot reach {lead.name}: no majority"
+        return f"only {_join_names(doubts)} of {len(me.hosts)} hosts cannot reach {lead.name}: no majority"
     if answer.under == lead.revision and answer.revision > min(doubt.revision for doubt in doubts.values()):
         return f"{lead.name} answers through the dcs: it is alive, only cut off from here"
     return ""
 
 
-def _doubts(me: Self, view: Snapshot) -> dict[str, Note]:
+def _current_doubts(me: HostIdentity, view: Snapshot) -> dict[str, WatcherKey]:
     """Return the doubts about the current leader at the current revision of its key, by host."""
     lead = view.lead
     host_doubts = {name: doubt for name, doubt in sorted(view.doubts.items()) if name in me.hosts}
@@ -169,26 +176,28 @@ def _voters(view: Snapshot) -> tuple[str, ...]:
 # Hosts that have fenced
 
 
-def _fenced(me: Self, view: Snapshot, fence: Fence, observed: Observed) -> Decision:
+def _decide_with_fence(me: HostIdentity, view: Snapshot, fence: Fence, observed: Observed) -> Decision:
     """Return the next step while a fence stands: promise it, depose the leader, or lift it."""
-    promise = view.promises.get(me.name, NOBODY)
+    promise = view.promises.get(me.name, MISSING_KEY)
     lead = view.lead
     if lead is not None and (lead.name, lead.revision) == (fence.target, fence.under):
-        return _before_deposing(me, view, fence, observed, promise)
+        return _decide_before_deposing(me, view, fence, observed, promise)
     if lead is None:
         return Decision("rest", f"the fence against {fence.target} stands: nobody leads yet")
-    if reason := _harmless(me, view, fence):
-        return _take_down(me, fence, promise, reason, ())
+    if reason := _reason_to_unfence(me, view, fence):
+        return _retract_or_unfence(me, fence, promise, reason, ())
     return Decision("rest", f"the fence against {fence.target} stands until it is back as a replica of {lead.name}")
 
 
-def _before_deposing(me: Self, view: Snapshot, fence: Fence, observed: Observed, promise: Note) -> Decision:
+def _decide_before_deposing(
+    me: HostIdentity, view: Snapshot, fence: Fence, observed: Observed, promise: WatcherKey
+) -> Decision:
     lead = Compare("db:leader", fence.under)
     if fence.target not in observed.silent:
-        return _take_down(me, fence, promise, f"{fence.target} is heard again", (lead,))
+        return _retract_or_unfence(me, fence, promise, f"{fence.target} is heard again", (lead,))
     if observed.expired:
-        return _take_down(me, fence, promise, f"{fence.target} could not be deposed in time", (lead,))
-    if reason := _stays_out(me, view) or _unsure(me, view, observed):
+        return _retract_or_unfence(me, fence, promise, f"{fence.target} could not be deposed in time", (lead,))
+    if reason := _reason_to_await_lease(me, view) or _reason_to_wait(me, view, observed):
         return Decision("rest", reason)
     if (promise.about, promise.under) == (fence.target, fence.under):
         return _depose(me, view)
@@ -197,12 +206,12 @@ def _before_deposing(me: Self, view: Snapshot, fence: Fence, observed: Observed,
             "fence", f"the fence against {fence.target} is not yet seen in force", None, fence.target, fence.under
         )
     key = f"our:{PROMISES}{me.name}"
-    promise_json = _note(fence.target, fence.under)
+    promise_json = _encode_record(fence.target, fence.under)
     txn = Txn((lead, Compare(key, promise.revision)), ((key, promise_json),))
     return Decision("promise", f"nothing of this host's database reaches {fence.target} any more", txn)
 
 
-def _depose(me: Self, view: Snapshot) -> Decision:
+def _depose(me: HostIdentity, view: Snapshot) -> Decision:
     """Depose the leader when so many voters have promised that the others cannot acknowledge a commit."""
     lead, sync = view.lead, view.sync
     assert lead is not None
@@ -212,25 +221,28 @@ def _depose(me: Self, view: Snapshot) -> Decision:
         for name, promise in sorted(view.promises.items())
         if name in sync.voters and (promise.about, promise.under) == (lead.name, lead.revision)
     }
-    if len(promised) < needed(sync):
-        return Decision("rest", f"{len(promised)} of {needed(sync)} needed voters have fenced {lead.name}")
+    if len(promised) < fences_needed(sync):
+        return Decision("rest", f"{len(promised)} of {fences_needed(sync)} needed voters have fenced {lead.name}")
     guards = (
         Compare("db:leader", lead.revision),
         Compare("db:sync", sync.revision),
         *(Compare(f"our:{PROMISES}{name}", promise.revision) for name, promise in promised.items()),
     )
     # Writing the sync key makes any in-flight update of it by the old leader fail.
-    puts = (("db:sync", narrowed(sync, tuple(promised))), (f"our:{VERDICT}", _note(lead.name, lead.revision)))
-    reason = f"{_names(promised)} have fenced {lead.name}, it can acknowledge nothing any more: deposing it"
+    puts = (
+        ("db:sync", narrow_sync_key(sync, tuple(promised))),
+        (f"our:{VERDICT}", _encode_record(lead.name, lead.revision)),
+    )
+    reason = f"{_join_names(promised)} have fenced {lead.name}, it can acknowledge nothing any more: deposing it"
     return Decision("depose", reason, Txn(guards, puts, ("db:leader",)), lead.name, lead.revision)
 
 
-def needed(sync: Sync) -> int:
+def fences_needed(sync: SyncKey) -> int:
     """Return how many voters must have fenced: the rest is then too few to acknowledge a commit."""
     return sync.quorum + 1
 
 
-def narrowed(sync: Sync, fenced: tuple[str, ...]) -> str:
+def narrow_sync_key(sync: SyncKey, fenced: tuple[str, ...]) -> str:
     """Return the value of the sync key with the fenced voters as the only voters.
 
     The vote of an unfenced voter proves nothing, because it may receive and acknowledge more commits right after
@@ -242,7 +254,7 @@ def narrowed(sync: Sync, fenced: tuple[str, ...]) -> str:
     return json.dumps(sync_value | {"sync_standby": ",".join(sorted(fenced))}, separators=(",", ":"))
 
 
-def _harmless(me: Self, view: Snapshot, fence: Fence) -> str:
+def _reason_to_unfence(me: HostIdentity, view: Snapshot, fence: Fence) -> str:
     """Return why the fenced host is now harmless, or "" if it may still be a leader on the old timeline."""
     lead = view.lead
     assert lead is not None
@@ -260,28 +272,30 @@ def _harmless(me: Self, view: Snapshot, fence: Fence) -> str:
         leader_state
         and fresh
         and target_state.role == REPLICA
-        and target_state.state in RUNNING
+        and target_state.state in RUNNING_STATES
         and target_state.timeline >= leader_state.timeline
     ):
         return f"{fence.target} is back as a replica of {lead.name}"
     return ""
 
 
-def _take_down(me: Self, fence: Fence, promise: Note, reason: str, guards: tuple[Compare, ...]) -> Decision:
+def _retract_or_unfence(
+    me: HostIdentity, fence: Fence, promise: WatcherKey, reason: str, guards: tuple[Compare, ...]
+) -> Decision:
     """Retract the promise, then lift the fence. Retracting also makes any in-flight promise request fail."""
     # Revisions only grow, so a lower one comes from a dcs that has since lost its data.
     if promise.about or promise.revision == fence.asked:
         key = f"our:{PROMISES}{me.name}"
-        txn = Txn((*guards, Compare(key, promise.revision)), ((key, _note("", 0)),))
+        txn = Txn((*guards, Compare(key, promise.revision)), ((key, _encode_record("", 0)),))
         return Decision("retract", f"{reason}: taking the promise back", txn)
     return Decision("unfence", f"{reason}: lifting the fence", None, fence.target, fence.under)
 
 
-def _note(about: str, under: int) -> str:
+def _encode_record(about: str, under: int) -> str:
     return json.dumps({"about": about, "under": under}, separators=(",", ":"))
 
 
-def role_of(me: Self, view: Snapshot, at: float) -> DatabaseRole:
+def role_of(me: HostIdentity, view: Snapshot, at: float) -> DatabaseRole:
     """Return the role of this host's database in a snapshot taken at monotonic time ``at``."""
     lead, sync = view.lead, view.sync
     leads = lead is not None and lead.name == me.name
@@ -291,5 +305,5 @@ def role_of(me: Self, view: Snapshot, at: float) -> DatabaseRole:
     return DatabaseRole(lead.name if lead else "", leads, spare, view.paused, at)
 
 
-def _names(records: dict[str, Note]) -> str:
+def _join_names(records: dict[str, WatcherKey]) -> str:
     return " and ".join(records) or "nobody"

@@ -11,26 +11,26 @@ from pathlib import Path
 from holdfast.host.killing import end
 from holdfast.host.peers import TROUBLE
 
-from .fencing import load_rules, removal, titled
+from .fencing import find_processes, load_rules, removal_rules
 from .heartbeats import NAMED_S, Heartbeats
-from .local import Local, Say
-from .settings import Settings, table
+from .local import LocalDatabase, LogFunction
+from .settings import WatcherSettings, table_name
 
-TABLE = table("self_fence")
+TABLE = table_name("self_fence")
 # Shorter than the time after which peers may act (heartbeats.GONE_S), but longer than a few lost datagrams.
 ALONE_S = 0.8
-STEP_S, ROLE_S = 0.05, 0.5
+STEP_S, ROLE_POLL_S = 0.05, 0.5
 # The slower interval, used while all peers are reachable.
-CALM_STEP_S = 0.2
+IDLE_STEP_S = 0.2
 # A working manager stops its database within this time of losing the leader key, and an election takes longer. A host
 # that was paused meanwhile gets no such grace: another host already leads, so its database must stop at once.
 DEPOSED_S = 1.0
 # After this long self-fenced without reaching any peer, and without a local pause, the peers are electing a leader.
-HOPE_S = 0.5
+STOP_AFTER_S = 0.5
 # A leader that reaches the dcs but no majority resigns after 3 s in total, which is more than a transient fault.
 ISOLATED_S = 3.0 - ALONE_S
 # A streaming replica has rolled back the commits that only it had, and its reads are not stale for long.
-FOLLOWS = ("replica", "streaming")
+STREAMING_REPLICA = ("replica", "streaming")
 
 
 class SelfFencing:
@@ -43,7 +43,9 @@ class SelfFencing:
     reached, or this program was last paused.
     """
 
-    def __init__(self, settings: Settings, heartbeats: Heartbeats, local: Local, say: Say) -> None:
+    def __init__(
+        self, settings: WatcherSettings, heartbeats: Heartbeats, local: LocalDatabase, say: LogFunction
+    ) -> None:
         self.settings, self.heartbeats, self.local, self.say = settings, heartbeats, local, say
         self.leading = self.deposed = self.acts = False
         self.confirmed = self.since = self.asked = self.stop_at = 0.0
@@ -79,9 +81,9 @@ class SelfFencing:
             self.stops = -1
             if not self.heartbeats.reached_since(self.since):
                 self._stop("nobody is reached from here any more")
-        if self.leading and (self.since or self.deposed) and now - self.asked >= ROLE_S:
+        if self.leading and (self.since or self.deposed) and now - self.asked >= ROLE_POLL_S:
             self.asked = now
-            if self._standing() == FOLLOWS:
+            if self._standing() == STREAMING_REPLICA:
                 self.leading = self.deposed = False
         if self.since and not self.leading:
             self._end("the database here follows another leader now: clients are let in again")
@@ -93,23 +95,23 @@ class SelfFencing:
     def _hope_s(self) -> float:
         """Return the wait before stopping. A host that can only receive notices its isolation `NAMED_S` later."""
         is_mute = any(received_at > self.since for received_at in self.heartbeats.named.values())
-        return HOPE_S - NAMED_S if is_mute else HOPE_S
+        return STOP_AFTER_S - NAMED_S if is_mute else STOP_AFTER_S
 
     def _begin(self, now: float) -> None:
-        load_rules(rules(self.settings.database.port))
+        load_rules(self_fence_rules(self.settings.database.port))
         self.since, self.heartbeats.alone, self.stops = now, True, self.heartbeats.stops
         self.times += 1
         self.say("no majority of the hosts and no dcs is reached from here: another may lead, clients must wait")
 
     def _end(self, reason: str) -> None:
-        load_rules(removal(TABLE))
+        load_rules(removal_rules(TABLE))
         self.since, self.heartbeats.alone = 0.0, False
         self.say(reason)
 
     def _stop(self, reason: str) -> None:
         """Stop the database if it is writable, as another host leads or soon will. Acknowledged commits are safe."""
         database = self.settings.database
-        if self.local.pid and not titled(database.recovering):
+        if self.local.pid and not find_processes(database.recovering):
             self.say(f"{reason}: stopping the database")
             self.say(end(self.local.pid, Path(database.pid_file)))
 
@@ -122,11 +124,11 @@ class SelfFencing:
             return "", ""
 
 
-def rules(port: int) -> str:
+def self_fence_rules(port: int) -> str:
     """Return the nft script that drops all packets to the database's port."""
     comment = 'comment "holdfast-watch: this leader may have been deposed"'
     return (
-        f"{removal(TABLE)}table inet {TABLE} {{\n"
+        f"{removal_rules(TABLE)}table inet {TABLE} {{\n"
         f" chain input {{ type filter hook input priority -10; policy accept;\n"
         f"  tcp dport {port} counter drop {comment}\n }}\n}}\n"
     )
@@ -135,6 +137,6 @@ def rules(port: int) -> str:
 def watch_self_fencing(self_fencing: SelfFencing) -> None:
     """Run the self-fencing checks forever. They have their own thread, so that a dcs timeout cannot delay them."""
     while True:
-        if self_fencing.heartbeats.odd.wait(CALM_STEP_S):
+        if self_fencing.heartbeats.odd.wait(IDLE_STEP_S):
             time.sleep(STEP_S)
         self_fencing.step(time.monotonic())

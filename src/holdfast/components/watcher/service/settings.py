@@ -7,9 +7,9 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
-FIRST = "holdfast-watch"
-STATE = Path(os.environ.get("STATE_DIRECTORY", f"/var/lib/{FIRST}"))
-RUN = Path(os.environ.get("RUNTIME_DIRECTORY", f"/run/{FIRST}"))
+DEFAULT_SERVICE = "holdfast-watch"
+STATE = Path(os.environ.get("STATE_DIRECTORY", f"/var/lib/{DEFAULT_SERVICE}"))
+RUN = Path(os.environ.get("RUNTIME_DIRECTORY", f"/run/{DEFAULT_SERVICE}"))
 # For nft, ss and other commands that end within milliseconds.
 COMMAND_TIMEOUT_S = 5.0
 
@@ -31,7 +31,7 @@ class DcsSettings(NamedTuple):
     far: list[str]
 
 
-class Database(NamedTuple):
+class DatabaseSettings(NamedTuple):
     """The database's port, and the `FailoverTerms` of Holdfast's model."""
 
     port: int
@@ -48,7 +48,7 @@ class Database(NamedTuple):
     knock: str
 
 
-class Settings(NamedTuple):
+class WatcherSettings(NamedTuple):
     """``hosts``: the address of each host of the database. ``ours``: the prefix of the watchers' keys in the dcs."""
 
     name: str
@@ -58,9 +58,9 @@ class Settings(NamedTuple):
     ours: str
     tls: dict[str, Certificates]
     store: DcsSettings
-    database: Database
+    database: DatabaseSettings
 
 
-def table(purpose: str, service: str = STATE.name) -> str:
+def table_name(purpose: str, service: str = STATE.name) -> str:
     """Return the name of an nftables table. The unit file removes the table by the same name."""
-    return f"holdfast_{purpose}{service.removeprefix(FIRST).replace('-', '_')}"
+    return f"holdfast_{purpose}{service.removeprefix(DEFAULT_SERVICE).replace('-', '_')}"

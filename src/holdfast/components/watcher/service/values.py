@@ -8,7 +8,7 @@ DOUBTS, ANSWERS, PROMISES, VERDICT = "doubt/", "answer/", "promise/", "verdict"
 
 
 @dataclass(frozen=True, slots=True)
-class Lead:
+class LeaderKey:
     """The leader key: who leads, and the revision at which it took the lead (renewing the lease keeps it)."""
 
     name: str
@@ -16,7 +16,7 @@ class Lead:
 
 
 @dataclass(frozen=True, slots=True)
-class Sync:
+class SyncKey:
     """The sync key: the replicas that acknowledge commits, and the key's revision.
 
     ``quorum``: how many voters a candidate must see besides itself in an election. Together they have every
@@ -31,7 +31,7 @@ class Sync:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class MemberKey:
     """A database member's key: the role, state and timeline that it last published, and the key's revision."""
 
     role: str
@@ -41,7 +41,7 @@ class Standing:
 
 
 @dataclass(frozen=True, slots=True)
-class Note:
+class WatcherKey:
     """A doubt, answer or promise. ``about``: the leader ("" for none). ``under``: the leader key's revision."""
 
     about: str
@@ -49,19 +49,19 @@ class Note:
     revision: int
 
 
-NOBODY = Note("", 0, 0)
+MISSING_KEY = WatcherKey("", 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """A linearizable read of the dcs at a single revision. ``paused``: failover is switched off."""
 
-    lead: Lead | None = None
-    sync: Sync | None = None
-    standings: Mapping[str, Standing] = field(default_factory=dict)
-    doubts: Mapping[str, Note] = field(default_factory=dict)
-    answers: Mapping[str, Note] = field(default_factory=dict)
-    promises: Mapping[str, Note] = field(default_factory=dict)
+    lead: LeaderKey | None = None
+    sync: SyncKey | None = None
+    standings: Mapping[str, MemberKey] = field(default_factory=dict)
+    doubts: Mapping[str, WatcherKey] = field(default_factory=dict)
+    answers: Mapping[str, WatcherKey] = field(default_factory=dict)
+    promises: Mapping[str, WatcherKey] = field(default_factory=dict)
     paused: bool = False
 
 
@@ -98,7 +98,7 @@ class Observed:
 
 
 @dataclass(frozen=True, slots=True)
-class Self:
+class HostIdentity:
     """The deciding host's name, all database hosts, and whether commits wait for replicas."""
 
     name: str

@@ -14,39 +14,44 @@ from holdfast.host.errors import Failed
 
 from . import fencing
 from .dcs import Dcs
-from .dcs_json import metrics
-from .hangs import hang_status, kill, well
-from .heartbeats import DOUBT_S, GONE_S, ODD_S, Heartbeats
-from .local import Local
+from .dcs_json import format_metrics
+from .hangs import hang_status, kill_database, record_success
+from .heartbeats import DOUBT_S, GONE_S, SUSPECT_S, Heartbeats
+from .local import LocalDatabase
 from .protocol import decide, role_of
 from .self_fencing import SelfFencing
-from .settings import RUN, Settings
-from .values import Decision, Fence, Observed, Self, Snapshot
+from .settings import RUN, WatcherSettings
+from .values import Decision, Fence, HostIdentity, Observed, Snapshot
 
 # The dcs is read every 2 s normally, and almost continuously while a decision is pending.
-CALM_S, BUSY_S, TICK_S = 2.0, 0.03, 0.2
+IDLE_POLL_S, BUSY_POLL_S, TICK_S = 2.0, 0.03, 0.2
 # A doubted leader has this long to answer through the dcs after the doubt was written.
-ANSWER_S = 0.3
+ANSWER_TIMEOUT_S = 0.3
 # A fence that deposed no leader is lifted after this timeout. This host then does not fence again for a while.
-FENCE_TIMEOUT_S, REST_S = 10.0, 20.0
+FENCE_TIMEOUT_S, BACKOFF_S = 10.0, 20.0
 # How often the dcs is read while a fence stands, and how often the fence's rules are verified.
-FENCED_S, RECHECK_S = 1.0, 5.0
+FENCED_POLL_S, RECHECK_S = 1.0, 5.0
 REPORT_S = 5.0
 # The name of the check that a leader fails when it reaches the dcs but not its peers.
-PEERS = "peers"
+PEERS_CHECK = "peers"
 # How long the service tries to lift an unused fence at shutdown.
-FAREWELL_S = 2.0
+SHUTDOWN_TIMEOUT_S = 2.0
 
 
 class Watcher:
     """One host's service. Only this thread decides and acts on fences."""
 
     def __init__(
-        self, settings: Settings, dcs: Dcs, heartbeats: Heartbeats, local: Local, self_fencing: SelfFencing
+        self,
+        settings: WatcherSettings,
+        dcs: Dcs,
+        heartbeats: Heartbeats,
+        local: LocalDatabase,
+        self_fencing: SelfFencing,
     ) -> None:
         self.settings, self.dcs, self.heartbeats, self.local = settings, dcs, heartbeats, local
         self.self_fencing = self_fencing
-        self.me = Self(settings.name, tuple(sorted(settings.hosts)), settings.synchronous)
+        self.me = HostIdentity(settings.name, tuple(sorted(settings.hosts)), settings.synchronous)
         self.view = Snapshot()
         self.changed = threading.Event()
         self.leaving = False
@@ -80,9 +85,9 @@ class Watcher:
     def run(self) -> None:
         """Run the loop until ``leaving`` is set, then lift a fence that deposed no leader."""
         while not self.leaving:
-            self.changed.wait(BUSY_S if self._busy() else TICK_S)
+            self.changed.wait(BUSY_POLL_S if self._busy() else TICK_S)
             self._round()
-        deadline = time.monotonic() + FAREWELL_S
+        deadline = time.monotonic() + SHUTDOWN_TIMEOUT_S
         while self.fence and time.monotonic() < deadline and self._step(Observed()).act in ("retract", "unfence"):
             continue
         if self.fence:
@@ -90,15 +95,15 @@ class Watcher:
 
     def _busy(self) -> bool:
         lead = self.view.lead
-        silent = self.heartbeats.silent(ODD_S)
-        recent_fence = self.fence is not None and time.time() - self.since < FENCE_TIMEOUT_S + REST_S
+        silent = self.heartbeats.silent(SUSPECT_S)
+        recent_fence = self.fence is not None and time.time() - self.since < FENCE_TIMEOUT_S + BACKOFF_S
         # A leader without a majority needs the dcs to keep confirming that it leads.
-        leads_without_majority = self.self_fencing.leading and not self.heartbeats.reaches_majority(ODD_S)
+        leads_without_majority = self.self_fencing.leading and not self.heartbeats.reaches_majority(SUSPECT_S)
         leader_silent = lead is not None and lead.name in silent and lead.name != self.me.name
         return recent_fence or leads_without_majority or (leader_silent and not self.dcs_silent_since)
 
     def _round(self) -> None:
-        interval_s = CALM_S if not self.fence else FENCED_S
+        interval_s = IDLE_POLL_S if not self.fence else FENCED_POLL_S
         now = time.monotonic()
         if self.changed.is_set() or self._busy() or now - self.looked >= interval_s:
             self.changed.clear()
@@ -120,7 +125,7 @@ class Watcher:
         return Observed(
             silent,
             gone,
-            waited=bool(self.doubted[0]) and now - self.doubted_at >= ANSWER_S,
+            waited=bool(self.doubted[0]) and now - self.doubted_at >= ANSWER_TIMEOUT_S,
             expired=self._expired(),
             secured=self.secured,
             isolated=self.self_fencing.isolated(now),
@@ -140,7 +145,7 @@ class Watcher:
             acts = not self.view.paused and self.me.synchronous
             self.self_fencing.looked(started_at, self.local.role.leader, acts)
             if not observed.isolated:
-                well(self.local, PEERS)
+                record_success(self.local, PEERS_CHECK)
             decision = decide(self.me, self.view, self.fence, observed)
             self._act(decision)
         except DcsError as error:
@@ -204,7 +209,7 @@ class Watcher:
     def _resign(self, decision: Decision) -> None:
         """Kill the local database before letting the peers depose it, as a running one would retake its key."""
         pid = self.local.pid
-        if pid == 0 or kill(self.local, pid, PEERS, decision.why):
+        if pid == 0 or kill_database(self.local, pid, PEERS_CHECK, decision.why):
             self._transact(decision)
 
     def _unfence(self, decision: Decision) -> None:
@@ -215,7 +220,7 @@ class Watcher:
             and self.view.lead
             and self.view.lead.name == decision.target
         ):
-            self.rest_until = time.monotonic() + REST_S
+            self.rest_until = time.monotonic() + BACKOFF_S
         self.fence, self.secured, self.heartbeats.unasked = None, False, ""
         self.say(decision.why)
         self.report()
@@ -239,7 +244,7 @@ class Watcher:
         self.reported = time.monotonic()
         with suppress(OSError):
             files.replace(RUN / "status.json", json.dumps(self._status(), indent=1) + "\n")
-            files.replace(RUN / "metrics.prom", metrics(self._metrics()))
+            files.replace(RUN / "metrics.prom", format_metrics(self._metrics()))
 
     def _status(self) -> dict[str, Any]:
         fence = self.fence

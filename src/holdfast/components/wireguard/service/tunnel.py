@@ -82,16 +82,16 @@ def _run(*argv: str, feed: str | None = None) -> str:
     return commands.run(argv, COMMAND_S, feed=feed).checked().strip()
 
 
-def _table(settings: Settings, field: str) -> dict[str, str]:
+def _read_peer_field(settings: Settings, field: str) -> dict[str, str]:
     rows = (line.split("\t") for line in _run("wg", "show", settings.interface, field).splitlines())
     return {key: text.removeprefix("(none)") for key, text in rows}
 
 
-def _handshakes(settings: Settings) -> Handshakes:
-    return {key: int(text) for key, text in _table(settings, "latest-handshakes").items() if text != "0"}
+def _read_handshakes(settings: Settings) -> Handshakes:
+    return {key: int(text) for key, text in _read_peer_field(settings, "latest-handshakes").items() if text != "0"}
 
 
-def _settings() -> Settings:
+def _read_settings() -> Settings:
     return records.read(Settings, SETTINGS)
 
 
@@ -116,8 +116,8 @@ def show() -> None:
 def configure(call_all: bool = False) -> None:
     """Apply the private key and the peers to the interface, without interrupting sessions."""
     with locks.locked(LOCK, COMMAND_S):
-        settings = _settings()
-        text = configuration(settings, KEY.read_text(), _handshakes(settings), call_all)
+        settings = _read_settings()
+        text = configuration(settings, KEY.read_text(), _read_handshakes(settings), call_all)
         _run("wg", "syncconf", settings.interface, "/dev/stdin", feed=text)
 
 
@@ -129,7 +129,7 @@ def _set(settings: Settings, *arguments: str) -> None:
 
 def load() -> None:
     """Apply the settings to the interface. Create it if needed, in the kernel or else with wireguard-go."""
-    settings = _settings()
+    settings = _read_settings()
     name = settings.interface
     attempts = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
     if not any(commands.run(argv, COMMAND_S).ok for argv in attempts):
@@ -153,7 +153,7 @@ def difference(settings: Settings) -> str:
     name, address = settings.interface, settings.host.address
     if _run("wg", "show", name, "public-key") != _public_key(KEY):
         return f"{name} does not have the host's key"
-    actual, expected = _table(settings, "allowed-ips"), allowed(settings, _handshakes(settings))
+    actual, expected = _read_peer_field(settings, "allowed-ips"), allowed(settings, _read_handshakes(settings))
     if unknown_keys := sorted(actual.keys() - expected.keys()):
         return f"{name} lets in a key that no host has: {unknown_keys[0]}"
     if actual != expected:
@@ -168,14 +168,14 @@ def difference(settings: Settings) -> str:
 
 def check() -> None:
     """Raise Failed if the interface differs from its settings."""
-    if problem := difference(_settings()):
+    if problem := difference(_read_settings()):
         raise Failed(problem)
 
 
 def status() -> None:
     """Print as JSON any difference from the settings, and the age in seconds of each peer's last handshake."""
-    settings = _settings()
-    handshakes, now_s = _handshakes(settings), int(time.time())
+    settings = _read_settings()
+    handshakes, now_s = _read_handshakes(settings), int(time.time())
     ages = {
         peer.name: min((now_s - handshakes[key] for key in peer.keys.split() if key in handshakes), default=None)
         for peer in settings.peers
@@ -185,7 +185,7 @@ def status() -> None:
 
 def reach(left_out: Sequence[str] = ()) -> None:
     """Wait until every peer outside ``left_out`` has answered a full-size ping. Raises Failed."""
-    settings = _settings()
+    settings = _read_settings()
     ping = ("ping", "-c", "1", "-W", "1", "-M", "do", "-s", str(settings.mtu_bytes - PING_HEADERS_BYTES))
     silent = [peer for peer in settings.peers if peer.keys and peer.name not in left_out]
     for _ in waiting.polls(REACH_S, 0.1):
@@ -208,17 +208,17 @@ def greet() -> None:
 def switch() -> None:
     """Use the next key and destroy the old one; wait until all peers have followed."""
     files.move(NEXT, KEY)
-    _set(_settings(), "private-key", str(KEY))
+    _set(_read_settings(), "private-key", str(KEY))
     reach()
 
 
 def follow() -> None:
     """Move each peer's address to its new key once that key completes a handshake, until all have moved."""
-    settings = _settings()
+    settings = _read_settings()
     awaited = {key: peer.address for peer in settings.peers for key in peer.keys.split()[1:]}
     # No timeout, because a rotation may be interrupted indefinitely.
     for _ in waiting.polls(waiting.FOREVER, FOLLOW_EVERY_S):
-        for key in awaited.keys() & _handshakes(settings).keys():
+        for key in awaited.keys() & _read_handshakes(settings).keys():
             _set(settings, "peer", key, "allowed-ips", awaited.pop(key), "persistent-keepalive", str(KEEPALIVE_S))
         if not awaited:
             return
