@@ -101,6 +101,7 @@ def test_its_dumps_are_backed_up() -> None:
         "user": "quill",
         "shared": [],
         "standby": [],
+        "bulk_load": [],
         "has_outsiders": False,
     }
     operation = plan_backup(DESIGN, datetime.now(UTC), frozenset())

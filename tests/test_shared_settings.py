@@ -57,7 +57,7 @@ class Patroni:
 def settings(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     monkeypatch.setattr(time, "sleep", lambda _: None)
     found = script("postgres", "dynamic_config")
-    found["restart"].__globals__["start_errors"] = lambda *_: 'could not access file "pg_cron"'
+    found["restart"].__globals__["read_start_errors"] = lambda *_: 'could not access file "pg_cron"'
     return found | {name: partial(found[name], facts()) for name in ("configure", "restart")}
 
 
@@ -119,7 +119,7 @@ def test_a_member_that_is_only_just_starting_is_waited_for(settings: dict[str, A
 def test_postgresqls_own_words_are_told_once(settings: dict[str, Any]) -> None:
     log = "[9] FATAL:  terminating connection due to administrator command\n[9] FATAL:  the database system is down\n"
     log += '[12] FATAL:  could not access file "x": No such file\n[13] LOG:  down\n' * 2 + "[14] HINT:  Use less.\n"
-    assert settings["fatal_errors"](log) == 'could not access file "x": No such file; Use less.'
+    assert settings["extract_fatal_errors"](log) == 'could not access file "x": No such file; Use less.'
 
 
 def test_a_standby_site_puts_a_lower_limit_off_until_its_source_has_it(

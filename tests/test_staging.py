@@ -201,6 +201,7 @@ def test_the_server_lists_links_and_pipes_without_reading_them(tmp_path: Path) -
 def test_no_upload_runs_on_a_copy_by_way_of_a_link(tmp_path: Path) -> None:
     texts = (each.content for each in designs("galera")[1].parts[COPY] if isinstance(each, File))
     start = next(each for each in texts if "uploads=()" in each).partition("# For php_value")[0]
+    start = start[start.index("uploads=()") :]
     for link, folder in {"media": "uploads/public", "library": "code"}.items():
         (tmp_path / folder).mkdir(parents=True)
         (tmp_path / link).symlink_to(folder)

@@ -58,7 +58,7 @@ def test_replicas_elect_only_when_each_has_all(
 def stop_and(rules: list[str]) -> Callable[..., float]:
     """Return the script's `stop`, with packet rules that are noted instead of loaded."""
     stop = script("postgres", "switchover")["stop"]
-    stop.__globals__["rules"] = rules.append
+    stop.__globals__["apply_nft_rules"] = rules.append
     found: Callable[..., float] = stop
     return found
 
@@ -139,7 +139,7 @@ def test_the_archiver_is_told_to_end_and_what_it_has_begun_is_waited_for(tmp_pat
     with subprocess.Popen(("bash", "-c", archiver), cwd=tmp_path, stdout=subprocess.PIPE) as process:
         assert process.stdout
         process.stdout.readline()
-        rest.__globals__["sql"] = lambda _, text: f"{process.pid}\n{2**22 - 7}\n" if "'archiver'" in text else ""
+        rest.__globals__["try_sql"] = lambda _, text: f"{process.pid}\n{2**22 - 7}\n" if "'archiver'" in text else ""
         rest(facts(data=str(tmp_path)))
         assert pushed.exists()
         process.kill()
@@ -186,7 +186,7 @@ def switch(patroni: Patroni, candidate: str | None = None) -> list[str]:
         patroni.deeds.append(f"stop {data}" + "".join(f", hang up {pid}" for pid in others))
         return 0.1
 
-    main.__globals__.update(sql=sql, stop=stop, LOOP_RUN_S=0.0)
+    main.__globals__.update(try_sql=sql, stop=stop, LOOP_RUN_S=0.0)
     main(facts(data="/data"), patroni, candidate)
     return patroni.deeds
 
@@ -235,7 +235,7 @@ def test_a_leader_that_hangs_is_stopped_immediately_or_the_switchover_fails(tmp_
 
 
 def test_patroni_is_given_a_synchronous_replica_that_streams() -> None:
-    best = script("postgres", "switchover")["best_candidate"]
+    best = script("postgres", "switchover")["choose_candidate"]
     members = cluster_of(b={"role": "replica"}, c={"lag": 9}, d={"state": "stopped"})["members"]
     assert best(Patroni("b", members=members), "a") == "c"
     with pytest.raises(Failed, match="nobody can take over"):

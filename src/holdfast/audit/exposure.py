@@ -8,7 +8,7 @@ from pydantic import TypeAdapter
 from holdfast.audit.facts import InstalledPackage
 from holdfast.audit.lists import TRACKER_FILE, VulnerabilityLists
 from holdfast.audit.packages import urgent_vulnerabilities
-from holdfast.runner.patching import call_patcher
+from holdfast.runner.patching import call_patch_tool
 from holdfast.wire.base import Wire
 
 
@@ -43,7 +43,7 @@ async def send_exposure(wire: Wire, lists: VulnerabilityLists) -> dict[str, Any]
     if TRACKER_FILE not in lists.of:
         return {}
     report = build_exposure_report(
-        TypeAdapter(InstalledSoftware).validate_json(await call_patcher(wire, "installed", {})), lists
+        TypeAdapter(InstalledSoftware).validate_json(await call_patch_tool(wire, "installed", {})), lists
     )
-    await call_patcher(wire, "holes", report)
+    await call_patch_tool(wire, "holes", report)
     return report

@@ -286,7 +286,7 @@ def prepare_files(
     with ExitStack() as unpacked:
         prepared = []
         for folder, old_uploads in uploads.items():
-            transfer.require_rsync()
+            transfer.require_copy_tool()
             say(f"{old_uploads.path}: {counted(old_uploads.size.files, 'file')} for {folder}")
             if old_uploads.links:
                 say(f"left out, as links or special files: {format_list(old_uploads.links)}")

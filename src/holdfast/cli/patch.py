@@ -108,7 +108,7 @@ async def _plan_patches(
     async def ask(host: str, wire: Wire) -> Pending:
         try:
             exposure = await send_exposure(wire, lists)
-            answer = await patching.call_patcher(
+            answer = await patching.call_patch_tool(
                 wire, "pending", {"names": names, "all": everything, "back": order.back}
             )
             updates = TypeAdapter(Pending).validate_json(answer)

@@ -49,7 +49,7 @@ class Reporter:
     notice: Callable[[str], None]
 
 
-def require_rsync() -> None:
+def require_copy_tool() -> None:
     """Raise UsageError if this computer has no rsync."""
     if not shutil.which("rsync"):
         raise UsageError("importing files needs the program rsync, which is not on this computer: install it")

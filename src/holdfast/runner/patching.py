@@ -29,7 +29,7 @@ PAUSE_S = 2.0
 NOT_FOUND = 127
 
 
-async def call_patcher(wire: Wire, verb: str, request: object) -> str:
+async def call_patch_tool(wire: Wire, verb: str, request: object) -> str:
     """Call a host's patch program and return its stdout. Raises AskError, WireError."""
     result = await wire.run(("env", PROGRAM, verb), json.dumps(request).encode(), ANSWER_TIMEOUT_S)
     if result.exit_code == NOT_FOUND:
@@ -124,7 +124,7 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
         ctx.tell(replace(event, text=without_secrets(ctx, event.text)))
 
     try:
-        await call_patcher(ctx.fleet.wires[step.host], "begin", asdict(step.order))
+        await call_patch_tool(ctx.fleet.wires[step.host], "begin", asdict(step.order))
     except HelperError as error:
         raise RunError(f"{step.host}: {error}") from error
     if failure := await follow(ctx.fleet, step.host, connect, report):
@@ -133,7 +133,7 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
 
 async def find_patching_hosts(fleet: Fleet) -> list[str]:
     """Return the hosts that still have an order, from an interrupted run or from the schedule."""
-    orders, _ = await run_on_hosts(fleet, lambda _host, wire: call_patcher(wire, "order", {}))
+    orders, _ = await run_on_hosts(fleet, lambda _host, wire: call_patch_tool(wire, "order", {}))
     return [host for host, order in orders.items() if object_in(order)]
 
 

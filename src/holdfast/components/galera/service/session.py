@@ -79,11 +79,11 @@ class Session:
         result. So we then select a database with an unguessable name: the error that quotes it marks the end.
         A statement would not do, since its error would depend on the `sql_mode` that the event has left.
         """
-        sentinel = f"end_{secrets.token_hex(16)}"
+        end_marker = f"end_{secrets.token_hex(16)}"
         with self._connected(timeout_s) as connection:
             connection._execute_command(pymysql.constants.COMMAND.COM_QUERY, statement)
-            connection._execute_command(pymysql.constants.COMMAND.COM_INIT_DB, sentinel)
-            if error := read_first_error(connection._read_bytes, sentinel.encode()):
+            connection._execute_command(pymysql.constants.COMMAND.COM_INIT_DB, end_marker)
+            if error := read_first_error(connection._read_bytes, end_marker.encode()):
                 pymysql.err.raise_mysql_exception(error)
 
     @contextmanager
@@ -144,13 +144,13 @@ class RemoteSession(Session):
         return _TlsConnection(**self._login, connect_timeout=timeout_s, **_connection_options(timeout_s))
 
 
-def read_first_error(read: Callable[[int], bytes], sentinel: bytes) -> bytes:
-    """Read packets up to the error that quotes ``sentinel``. Return the first other error, or b""."""
+def read_first_error(read: Callable[[int], bytes], end_marker: bytes) -> bytes:
+    """Read packets up to the error that quotes ``end_marker``. Return the first other error, or b""."""
     error, is_continuation = b"", False
     while True:
         packet = read(int.from_bytes(read(4)[:3], "little"))
         if packet.startswith(_ERROR) and not is_continuation:
-            if sentinel in packet:
+            if end_marker in packet:
                 return error
             error = error or packet
         is_continuation = len(packet) == _FULL_PACKET_BYTES
