@@ -3,6 +3,7 @@
 import io
 import os
 import stat
+import struct
 import uuid
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.gluster.service import handles
-from holdfast.components.gluster.service.entries import ROOT_GFID, locate, read_entry
+from holdfast.components.gluster.service.entries import ROOT_GFID, TIMES, locate, read_entry
 from holdfast.components.gluster.service.loading import measure_tree, pack
 from holdfast.components.gluster.service.receiving import END, LANDING, TREE, WORKSPACE, Item, Load, store
 from holdfast.host import records
@@ -70,6 +71,22 @@ def test_all_bricks_get_the_same_entries(source: Path, tmp_path: Path) -> None:
             assert first.readlink() == path.readlink()
         elif path.is_file():
             assert first.read_bytes() == path.read_bytes()
+
+
+def ext4_hash(value: bytes) -> int:
+    """Return the hash of an attribute's value, as `ext4_xattr_hash_entry` in Linux computes it."""
+    digest = 0
+    for (word,) in struct.iter_unpack("<I", value + bytes(-len(value) % 4)):
+        digest = (digest << 16 ^ digest >> 16 ^ word) & 0xFFFFFFFF
+    return digest
+
+
+def test_the_times_of_different_files_do_not_collide_in_ext4(source: Path, tmp_path: Path) -> None:
+    """With equal hashes, the time of a load grows with the square of the number of files."""
+    brick = make_brick(tmp_path / "a")
+    receive(brick, b"".join(pack(source)) + END)
+    old, new = (os.getxattr(brick / LANDING / TREE / name, TIMES) for name in ("empty", "2026/01/video"))
+    assert ext4_hash(old) != ext4_hash(new)
 
 
 @pytest.mark.parametrize("share", [0.0, 0.5, 1.0])

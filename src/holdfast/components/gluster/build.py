@@ -64,6 +64,8 @@ OPTIONS = {
     "cluster.favorite-child-policy": "majority",
     # The interval between rounds of self-heal; the default is ten minutes.
     "cluster.heal-timeout": "10",
+    # Healing a small file is mostly waiting for round trips and disks; by default files are healed one at a time.
+    "cluster.shd-max-threads": "4",
     # All clients wait this long for a silent server; the default is 42 s.
     "network.ping-timeout": "3",
     # With write-behind only close() reports a failed write, and PHP ignores the result of close().

@@ -185,9 +185,11 @@ def _finish(path: Path, item: Item, load: Load) -> None:
     """Set owner, mode and times. Synchronous writes come last: every change after that would wait for the disk."""
     os.lchown(path, load.uid, load.gid)
     changed, modified = divmod(load.changed_ns, 10**9), divmod(item.modified_ns, 10**9)
-    times = TIMES_FORMAT.pack(TIMES_VERSION, 0, *changed, *modified, *modified)
+    # The atime must not repeat the mtime. The two would cancel out in ext4's hash of the attribute, and each new file
+    # would be compared with all earlier ones (`ext4_xattr_block_cache_find`).
+    times = TIMES_FORMAT.pack(TIMES_VERSION, 0, *changed, *modified, *changed)
     os.setxattr(path, TIMES, times, follow_symlinks=False)
-    os.utime(path, ns=(item.modified_ns, item.modified_ns), follow_symlinks=False)
+    os.utime(path, ns=(load.changed_ns, item.modified_ns), follow_symlinks=False)
     if not stat.S_ISLNK(item.mode):
         path.chmod(stat.S_IMODE(item.mode))
         durability.add_flags(str(path), durability.SYNC)
