@@ -294,7 +294,7 @@ def patroni(**own: Any) -> Output:
     [
         (patroni(), State.OK, ""),
         (patroni(lag=200 * 1048576), State.DEGRADED, "200 MiB behind"),
-        (patroni(lag="unknown"), State.OK, ""),
+        (patroni(lag="unknown"), State.DEGRADED, "not known yet"),
         (patroni(state="creating replica"), State.STARTING, "copied from the leader"),
         (patroni(state="start failed"), State.DOWN, "start failed"),
         (patroni(cluster_unlocked=True), State.DEGRADED, "no leader"),

@@ -156,6 +156,9 @@ def _replication_problem(status: Mapping[str, Any], cluster: Mapping[str, Any]) 
     state = status.get("replication_state")
     if state != "streaming":
         return f"does not stream from the leader: {state or 'no connection'}"
+    # A replica that has just started streams before it has published its position.
+    if _own_entry(status, cluster).get("lag") == "unknown":
+        return "its distance from the leader is not known yet"
     lag = _lag_bytes(status, cluster)
     return f"{lag // 1048576} MiB behind the leader" if lag is not None and lag > _LAG_LIMIT_BYTES else ""
 
