@@ -66,6 +66,8 @@ OPTIONS = {
     "cluster.heal-timeout": "10",
     # Healing a small file is mostly waiting for round trips and disks; by default files are healed one at a time.
     "cluster.shd-max-threads": "4",
+    # Self-heal has the least priority, which by default gets one thread. The others then spin while a request waits.
+    "performance.least-prio-threads": "16",
     # All clients wait this long for a silent server; the default is 42 s.
     "network.ping-timeout": "3",
     # With write-behind only close() reports a failed write, and PHP ignores the result of close().
