@@ -5,13 +5,15 @@ import os
 import shutil
 import tarfile
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from holdfast.model.member import Member
 from holdfast.moving import transfer
-from holdfast.moving.uploads import INCOMING, FileTree, UploadFolder, examine, open_file_tree
+from holdfast.moving.inventory import count
+from holdfast.moving.uploads import INCOMING, FileTree, LocalCopy, UploadFolder, examine, open_file_tree
 from holdfast.wire.base import WireError
 from holdfast.wire.local import LocalWire
 
@@ -31,10 +33,13 @@ def read(root: Path) -> dict[str, str]:
     return {str(path.relative_to(root)): path.read_text() for path in root.rglob("*") if path.is_file()}
 
 
+def local_folder(live: Path) -> UploadFolder:
+    return UploadFolder(Member("app", "a"), live.name, lambda argv: ("env", f"STATE_DIRECTORY={live.parent}", *argv))
+
+
 def import_files(old: Path, live: Path, *, publishes: bool = True) -> list[str]:
     """Import a folder or an archive; return the files that differed."""
-    wire = LocalWire()
-    place = UploadFolder(Member("app", "a"), live.name, lambda argv: ("env", f"STATE_DIRECTORY={live.parent}", *argv))
+    wire, place = LocalWire(), local_folder(live)
 
     async def run(tree: FileTree) -> list[str]:
         changed = await transfer.find_changed_files(wire, place, tree)
@@ -113,5 +118,17 @@ def test_an_archive_is_compared_by_its_times_if_it_has_any(
 
 def test_a_failure_on_the_server_is_reported(old: Path, live: Path) -> None:
     live.rmdir()
-    with pytest.raises(WireError, match="files for uploads on a were not copied"):
+    with pytest.raises(WireError, match="folder uploads of the application cannot be read"):
         import_files(old, live)
+
+
+def test_a_failed_copy_is_reported(old: Path, live: Path) -> None:
+    reporter = transfer.Reporter(lambda *_: nullcontext(print), print)
+    with pytest.raises(WireError, match="files for uploads on a were not copied"):
+        asyncio.run(transfer.send(LocalWire(), local_folder(live), FileTree(old, {"missing": 1}), reporter))
+
+
+def test_a_local_copy_is_listed_only_while_it_is_current(old: Path, live: Path) -> None:
+    for is_current, files in (("true", 200), ("false", 0)):
+        folder = replace(local_folder(live), local_copy=LocalCopy(str(old), (is_current,)))
+        assert asyncio.run(count(LocalWire(), folder)).files == files

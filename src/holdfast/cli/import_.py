@@ -45,6 +45,7 @@ from holdfast.moving.database import (
     require_free_space,
     run_script,
 )
+from holdfast.moving.inventory import count
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
     FileTree,
@@ -52,7 +53,6 @@ from holdfast.moving.uploads import (
     Size,
     UploadFolder,
     assign_to_folders,
-    count,
     examine,
     find_distinct_folders,
     find_upload_folders,

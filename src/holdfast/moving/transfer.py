@@ -21,6 +21,7 @@ from tempfile import TemporaryFile
 
 from holdfast.model.errors import UsageError
 from holdfast.model.templates import program_source
+from holdfast.moving.inventory import count, list_unwanted, read_inventory, select_changed
 from holdfast.moving.source import PIECE_BYTES
 from holdfast.moving.uploads import INCOMING, FileTree, Size, UploadFolder, free_bytes
 from holdfast.runner.errors import RunError
@@ -33,8 +34,8 @@ STALL_TIMEOUT_S = 300
 SLOW_COPY_NOTICE = "the files are copied one by one, which is slower"
 # rsync's remote shell. It sends the server's command line over an inherited socket, then connects rsync to that.
 _REMOTE_SHELL = 'link=$0; shift; printf "%s\\n" "$*" >&"$link"; cat <&0 >&"$link" & exec cat <&"$link"'
-# A line of --itemize-changes about a file: whether it is sent, and its name.
-_ITEM = re.compile(rb"([<.])f.{7,9} \| (.*)\n")
+# A line of --itemize-changes about a file, with its name.
+_ITEM = re.compile(rb"[<.]f.{7,9} \| (.*)\n")
 _ESCAPE = re.compile(rb"\\#([0-7]{3})")
 
 
@@ -57,9 +58,7 @@ def require_copy_tool() -> None:
 
 async def find_changed_files(wire: Wire, folder: UploadFolder, tree: FileTree) -> FileTree:
     """Return the files that the folder lacks, or has with another size or time. Raises WireError."""
-    items = _rsync(wire, folder, tree.root, list(tree.sizes), ".", "--dry-run")
-    unchanged = {name async for name, differs in items if not differs}
-    return tree.only(name for name in tree.sizes if name not in unchanged)
+    return select_changed(tree, await read_inventory(wire, folder))
 
 
 async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, FileTree]]) -> None:
@@ -128,9 +127,8 @@ async def send(wire: Wire, folder: UploadFolder, tree: FileTree, reporter: Repor
 
     async def copy(batch: Sequence[str], on_progress: Callable[[int], None]) -> None:
         nonlocal done_bytes
-        # --inplace saves a rename. An unfinished file has the wrong time, so the next run continues it.
-        async with aclosing(_rsync(wire, folder, tree.root, batch, f"{INCOMING}/", "--inplace")) as items:
-            async for name, _ in items:
+        async with aclosing(_rsync(wire, folder, tree.root, batch)) as copied:
+            async for name in copied:
                 done_bytes += tree.sizes.get(name, 0)
                 on_progress(done_bytes)
 
@@ -153,8 +151,9 @@ async def publish(wire: Wire, folder: UploadFolder, wanted: FileTree, sent: File
     Returns the folder's resulting size. Raises WireError.
     """
     argv = folder.inside(("python3", "-I", "-c", program_source("holdfast.moving", "publish"), INCOMING))
-    lists = {"wanted": list(wanted.sizes), "sent": list(sent.sizes)}
-    return Size(*map(int, (await _run_to_end(wire, argv, json.dumps(lists).encode())).split()))
+    lists = {"sent": list(sent.sizes), "unwanted": list_unwanted(await read_inventory(wire, folder), wanted.sizes)}
+    await _run_to_end(wire, argv, json.dumps(lists).encode())
+    return await count(wire, folder)
 
 
 async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> str:
@@ -162,20 +161,19 @@ async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> st
     return "\n".join([line async for line in wire.lines(argv, single_chunk(stdin))])
 
 
-async def _rsync(
-    wire: Wire, folder: UploadFolder, source: Path, names: Sequence[str], target: str, *options: str
-) -> AsyncGenerator[tuple[str, bool]]:
-    """Run rsync; yield the name of each file, and whether it differs. Raises WireError."""
+async def _rsync(wire: Wire, folder: UploadFolder, source: Path, names: Sequence[str]) -> AsyncGenerator[str]:
+    """Copy files into the folder for incoming files, and yield the name of each. Raises WireError."""
     local_end, rsync_end = socket.socketpair()
     with local_end, rsync_end, TemporaryFile() as listing, TemporaryFile() as stderr:
         # Without "./", a name that begins with "#" would be a comment.
         listing.writelines(b"./" + os.fsencode(name) + b"\0" for name in names)
         listing.seek(0)
+        # --inplace saves a rename. An unfinished file has the wrong time, so the next run continues it.
         argv = (
-            *("rsync", "--times", "--omit-dir-times", "--force", "--chmod=Du=rwx,Dgo=rx,Fu=rw,Fgo=r", *options),
+            *("rsync", "--times", "--omit-dir-times", "--force", "--chmod=Du=rwx,Dgo=rx,Fu=rw,Fgo=r", "--inplace"),
             *("--files-from=-", "--from0", "-ii", "--out-format=%i | %n", f"--timeout={STALL_TIMEOUT_S}"),
             *("--blocking-io", f"--rsh=bash -c '{_REMOTE_SHELL}' {rsync_end.fileno()}"),
-            *(f"{source.resolve()}/", f"server:{target}"),
+            *(f"{source.resolve()}/", f"server:{INCOMING}/"),
         )
         process = await asyncio.create_subprocess_exec(
             *argv, stdin=listing, stdout=asyncio.subprocess.PIPE, stderr=stderr, pass_fds=[rsync_end.fileno()]
@@ -186,8 +184,7 @@ async def _rsync(
             assert process.stdout
             async for line in process.stdout:
                 if item := _ITEM.fullmatch(line):
-                    name = _ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[2])
-                    yield os.fsdecode(name), item[1] == b"<"
+                    yield os.fsdecode(_ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[1]))
             exit_code, server_error = await process.wait(), ""
             if exit_code:
                 with suppress(TimeoutError):

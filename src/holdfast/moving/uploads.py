@@ -38,10 +38,6 @@ _NO_TIME_UNTIL_S = 347155200
 # The subfolder of the application's folder that holds the files of an unfinished import.
 INCOMING = ".import-new"
 # These scripts run as the application, in its folder. $1: a mark, $2: the host.
-# Holdfast's own file there (.released) does not count as one of the site's files.
-_COUNT_SCRIPT = """find . -path './.import-*' -prune -o -type f ! -name .released -printf '%s\\n' |
-    awk '{ files++; bytes += $1 } END { printf "%.0f %.0f\\n", files, bytes }'
-"""
 # A host that sees another host's mark shares its folder, and prints nothing.
 _MARK_SCRIPT = """for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
 mkdir ".import-$1-$2"
@@ -116,6 +112,14 @@ class BulkLoad:
 
 
 @dataclass(frozen=True, slots=True)
+class LocalCopy:
+    """A copy of a shared folder on the host's own disk. See `SharedFolderTerms` for the command ``is_current``."""
+
+    path: str
+    is_current: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class UploadFolder:
     """An application's folder on one host. ``command`` wraps a host's command so that it runs as the application."""
 
@@ -124,6 +128,7 @@ class UploadFolder:
     command: Callable[[tuple[str, ...]], tuple[str, ...]]
     is_shared: bool = False
     bulk_load: BulkLoad | None = None
+    local_copy: LocalCopy | None = None
 
     def inside(self, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command that runs a program of the system, never one of the release, in the folder."""
@@ -150,11 +155,14 @@ def find_upload_folders(design: Design, application: str, folder: str) -> tuple[
     def make_folder(member: Member) -> UploadFolder:
         host_command, context = component.releases.host_command, design.contexts[member]
         name = folder or candidates[0]
-        path = shared(context.spec, context.layer).get(name, "")
-        loaders = [binding.offer.terms.bulk_load for binding in context.bound(SharedFolderTerms)]
-        bulk_load = BulkLoad(loaders[0], path) if path and loaders else None
-        return UploadFolder(
-            member, name, lambda argv: host_command(context, argv) if host_command else argv, bool(path), bulk_load
+        upload_folder = UploadFolder(member, name, lambda argv: host_command(context, argv) if host_command else argv)
+        if not (path := shared(context.spec, context.layer).get(name, "")):
+            return upload_folder
+        terms = context.bound(SharedFolderTerms)[0].offer.terms
+        copy_path = terms.local_copy + path.removeprefix(terms.mounted)
+        local_copy = LocalCopy(copy_path, terms.is_current) if terms.local_copy else None
+        return replace(
+            upload_folder, is_shared=True, bulk_load=BulkLoad(terms.bulk_load, path), local_copy=local_copy
         )
 
     return tuple(make_folder(member) for member in design.of(design.serving(application)))
@@ -214,7 +222,7 @@ def _list_files(path: Path) -> tuple[Listing, tuple[str, ...]]:
 
 
 def _find_common_prefix(listing: Listing) -> tuple[str, ...]:
-    return Path(os.path.commonpath([Path(*parts[:-1]) for parts, _ in listing])).parts
+    return Path(os.path.commonpath(["/".join(parts[:-1]) for parts, _ in listing])).parts
 
 
 @contextmanager
@@ -267,26 +275,22 @@ def _open_entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
         raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 
-def raise_walk_error(error: OSError) -> None:
-    """Raise an error from `os.walk`, which would otherwise treat an unreadable folder as empty."""
-    raise error
+def _iter_folder(root: Path, skip: Skip, prefix: str = "") -> Iterator[Upload]:
+    with os.scandir(root / prefix) as scan:
+        entries = sorted(scan, key=lambda entry: entry.name)
+    for entry in entries:
+        name = prefix + entry.name
+        if entry.is_dir(follow_symlinks=False):
+            yield from _iter_folder(root, skip, f"{name}/")
+        elif entry.is_file(follow_symlinks=False):
+            metadata = entry.stat()
+            yield Upload(name, metadata.st_size, metadata.st_mtime, partial(_open_file, entry.path))
+        else:
+            skip(name)
 
 
-def _iter_folder(path: Path, skip: Skip) -> Iterator[Upload]:
-    for parent, folders, names in os.walk(path, onerror=raise_walk_error):
-        folders.sort()
-        for entry in (Path(parent, name) for name in sorted((*names, *folders))):
-            if entry.is_file() and not entry.is_symlink():
-                metadata = entry.stat()
-                yield Upload(
-                    str(entry.relative_to(path)), metadata.st_size, metadata.st_mtime, partial(_open_file, entry)
-                )
-            elif entry.is_symlink() or not entry.is_dir():
-                skip(str(entry.relative_to(path)))
-
-
-def _open_file(path: Path) -> IO[bytes]:
-    return path.open("rb")
+def _open_file(path: str) -> IO[bytes]:
+    return Path(path).open("rb")
 
 
 def _iter_zip(archive: zipfile.ZipFile, skip: Skip) -> Iterator[Upload]:
@@ -314,7 +318,7 @@ def _open_tar_member(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[byt
 
 
 def _split_name(name: str) -> list[str]:
-    parts = [part for part in Path(name).parts if part not in ("/", ".")]
+    parts = [part for part in name.split("/") if part not in ("", ".")]
     if ".." in parts:
         raise DumpError(f"{name} would lie outside of the folder: this archive is not loaded")
     return parts
@@ -372,11 +376,6 @@ async def free_bytes(wire: Wire, folder: UploadFolder) -> int:
     # A shared folder does not count the databases' reserve as available.
     reserve = 0 if folder.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
     return max(0, available + staged - reserve)
-
-
-async def count(wire: Wire, folder: UploadFolder) -> Size:
-    """Return the number and total size of the files in a folder. Raises WireError."""
-    return Size(*map(int, (await _run_script(wire, folder, _COUNT_SCRIPT)).split()))
 
 
 async def _run_script(wire: Wire, folder: UploadFolder, script: str, mark: str = "") -> str:

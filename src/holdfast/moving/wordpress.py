@@ -23,7 +23,6 @@ from holdfast.model.templates import render
 from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import raise_walk_error
 
 HEADING = "# Written by `holdfast move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
@@ -133,7 +132,7 @@ class MoveOptions:
 def read_old_site(folder: Path) -> OldSite:
     """Read a site's folder. Raises KnownError unless it is an ordinary WordPress site."""
     names, links = list[str](), list[str]()
-    for parent, folder_names, file_names in os.walk(folder, onerror=raise_walk_error):
+    for parent, folder_names, file_names in os.walk(folder, onerror=_raise_walk_error):
         for path in (Path(parent, name) for name in (*file_names, *folder_names)):
             # A link could lead to any file of this computer, which the site would then serve.
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
@@ -298,3 +297,8 @@ def _list_domains(host: str) -> tuple[str, ...]:
 
 def _quote(text: str) -> str:
     return text if re.fullmatch(r"\w[\w.@-]*[./@][\w./@-]*\w", text) else json.dumps(text)
+
+
+def _raise_walk_error(error: OSError) -> None:
+    """Raise an error from `os.walk`, which would otherwise treat an unreadable folder as empty."""
+    raise error

@@ -1,7 +1,7 @@
 """The last step of a file import: publish INCOMING, in the application's folder.
 
-Standard input is JSON: ``wanted``, the paths of all files of the import, and ``sent``, those that are in the folder
-INCOMING. Afterwards the current folder has the wanted files and no others. Prints their number and bytes.
+Standard input is JSON: ``sent``, the paths of the files in the folder INCOMING, which move into the current folder,
+and ``unwanted``, the entries of the current folder that are deleted afterwards.
 """
 
 import json
@@ -10,11 +10,12 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-# At the top of the folder, names with these prefixes belong to Holdfast.
-OWN_PREFIXES = (".import-", ".released")
+# In a shared folder, each change waits for several round trips and disks.
+THREADS = 8
 
 
 def remove(path: Path) -> None:
@@ -30,40 +31,38 @@ def is_directory(path: Path) -> bool:
     return path.is_dir() and not path.is_symlink()
 
 
-def prune(root: Path, names: Collection[str]) -> list[int]:
-    """Remove everything below ``root`` that is neither one of these files nor a directory above one.
-
-    Returns the sizes of the files that remain, in bytes.
-    """
+def prune(root: Path, names: Collection[str]) -> None:
+    """Remove everything below ``root`` that is neither one of these files nor a directory above one."""
     folders = {name.rpartition("/")[0] for name in names}
     retained = {*names, *folders, *(str(parent) for folder in folders for parent in Path(folder).parents)}
-    pending, sizes = [""], []
+    pending = [""]
     while pending:
         prefix = pending.pop()
         for entry in list(os.scandir(root / prefix)):
             name = prefix + entry.name
-            if name.startswith(OWN_PREFIXES):
-                continue
             if name not in retained:
                 remove(root / name)
             elif entry.is_dir(follow_symlinks=False):
                 pending.append(f"{name}/")
-            elif entry.is_file(follow_symlinks=False):
-                sizes.append(entry.stat().st_size)
-    return sizes
 
 
-def merge(source: Path, target: Path) -> None:
-    """Move all entries of one directory into another. A directory that is new there moves in one step."""
-    for entry in list(source.iterdir()):
+def find_moves(source: Path, target: Path) -> Iterator[tuple[Path, Path]]:
+    """Yield the moves that merge one directory into another. A directory that is new there moves in one step."""
+    for entry in list(os.scandir(source)):
         destination = target / entry.name
-        if is_directory(entry) and is_directory(destination):
-            merge(entry, destination)
-            continue
-        if is_directory(entry) or is_directory(destination):
-            remove(destination)
-        entry.replace(destination)
-    source.rmdir()
+        if entry.is_dir(follow_symlinks=False) and is_directory(destination):
+            yield from find_moves(Path(entry), destination)
+        else:
+            yield Path(entry), destination
+
+
+def move(source: Path, destination: Path) -> None:
+    """Move an entry, replacing whatever has that name."""
+    try:
+        source.replace(destination)
+    except (IsADirectoryError, NotADirectoryError):
+        remove(destination)
+        source.replace(destination)
 
 
 def flush() -> None:
@@ -81,10 +80,12 @@ def main(incoming: Path) -> None:
     # An interrupted import of another source may have left files.
     prune(incoming, lists["sent"])
     flush()
-    merge(incoming, Path())
-    flush()
-    sizes = prune(Path(), lists["wanted"])
-    print(len(sizes), sum(sizes))
+    with ThreadPoolExecutor(THREADS) as pool:
+        for moved in [pool.submit(move, *paths) for paths in find_moves(incoming, Path())]:
+            moved.result()
+        flush()
+        list(pool.map(remove, [*incoming.iterdir(), *map(Path, lists["unwanted"])]))
+    incoming.rmdir()
 
 
 if __name__ == "__main__":

@@ -1,0 +1,76 @@
+"""What an application's folder on a server contains, and how that differs from the files of an import."""
+
+import os
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from holdfast.moving.uploads import FileTree, Size, UploadFolder
+from holdfast.wire.base import Wire, WireError, single_chunk
+
+# At the top of the folder, these names belong to Holdfast.
+_OWN_NAMES = ("(", "-path", "./.import-*", "-o", "-path", "./.released*", ")")
+_FIND = (
+    *("find", ".", "-mindepth", "1", "-ignore_readdir_race", *_OWN_NAMES, "-prune"),
+    *("-o", "-printf", r"%y %s %Ts %P\0"),
+)
+CURRENCY_TIMEOUT_S = 60.0
+
+
+class Entry(NamedTuple):
+    """A file, a folder or a link. ``modified_s``: its Unix time, in whole seconds."""
+
+    is_file: bool
+    size_bytes: int
+    modified_s: int
+
+
+# The entries of a folder at any depth, by their relative paths.
+Inventory = Mapping[str, Entry]
+
+
+async def read_inventory(wire: Wire, folder: UploadFolder) -> Inventory:
+    """List a folder. A shared one is read from the host's own copy if that is current. Raises WireError."""
+    argv = folder.inside(_FIND)
+    if (copy := folder.local_copy) and not (await wire.run(copy.is_current, timeout_s=CURRENCY_TIMEOUT_S)).exit_code:
+        argv = ("env", f"--chdir={copy.path}", *_FIND)
+    inventory, rest = {}, b""
+    try:
+        async for chunk in wire.pipe(argv, single_chunk(b"")):
+            *records, rest = (rest + chunk).split(b"\0")
+            for record in records:
+                kind, size_bytes, modified_s, name = record.split(b" ", 3)
+                inventory[os.fsdecode(name)] = Entry(kind == b"f", int(size_bytes), int(modified_s))
+    except (WireError, ValueError) as error:
+        problem = f"folder {folder.folder} of the application cannot be read"
+        raise WireError(f"{folder.member.host}: {problem}: {error}") from error
+    return inventory
+
+
+async def count(wire: Wire, folder: UploadFolder) -> Size:
+    """Return the number and total size of the files in a folder. Raises WireError."""
+    sizes = [entry.size_bytes for entry in (await read_inventory(wire, folder)).values() if entry.is_file]
+    return Size(len(sizes), sum(sizes))
+
+
+def select_changed(tree: FileTree, inventory: Inventory) -> FileTree:
+    """Return the files that the inventory lacks, or has with another size or time. Raises OSError."""
+
+    def has_changed(name: str) -> bool:
+        if name not in inventory:
+            return True
+        modified_s = (tree.root / name).stat().st_mtime_ns // 10**9
+        return inventory[name] != Entry(is_file=True, size_bytes=tree.sizes[name], modified_s=modified_s)
+
+    return tree.only(filter(has_changed, tree.sizes))
+
+
+def list_unwanted(inventory: Inventory, wanted: Collection[str]) -> list[str]:
+    """Return the topmost entries that are neither one of the wanted files nor a folder above one."""
+    folders = {name.rpartition("/")[0] for name in wanted}
+    folders |= {"", *(str(parent) for folder in folders for parent in Path(folder).parents)}
+    return [
+        name
+        for name in inventory
+        if name not in wanted and name not in folders and name.rpartition("/")[0] in folders
+    ]
