@@ -21,8 +21,8 @@ from benchmarks import page
 from benchmarks.plan import SPECS, CommandError, cluster, say
 from benchmarks.steal import TOLERATED, StealMonitor
 from holdfast.cli.common import cluster_of, open_design
-from holdfast.cli.demo import leading_host
 from holdfast.cli.drill_environment import environment_of
+from holdfast.cli.lab_demo import leading_host
 from holdfast.design.cluster_status import HEALTHY
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError, Injector

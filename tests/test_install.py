@@ -13,7 +13,7 @@ from ruamel.yaml import YAML
 import house
 from clikit import a_shop
 from holdfast import __version__
-from holdfast.cli.demo import EXAMPLE
+from holdfast.cli.lab_demo import EXAMPLE
 from holdfast.design.load import load
 from holdfast.runner import version
 from holdfast.runner.errors import RunError

@@ -10,8 +10,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from clikit import Desk
+from holdfast.cli.app_import import ExistingData, is_closed
 from holdfast.cli.common import open_design
-from holdfast.cli.import_ import ExistingData, is_closed
 from holdfast.components.app.spec import directory
 from holdfast.components.galera.dump_loading import DUMPS
 from holdfast.components.galera.dump_rules import Translation

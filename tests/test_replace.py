@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.replace import accept_host_key
+from holdfast.cli.host_replace import accept_host_key
 from holdfast.components.galera.readings import read_member
 from holdfast.components.gluster import component as gluster
 from holdfast.components.gluster.readings import read_folder

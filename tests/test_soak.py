@@ -9,7 +9,6 @@ import pytest
 
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_copy, lab_of
-from holdfast.cli.soak import soak
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.planning.first_file import spec_of
 from holdfast.model.errors import UsageError

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.run import print_lines
+from holdfast.cli.app_run import print_lines
 from holdfast.components.staging.build import find_obstacle
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse

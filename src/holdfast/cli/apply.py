@@ -8,8 +8,8 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.changes import apply_plan
+from holdfast.cli.check_servers import SkipPreflightOption
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TakeOverOption, TimeoutOption, WithoutOption, open_cluster
-from holdfast.cli.preflight import SkipPreflightOption
 from holdfast.cli.terminal import YesOption
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError

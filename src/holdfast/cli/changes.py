@@ -2,9 +2,10 @@
 
 import asyncio
 
+from holdfast.cli.check_servers import require_fit
 from holdfast.cli.common import build_missing, store, warn_of_unreleased_source
-from holdfast.cli.preflight import require_fit
 from holdfast.cli.terminal import confirm, on_interrupt, say, show
+from holdfast.model.aliases import respell_command
 from holdfast.runner.cluster import Cluster, refuse_takeovers
 from holdfast.runner.errors import UnreachableError
 from holdfast.runner.operation import Operation
@@ -53,7 +54,7 @@ def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool =
     """Confirm and carry out an operation that has already been shown."""
     _confirm(cluster, yes)
     build_missing(cluster)
-    with on_interrupt(f"run holdfast {operation.command} again to continue, or see holdfast status"):
+    with on_interrupt(f"run holdfast {respell_command(operation.command)} again to continue, or see holdfast status"):
         asyncio.run(cluster.carry_out(operation, lambda: _store_first_release(cluster), take_over))
 
 

@@ -38,8 +38,6 @@ _FILE_HELP = "The cluster file; - is standard input."
 FileOption = Annotated[Path, typer.Option("--file", "-f", envvar="HOLDFAST_FILE", help=_FILE_HELP, show_default=True)]
 _APP_HELP = "The application, when the file has several."
 AppOption = Annotated[str, typer.Option("--app", help=_APP_HELP, show_default=False)]
-# For commands in which -f means --follow.
-LongFileOption = Annotated[Path, typer.Option("--file", envvar="HOLDFAST_FILE", help=_FILE_HELP, show_default=True)]
 TimeoutOption = Annotated[
     float, typer.Option("--timeout", min=1, help="Seconds a changed member may stay unhealthy without progress.")
 ]
@@ -65,8 +63,8 @@ def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
 
 
 def release_argument(spec: Spec, layer: str) -> str:
-    """Return the layer argument for ``holdfast release``, with a leading space; "" if there is one application."""
-    return f" {layer}" if len(spec.sources) > 1 else ""
+    """Return the --app option for ``holdfast release``, with a leading space; "" if there is one application."""
+    return f" --app {layer}" if len(spec.sources) > 1 else ""
 
 
 def resolve_application(file: Path, spec: Spec, name: str, option: str = "--app") -> str:

@@ -1,20 +1,21 @@
 """Find and run the verbs of the command line.
 
-`holdfast backup run` is the function `backup_run` in `backup.py`, and so on for every verb. A verb's module is
-imported on demand, which keeps startup fast. `tests/test_command_line.py` loads them all.
+`holdfast app run` is the function `app_run`, in `app_run.py` if that module exists and otherwise in `app.py`. A verb's
+module is imported on demand, which keeps startup fast. `tests/test_command_line.py` loads them all.
 """
 
 import signal
 from collections.abc import Iterator
 from importlib import import_module
-from keyword import iskeyword
+from importlib.util import find_spec
 from typing import Any
 
 import typer
-from typer.core import TyperArgument, TyperCommand, TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
 from holdfast.cli.terminal import report_error
 from holdfast.cli.verbs import AFTER_CTRL_C, LOOK, VERBS
+from holdfast.model.aliases import ALIASES, expand_alias
 from holdfast.model.errors import KnownError, StoppedError
 
 PACKAGE = "holdfast.cli"
@@ -34,24 +35,17 @@ class _Verb(TyperCommand):
 
 
 class VerbGroup(TyperGroup):
-    """The verbs with the prefix ``words``, listed from `VERBS` and loaded on demand.
+    """The verbs with the prefix ``words``, listed from `VERBS` and loaded on demand."""
 
-    ``takes_words`` means that the group is itself a verb with positional arguments.
-    """
-
-    def __init__(self, words: str = "", takes_words: bool = False, **settings: Any) -> None:
+    def __init__(self, words: str = "", **settings: Any) -> None:
         super().__init__(**settings)
-        self.words, self.takes_words = words, takes_words
+        self.words = words
         self.commands = {stub.name: stub for stub in _stub_commands(words) if stub.name}
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
-        """Load the called verb; ``commands`` holds only stubs for the help listing."""
-        if args[0] not in self.commands and self.takes_words:
-            # As in `release news`: the word is an argument of this verb, not a subcommand.
-            ctx.default_map = {self.name: _explicit_options(ctx)}
-            return self.name, _function_command(self.words), args
-        name, stub, rest = super().resolve_command(ctx, args)
-        return name, stub and load_command(f"{self.words} {name}".strip()), rest
+        """Load the called verb, at any depth; ``commands`` holds only stubs for the help listing."""
+        name, stub, rest = super().resolve_command(ctx, args if self.words else expand_alias(args))
+        return _find_verb(f"{self.words} {name}".strip(), rest) if stub else (name, stub, rest)
 
     def invoke(self, ctx: Any) -> Any:
         """Run a verb. Expected errors end with a message and an exit code instead of a traceback."""
@@ -60,7 +54,7 @@ class VerbGroup(TyperGroup):
             return super().invoke(ctx)
         except KeyboardInterrupt:
             # No verb is invoked while its module is still being loaded.
-            verb = VERBS.get(f"{self.words} {ctx.invoked_subcommand}".strip())
+            verb = VERBS.get(ctx.invoked_subcommand)
             section = verb.section if verb else LOOK
             raise report_error(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:
@@ -77,9 +71,48 @@ class VerbGroup(TyperGroup):
         return list(self.commands)
 
 
-def _explicit_options(ctx: Any) -> dict[str, Any]:
-    """Return the options that were written before a verb's own argument."""
-    return {key: value for key, value in ctx.params.items() if ctx.get_parameter_source(key).name == "COMMANDLINE"}
+def _find_verb(verb_path: str, args: list[str]) -> tuple[str, Any, list[str]]:
+    """Descend from a verb to the subcommand that ``args`` name. Return its path, its command and its arguments."""
+    command = load_command(verb_path)
+    argument, other_args = _split_first_argument(command, args)
+    if f"{verb_path} {argument}" in VERBS:
+        return _find_verb(f"{verb_path} {argument}", other_args)
+    if argument is not None and (spelling := ALIASES.get(f"{verb_path} NAME")):
+        args = [spelling.split()[-2], argument, *other_args]
+    if spelling := ALIASES.get(f"{verb_path} -f"):
+        args = list(_replace_short_flag(args, spelling.split()[-1]))
+    return verb_path, command, args
+
+
+def _split_first_argument(command: Any, args: list[str]) -> tuple[str | None, list[str]]:
+    """Return the first positional argument (None if there is none), and all the other arguments."""
+    options_with_value = {
+        name for param in command.params if not getattr(param, "is_flag", True) for name in param.opts
+    }
+    is_value = False
+    for index, arg in enumerate(args):
+        if is_value:
+            is_value = False
+        elif not arg.startswith("-"):
+            return arg, [*args[:index], *args[index + 1 :]]
+        else:
+            # Of combined short options, as in `-yf FILE`, only the last can take a value.
+            last_option = f"-{arg[-1]}" if arg[1:].isalpha() else arg
+            is_value = last_option in options_with_value
+    return None, args
+
+
+def _replace_short_flag(args: list[str], flag: str) -> Iterator[str]:
+    """Yield ``args`` with ``flag`` in place of each `-f` that is not followed by the name of a cluster file."""
+    for index, arg in enumerate(args):
+        value = arg[2:] or "".join(args[index + 1 : index + 2])
+        names_file = value == "-" or value.endswith((".yaml", ".yml"))
+        if not arg.startswith("-f") or names_file or "--" in args[:index]:
+            yield arg
+        elif arg == "-f":
+            yield flag
+        else:
+            yield from (flag, f"-{value}")
 
 
 def _stub_commands(verb_path: str) -> Iterator[TyperCommand]:
@@ -96,30 +129,23 @@ def load_command(verb_path: str) -> Any:
     own_command = _function_command(verb_path) if verb.examples else None
     if not any(other_verb.startswith(f"{verb_path} ") for other_verb in VERBS):
         return own_command
-    # Arguments are left out: `resolve_command` decides whether the next word is an argument or a subcommand.
-    options = [param for param in own_command.params if not isinstance(param, TyperArgument)] if own_command else []
     return VerbGroup(
         verb_path,
-        takes_words=own_command is not None and len(options) < len(own_command.params),
         name=name,
         help=own_command.help if own_command else verb.summary,
         epilog=own_command.epilog if own_command else None,
-        params=options,
+        params=own_command.params if own_command else [],
         callback=own_command.callback if own_command else None,
         invoke_without_command=own_command is not None,
         no_args_is_help=own_command is None,
     )
 
 
-def _python_name(name: str) -> str:
-    """Return the Python identifier for a verb; keywords get a trailing underscore."""
-    return f"{name}_" if iskeyword(name) else name.replace("-", "_")
-
-
 def _function_command(verb_path: str) -> Any:
-    module = import_module(f"{PACKAGE}.{_python_name(verb_path.partition(' ')[0])}")
+    function_name = verb_path.replace(" ", "_").replace("-", "_")
+    module_name = function_name if find_spec(f"{PACKAGE}.{function_name}") else verb_path.partition(" ")[0]
+    function = getattr(import_module(f"{PACKAGE}.{module_name}"), function_name)
     single_app = typer.Typer(add_completion=False)
     epilog = "\n".join(["Examples:", *(f"  {example}" for example in VERBS[verb_path].examples)])
-    function = getattr(module, _python_name(verb_path.replace(" ", "_")))
     single_app.command(verb_path.rpartition(" ")[2], cls=_Verb, epilog=epilog)(function)
     return typer.main.get_command(single_app)

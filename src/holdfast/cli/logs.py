@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, LongFileOption, WithoutOption, cluster_of, open_design, parse_time
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design, parse_time
 from holdfast.cli.terminal import Format, OutputOption, emit, show
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
@@ -24,8 +24,10 @@ UNITS_OF_TIME = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w":
 
 def logs(
     words: Annotated[list[str] | None, typer.Argument(help="Words that must all be in a line.")] = None,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Follow new lines.")] = False,
-    app: Annotated[str, typer.Option("--app", help="Only lines of this layer or component: shop, database.")] = "",
+    follow: Annotated[bool, typer.Option("--follow", help="Follow new lines.")] = False,
+    app: Annotated[
+        str, typer.Option("--app", "--layer", help="Only lines of this application, layer or component.")
+    ] = "",
     host: Annotated[list[str] | None, typer.Option("--host", help="Only lines of this host.")] = None,
     unit: Annotated[list[str] | None, typer.Option("--unit", help="Only lines of this systemd unit.")] = None,
     level: Annotated[str, typer.Option("--level", help="Minimum severity: error, warning, …")] = "debug",
@@ -34,7 +36,7 @@ def logs(
     lines: Annotated[
         int, typer.Option("--lines", "-n", min=1, help="Show at most this many of the newest lines.")
     ] = 100,
-    file: LongFileOption = CLUSTER_FILE,
+    file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:

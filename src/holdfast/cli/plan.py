@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from holdfast.cli.check_servers import require_fit
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -15,7 +16,6 @@ from holdfast.cli.common import (
     open_design,
     warn_of_unreleased_source,
 )
-from holdfast.cli.preflight import require_fit
 from holdfast.cli.terminal import Format, OutputOption, emit, print_error, say
 from holdfast.model.errors import Exit
 from holdfast.views.changes import plan_lines

@@ -5,13 +5,14 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
 
 import typer
 
+from holdfast.cli.app_run import run_as_application
 from holdfast.cli.changes import require_all_hosts
 from holdfast.cli.common import (
     CLUSTER_FILE,
+    AppOption,
     FileOption,
     TimeoutOption,
     WithoutOption,
@@ -21,7 +22,6 @@ from holdfast.cli.common import (
     store,
     without_standby,
 )
-from holdfast.cli.run import run_as_application
 from holdfast.cli.terminal import YesOption, confirm, on_interrupt, print_error, say, show
 from holdfast.design.design import make_design
 from holdfast.design.load import load, release_of
@@ -37,12 +37,10 @@ from holdfast.runner.releases import RELEASES_KEPT, Releases
 from holdfast.views.changes import plan_lines
 
 ReleaseHistory = tuple[str, ...]
-NameArgument = Annotated[str, typer.Argument(help="The application, when the file has several.", show_default=False)]
 
 
 def release(
-    context: typer.Context,
-    name: NameArgument = "",
+    app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
@@ -51,8 +49,7 @@ def release(
 
     When the new release fails or does not become healthy, the one before comes back by itself.
     """
-    if not context.invoked_subcommand:
-        release_source(file, name, yes, timeout_s)
+    release_source(file, app, yes, timeout_s)
 
 
 def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
@@ -69,7 +66,7 @@ def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
 
 
 def release_rollback(
-    name: NameArgument = "",
+    app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
@@ -77,7 +74,7 @@ def release_rollback(
 ) -> None:
     """Roll back to the previous release."""
     spec = load(file)
-    layer = _select_source(file, spec, name).name
+    layer = _select_source(file, spec, app).name
     releases = Releases.beside(file)
     old_history = releases.before_rollback(layer)
     if not (history := old_history[:-1]):
@@ -102,7 +99,7 @@ def _select_source(file: Path, spec: Spec, name: str) -> Source:
     if name and name not in spec.sources:
         raise UsageError(f"{file}: no layer {name} has a source directory; these have: {app_names}")
     if not name and len(spec.sources) > 1:
-        raise UsageError(f"which application? name one of: {app_names}")
+        raise UsageError(f"which application? --app takes one of: {app_names}")
     return spec.sources[name or app_names]
 
 

@@ -13,6 +13,7 @@ from typing import Annotated
 
 import typer
 
+from holdfast.cli.app_run import run_as_application
 from holdfast.cli.changes import perform, require_all_hosts
 from holdfast.cli.common import (
     CLUSTER_FILE,
@@ -27,7 +28,6 @@ from holdfast.cli.common import (
 )
 from holdfast.cli.release import release_source
 from holdfast.cli.restore import refuse_unfinished, refuse_unreachable
-from holdfast.cli.run import run_as_application
 from holdfast.cli.terminal import Format, OutputOption, YesOption, confirm, emit, on_interrupt, say, show
 from holdfast.components.staging import tasks
 from holdfast.components.staging.build import find_obstacle, production_domains

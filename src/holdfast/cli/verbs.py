@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 FIRST, LOOK, CHANGE, PROVE = "First steps", "Look", "Change", "Try it out"
-# Default messages after Ctrl-C, valid at any moment. A command can give a more specific one with `under_way`.
+# Default messages after Ctrl-C, valid at any moment. A command can give a more specific one with `on_interrupt`.
 AFTER_CTRL_C = {
     FIRST: "nothing was changed on any server",
     LOOK: "nothing was changed",
@@ -35,7 +35,7 @@ VERBS = {
     ),
     "check": Verb(
         FIRST,
-        "Errors in the cluster file, and what each failure would cost.",
+        "Check the cluster file; also servers, drift, security and go-live.",
         (
             "holdfast check",
             "holdfast check --explain",
@@ -43,26 +43,21 @@ VERBS = {
             "holdfast check -o json -f - <other.yaml",
         ),
     ),
-    "describe": Verb(
-        FIRST,
-        "Write the design document: goals, costs, failures, test results.",
-        ("holdfast describe cluster.html", "holdfast describe | less"),
-    ),
-    "render": Verb(
-        FIRST,
-        "Write every configuration file of the design in plain form.",
-        ("holdfast render /tmp/files",),
-    ),
-    "schema": Verb(
-        FIRST,
-        "The JSON Schema of cluster.yaml, for editors.",
-        ("holdfast schema >cluster.schema.json",),
-    ),
-    "version": Verb(FIRST, "The version.", ("holdfast version", "holdfast --version")),
-    "preflight": Verb(
+    "check servers": Verb(
         LOOK,
         "Whether new servers and their network are fit for the cluster.",
         ("holdfast preflight", "holdfast preflight -o json"),
+    ),
+    "check drift": Verb(LOOK, "Where servers differ from what Holdfast left there (drift).", ("holdfast diff",)),
+    "check security": Verb(
+        LOOK,
+        "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",
+        ("holdfast audit", "holdfast audit --lists /media/usb/lists    # without the internet"),
+    ),
+    "check go-live": Verb(
+        LOOK,
+        "The checklist for going live: what is done, and what is still open.",
+        ("holdfast go-live", "holdfast go-live --skip operators    # you work alone"),
     ),
     "plan": Verb(
         LOOK,
@@ -77,37 +72,6 @@ VERBS = {
         LOOK,
         "The state and role of every member.",
         ("holdfast status", "holdfast status --watch", "holdfast status -o json"),
-    ),
-    "diff": Verb(LOOK, "Where servers differ from what Holdfast left there (drift).", ("holdfast diff",)),
-    "topology": Verb(
-        LOOK,
-        "Hosts, members and who talks to whom.",
-        ("holdfast topology", "holdfast topology --live --svg cluster.svg", "holdfast topology --svg - >cluster.svg"),
-    ),
-    "history": Verb(LOOK, "Who did what to the cluster, and when.", ("holdfast history", "holdfast history 3f9c2a")),
-    "backup": Verb(LOOK, "List, check, take and test backups."),
-    "backup list": Verb(
-        LOOK,
-        "The period that each database can be restored to.",
-        ("holdfast backup list", "holdfast backup list -o json"),
-    ),
-    "backup check": Verb(
-        LOOK,
-        "Check the backups: exit code 0 if all is well, else 3.",
-        ("holdfast backup check",),
-    ),
-    "backup run": Verb(CHANGE, "Take a full backup to every repository now.", ("holdfast backup run",)),
-    "backup prove": Verb(
-        CHANGE, "Test that a backup can be restored, beside production.", ("holdfast backup prove",)
-    ),
-    "logs": Verb(
-        LOOK,
-        "Search the log lines of all hosts, or follow them.",
-        (
-            "holdfast logs timeout                 # the newest lines with this word",
-            "holdfast logs --app shop --since 1h --level error",
-            "holdfast logs -f --host a",
-        ),
     ),
     "diagnose": Verb(
         LOOK,
@@ -124,17 +88,41 @@ VERBS = {
             "holdfast runbook --html >runbook.html",
         ),
     ),
-    "audit": Verb(
+    "logs": Verb(
         LOOK,
-        "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",
-        ("holdfast audit", "holdfast audit --lists /media/usb/lists    # without the internet"),
+        "Search the log lines of all hosts, or follow them.",
+        (
+            "holdfast logs timeout                 # the newest lines with this word",
+            "holdfast logs --app shop --since 1h --level error",
+            "holdfast logs --follow --host a",
+        ),
     ),
-    "go-live": Verb(
+    "show": Verb(LOOK, "The design document, topology, configuration, history and web console."),
+    "show design": Verb(
+        FIRST,
+        "Write the design document: goals, costs, failures, test results.",
+        ("holdfast describe cluster.html", "holdfast describe | less"),
+    ),
+    "show topology": Verb(
         LOOK,
-        "The checklist for going live: what is done, and what is still open.",
-        ("holdfast go-live", "holdfast go-live --skip operators    # you work alone"),
+        "Hosts, members and who talks to whom.",
+        ("holdfast topology", "holdfast topology --live --svg cluster.svg", "holdfast topology --svg - >cluster.svg"),
     ),
-    "console": Verb(LOOK, "Open the web console.", ("holdfast console",)),
+    "show config": Verb(
+        FIRST,
+        "Write every configuration file of the design in plain form.",
+        ("holdfast render /tmp/files",),
+    ),
+    "show history": Verb(
+        LOOK, "Who did what to the cluster, and when.", ("holdfast history", "holdfast history 3f9c2a")
+    ),
+    "show console": Verb(LOOK, "Open the web console.", ("holdfast console",)),
+    "show schema": Verb(
+        FIRST,
+        "The JSON Schema of cluster.yaml, for editors.",
+        ("holdfast schema >cluster.schema.json",),
+    ),
+    "show version": Verb(FIRST, "The version.", ("holdfast version", "holdfast --version")),
     "alert": Verb(LOOK, "List the firing alerts, or send a test alert."),
     "alert list": Verb(
         LOOK,
@@ -152,6 +140,21 @@ VERBS = {
     "mail show": Verb(LOOK, "Print a mail that has not left.", ("holdfast mail show 1xitWZ-0000000001f-3F9r",)),
     "mail retry": Verb(CHANGE, "Send mail again.", ("holdfast mail retry", "holdfast mail retry --app shop --held")),
     "mail drop": Verb(CHANGE, "Delete mail that has not left.", ("holdfast mail drop --app shop --held",)),
+    "backup": Verb(LOOK, "List, check, take and test backups."),
+    "backup list": Verb(
+        LOOK,
+        "The period that each database can be restored to.",
+        ("holdfast backup list", "holdfast backup list -o json"),
+    ),
+    "backup check": Verb(
+        LOOK,
+        "Check the backups: exit code 0 if all is well, else 3.",
+        ("holdfast backup check",),
+    ),
+    "backup run": Verb(CHANGE, "Take a full backup to every repository now.", ("holdfast backup run",)),
+    "backup prove": Verb(
+        CHANGE, "Test that a backup can be restored, beside production.", ("holdfast backup prove",)
+    ),
     "apply": Verb(
         CHANGE,
         "Bring the servers to the design, behind health gates.",
@@ -161,62 +164,55 @@ VERBS = {
             "holdfast apply today.json     # a plan saved by plan --out",
         ),
     ),
-    "switchover": Verb(
-        CHANGE,
-        "Move the database or cache leader to another host.",
-        ("holdfast switchover", "holdfast switchover --to b", "holdfast switchover --layer cache"),
-    ),
-    "site": Verb(CHANGE, "Have the second site take over, or hand back."),
-    "site switch": Verb(
-        CHANGE,
-        "Put a site in charge.",
-        ("holdfast site switch south", "holdfast site switch south --lost north"),
-    ),
-    "patch": Verb(
-        CHANGE,
-        "Install updates host by host, with restarts and reboots.",
-        (
-            "holdfast patch --check",
-            "holdfast patch",
-            "holdfast patch --all",
-            "holdfast patch openssl libssl3t64",
-            "holdfast patch --rollback",
-        ),
-    ),
-    "restart": Verb(
-        CHANGE,
-        "Restart an application, or another layer, host by host.",
-        ("holdfast restart", "holdfast restart news", "holdfast restart cache"),
-    ),
-    "restore": Verb(
-        CHANGE,
-        "Point-in-time recovery of a database, a table or files.",
-        (
-            "holdfast restore --before-drop",
-            "holdfast restore --to '2026-12-18 14:03:00'",
-            "holdfast restore --undo               # back to the state before the restore",
-            "holdfast restore --before-drop --table orders   # only that, into the running database",
-            "holdfast restore --before-drop --beside         # a separate copy to inspect",
-            "holdfast restore --layer app --to '2026-12-18 14:03:00' --missing   # files that were deleted",
-        ),
-    ),
-    "replace": Verb(
-        CHANGE,
-        "Replace a dead server, or rebuild one damaged member.",
-        (
-            "holdfast replace b",
-            "holdfast replace b --host-key SHA256:… --yes",
-            "holdfast replace b --layer database    # only its copy of the database",
-            "holdfast replace a b c       # all are lost: databases come from their backups",
-        ),
-    ),
-    "remove": Verb(CHANGE, "Take the cluster off its servers; the data stays.", ("holdfast remove",)),
     "release": Verb(
         CHANGE,
         "Put a new release of the application live, host by host.",
         ("holdfast release", "holdfast release news", "holdfast release rollback news"),
     ),
     "release rollback": Verb(CHANGE, "Roll back to the previous release.", ("holdfast release rollback",)),
+    "app": Verb(CHANGE, "Run commands in an application, restart it, or move its data in and out."),
+    "app run": Verb(
+        CHANGE,
+        "Run a command with an application's files, environment and user.",
+        ("holdfast run -- python manage.py createsuperuser --noinput", "holdfast run --app shop -- env"),
+    ),
+    "app restart": Verb(
+        CHANGE,
+        "Restart an application, or another layer, host by host.",
+        ("holdfast restart", "holdfast restart news", "holdfast restart cache"),
+    ),
+    "app tunnel": Verb(
+        LOOK,
+        "Connect a local program to an application's database or cache.",
+        (
+            "holdfast tunnel database                  # prints an address for any tool",
+            """holdfast tunnel database -- sh -c 'psql "$DATABASE_URL" <dump.sql'""",
+        ),
+    ),
+    "app import": Verb(
+        CHANGE,
+        "Import the database and uploads of an existing site.",
+        (
+            "holdfast import --plan",
+            "holdfast import old.sql.gz",
+            "holdfast import --files wp-content/uploads",
+            "holdfast import old.sql.gz --files uploads.zip --into uploads --app blog --replace",
+        ),
+    ),
+    "app move": Verb(
+        CHANGE,
+        "Move a WordPress site in, from its folder and a dump.",
+        (
+            "holdfast move old old.sql.gz              # into a lab",
+            "holdfast move old old.sql.gz 192.0.2.11 192.0.2.12 192.0.2.13 --vip 192.0.2.100",
+            "holdfast move old new.sql.gz --replace    # on the day, after a rehearsal",
+        ),
+    ),
+    "app export": Verb(
+        LOOK,
+        "Download an application's database and files, for any hoster.",
+        ("holdfast export out", "holdfast export out --app blog"),
+    ),
     "staging": Verb(CHANGE, "A copy with the real data, on which updates are tried."),
     "staging create": Verb(
         CHANGE,
@@ -237,64 +233,8 @@ VERBS = {
         ("holdfast staging promote", "holdfast staging promote wp-content/plugins/contact-form-7"),
     ),
     "staging remove": Verb(CHANGE, "Remove the copy and its data.", ("holdfast staging remove",)),
-    "secret": Verb(CHANGE, "Passwords and keys that applications get from you."),
-    "secret set": Verb(
-        CHANGE,
-        "Give an application a secret environment variable.",
-        ("holdfast secret set STRIPE_KEY", "holdfast secret set STRIPE_KEY --app shop <key.txt"),
-    ),
-    "secret list": Verb(LOOK, "The names of each application's secrets.", ("holdfast secret list",)),
-    "secret remove": Verb(CHANGE, "Remove a secret variable.", ("holdfast secret remove STRIPE_KEY",)),
-    "run": Verb(
-        CHANGE,
-        "Run a command with an application's files, environment and user.",
-        ("holdfast run -- python manage.py createsuperuser --noinput", "holdfast run --app shop -- env"),
-    ),
-    "move": Verb(
-        CHANGE,
-        "Move a WordPress site in, from its folder and a dump.",
-        (
-            "holdfast move old old.sql.gz              # into a lab",
-            "holdfast move old old.sql.gz 192.0.2.11 192.0.2.12 192.0.2.13 --vip 192.0.2.100",
-            "holdfast move old new.sql.gz --replace    # on the day, after a rehearsal",
-        ),
-    ),
-    "import": Verb(
-        CHANGE,
-        "Import the database and uploads of an existing site.",
-        (
-            "holdfast import --plan",
-            "holdfast import old.sql.gz",
-            "holdfast import --files wp-content/uploads",
-            "holdfast import old.sql.gz --files uploads.zip --into uploads --app blog --replace",
-        ),
-    ),
-    "export": Verb(
-        LOOK,
-        "Download an application's database and files, for any hoster.",
-        ("holdfast export out", "holdfast export out --app blog"),
-    ),
-    "tunnel": Verb(
-        LOOK,
-        "Connect a local program to an application's database or cache.",
-        (
-            "holdfast tunnel database                  # prints an address for any tool",
-            """holdfast tunnel database -- sh -c 'psql "$DATABASE_URL" <dump.sql'""",
-        ),
-    ),
-    "join": Verb(
-        CHANGE,
-        "Work on the cluster from this computer, or catch up with a colleague.",
-        ("holdfast join", "HOLDFAST_RECOVERY_KEY=… holdfast join && holdfast apply -y    # in a CI job"),
-    ),
-    "rotate": Verb(
-        CHANGE,
-        "Replace passwords, certificates and keys while the cluster serves.",
-        ("holdfast rotate", "holdfast rotate --keep-recovery-key -y    # in a CI job"),
-    ),
-    "state": Verb(CHANGE, "The secrets, releases and history that the servers keep."),
-    "state key": Verb(CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast state key",)),
-    "exec": Verb(
+    "host": Verb(CHANGE, "Run commands on servers, patch them, or replace them."),
+    "host exec": Verb(
         CHANGE,
         "Run a command on a host, on all, or on the hosts with a role.",
         (
@@ -303,6 +243,70 @@ VERBS = {
             "holdfast exec database -- sh -c 'journalctl -p err | tail -3'",
         ),
     ),
+    "host patch": Verb(
+        CHANGE,
+        "Install updates host by host, with restarts and reboots.",
+        (
+            "holdfast patch --check",
+            "holdfast patch",
+            "holdfast patch --all",
+            "holdfast patch openssl libssl3t64",
+            "holdfast patch --rollback",
+        ),
+    ),
+    "host replace": Verb(
+        CHANGE,
+        "Replace a dead server, or rebuild one damaged member.",
+        (
+            "holdfast replace b",
+            "holdfast replace b --host-key SHA256:… --yes",
+            "holdfast replace b --layer database    # only its copy of the database",
+            "holdfast replace a b c       # all are lost: databases come from their backups",
+        ),
+    ),
+    "switchover": Verb(
+        CHANGE,
+        "Move the database or cache leader to another host.",
+        ("holdfast switchover", "holdfast switchover --to b", "holdfast switchover --layer cache"),
+    ),
+    "site": Verb(CHANGE, "Have the second site take over, or hand back."),
+    "site switch": Verb(
+        CHANGE,
+        "Put a site in charge.",
+        ("holdfast site switch south", "holdfast site switch south --lost north"),
+    ),
+    "restore": Verb(
+        CHANGE,
+        "Point-in-time recovery of a database, a table or files.",
+        (
+            "holdfast restore --before-drop",
+            "holdfast restore --to '2026-12-18 14:03:00'",
+            "holdfast restore --undo               # back to the state before the restore",
+            "holdfast restore --before-drop --table orders   # only that, into the running database",
+            "holdfast restore --before-drop --beside         # a separate copy to inspect",
+            "holdfast restore --layer app --to '2026-12-18 14:03:00' --missing   # files that were deleted",
+        ),
+    ),
+    "secret": Verb(CHANGE, "Applications' secrets, rotation, and the recovery key."),
+    "secret set": Verb(
+        CHANGE,
+        "Give an application a secret environment variable.",
+        ("holdfast secret set STRIPE_KEY", "holdfast secret set STRIPE_KEY --app shop <key.txt"),
+    ),
+    "secret list": Verb(LOOK, "The names of each application's secrets.", ("holdfast secret list",)),
+    "secret remove": Verb(CHANGE, "Remove a secret variable.", ("holdfast secret remove STRIPE_KEY",)),
+    "secret rotate": Verb(
+        CHANGE,
+        "Replace passwords, certificates and keys while the cluster serves.",
+        ("holdfast rotate", "holdfast rotate --keep-recovery-key -y    # in a CI job"),
+    ),
+    "secret recovery-key": Verb(CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast state key",)),
+    "join": Verb(
+        CHANGE,
+        "Work on the cluster from this computer, or catch up with a colleague.",
+        ("holdfast join", "HOLDFAST_RECOVERY_KEY=… holdfast join && holdfast apply -y    # in a CI job"),
+    ),
+    "remove": Verb(CHANGE, "Take the cluster off its servers; the data stays.", ("holdfast remove",)),
     "lab": Verb(PROVE, "A real machine for every host of the file, on this computer."),
     "lab up": Verb(
         PROVE,
@@ -330,24 +334,25 @@ VERBS = {
     "lab power": Verb(PROVE, "The power switch of each machine."),
     "lab power off": Verb(PROVE, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
     "lab power on": Verb(PROVE, "Switch machines on again.", ("sudo holdfast lab power on a b",)),
-    "drill": Verb(PROVE, "Break the cluster on purpose, and count what clients lose."),
+    "lab demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast demo",)),
+    "lab soak": Verb(
+        PROVE,
+        "Put a lab copy through years of operations and faults.",
+        ("sudo holdfast soak", "sudo holdfast soak --seed 7 --steps 5 --only restore --only power-cut"),
+    ),
+    "drill": Verb(PROVE, "Put the cluster through failures or load, and count what clients lose."),
     "drill list": Verb(PROVE, "The drills this cluster allows.", ("holdfast drill list",)),
     "drill run": Verb(
         PROVE,
         "Run one drill.",
         ("holdfast drill run leader-crash", "holdfast drill run leader-crash --seed 1 -o json"),
     ),
-    "prove": Verb(
+    "drill prove": Verb(
         PROVE,
         "Run a suite of drills and write the report.",
         ("holdfast prove", "holdfast prove --full", "holdfast prove --only leader-crash --only switchover"),
     ),
-    "soak": Verb(
-        PROVE,
-        "Put a lab copy through years of operations and faults.",
-        ("sudo holdfast soak", "sudo holdfast soak --seed 7 --steps 5 --only restore --only power-cut"),
-    ),
-    "load": Verb(
+    "drill load": Verb(
         PROVE,
         "How many visitors the cluster can serve, and where the bottleneck is.",
         (
@@ -357,5 +362,4 @@ VERBS = {
             "holdfast load --rate 10 --for 120",
         ),
     ),
-    "demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast demo",)),
 }

@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
+from holdfast.model.aliases import respell_command
 from holdfast.model.errors import Exit, KnownError
 from holdfast.runner import agent
 from holdfast.runner.agent import Data
@@ -99,7 +100,7 @@ def _describe_owner(owner: str) -> str:
             return "locked: this host is being patched; run holdfast patch to follow its progress"
         operator, activity = (
             f"{data['user']} on {data['machine']}",
-            f"'holdfast {data['command']}' since {data['since']}",
+            f"'holdfast {respell_command(data['command'])}' since {data['since']}",
         )
         if "what" in data:
             advice = "run the same command to follow it, or systemctl stop holdfast-task on that host to stop it"

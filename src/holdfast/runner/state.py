@@ -20,6 +20,7 @@ from typing import Any
 
 from holdfast.design.design import Design
 from holdfast.host.files import move, replace
+from holdfast.model.aliases import respell_command
 from holdfast.model.backup import STATE, StateCopy
 from holdfast.model.parts import Directory, put_values
 from holdfast.runner import agent, sealing
@@ -95,7 +96,7 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     newest = max(map(_parse_claimed_stamp, stamps), key=lambda stamp: stamp.number, default=Stamp())
     if newest.follows(read_stamp(folder)):
         raise RunError(
-            f"{newest.by} changed the cluster at {newest.at} (holdfast {newest.command}), and this folder does not "
+            f"{newest.by} changed the cluster at {newest.at} (holdfast {respell_command(newest.command)}), and this folder does not "
             "know of it: holdfast join brings it up to date"
         )
 

@@ -54,15 +54,15 @@ def _write_new_edition(scene: Scene) -> str:
 
 def _release(scene: Scene) -> None:
     edition = _write_new_edition(scene)
-    scene.command("release", scene.till, "-y", usual_s=12)
+    scene.command("release", "--app", scene.till, "-y", usual_s=12)
     _expect("the live edition", scene.ledger.ask(scene.till, "/edition"), [edition])
 
 
 def _rollback(scene: Scene) -> None:
     before = scene.ledger.ask(scene.till, "/edition")
     _write_new_edition(scene)
-    scene.operator.run("release", scene.till, "-y")
-    scene.command("release", "rollback", scene.till, "-y", usual_s=12)
+    scene.operator.run("release", "--app", scene.till, "-y")
+    scene.command("release", "rollback", "--app", scene.till, "-y", usual_s=12)
     _expect("the live edition", scene.ledger.ask(scene.till, "/edition"), before)
 
 
@@ -78,7 +78,7 @@ def _patch(scene: Scene) -> None:
     operator, suffix = scene.operator, f"+soak{time.time():.0f}"
     # Sync the test archive: Debian's real one would not lose power together with the server.
     operator.shell(scene.host, f"{PUBLISH_UPDATE_SCRIPT}sync --file-system .", PACKAGE, suffix, "")
-    scene.command("patch", PACKAGE, "-y", "--lists", str(operator.log.parent), usual_s=40)
+    scene.command("host", "patch", PACKAGE, "-y", "--lists", str(operator.log.parent), usual_s=40)
     version = operator.shell(scene.host, "dpkg-query -W -f '${Version}' \"$1\"", PACKAGE)
     _expect(f"the end of {PACKAGE}'s version", version[-len(suffix) :], suffix)
 
@@ -86,7 +86,7 @@ def _patch(scene: Scene) -> None:
 def _rotate(scene: Scene) -> None:
     authority = scene.operator.file.parent / FOLDER / "ca.crt"
     before = authority.read_text()
-    scene.command("rotate", "-y", usual_s=100)
+    scene.command("secret", "rotate", "-y", usual_s=100)
     if before in authority.read_text():
         raise SoakError("the command succeeded, but the old CA is still trusted")
 
@@ -136,7 +136,7 @@ def _replace_host(scene: Scene) -> None:
     key = operator.shell(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
     # The command is rightly refused until the other hosts have failed over. Without the key it changes nothing.
     holds_within(lambda: "cannot be replaced now" not in operator.ask("replace", host, "-y").stderr, 2 * SETTLE_S)
-    scene.command("replace", host, "-y", "--host-key", key, usual_s=45)
+    scene.command("host", "replace", host, "-y", "--host-key", key, usual_s=45)
 
 
 def _destroy_machine(lab: Lab, host: str) -> None:

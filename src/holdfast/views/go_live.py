@@ -13,6 +13,7 @@ from holdfast.audit.result import Severity
 from holdfast.design import cluster_status
 from holdfast.drills.record import Verdict
 from holdfast.model import canary, ssh_keys
+from holdfast.model.aliases import respell_command
 from holdfast.model.backup import Backups
 from holdfast.model.backup_status import OVERDUE_AFTER_S
 from holdfast.model.errors import KnownError
@@ -177,16 +178,17 @@ def _check_last_run(
 ) -> Outcome:
     """Judge the last run of a command. A later change to the cluster invalidates the run's result."""
     last = next((record for record in reversed(_recent_records(facts)) if record.run.command == command), None)
+    spelling = respell_command(command)
     if last is None:
-        return Outcome(Result.OPEN, f"holdfast {command} has not run within {MAX_AGE.days} days")
+        return Outcome(Result.OPEN, f"holdfast {spelling} has not run within {MAX_AGE.days} days")
     if last.run.result != "done":
-        return Outcome(Result.OPEN, f"holdfast {command} did not pass: see holdfast history {last.run.id}")
+        return Outcome(Result.OPEN, f"holdfast {spelling} did not pass: see holdfast history {last.run.id}")
     # The digest covers only the file, which may not have been applied yet, and no passwords or webhooks.
     applied_since = any(
         record.run.verb == "apply" and record.run.begun > last.run.begun for record in _recent_records(facts)
     )
     if applied_since or last.run.digest != facts.subject.design.digest:
-        return Outcome(Result.OPEN, f"the cluster has changed since holdfast {command} ran on {last.day}")
+        return Outcome(Result.OPEN, f"the cluster has changed since holdfast {spelling} ran on {last.day}")
     return judge(last)
 
 

@@ -8,6 +8,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.design.explain import Setting
+from holdfast.model.aliases import respell_command
 from holdfast.model.spec import Finding
 from holdfast.runner.runs import RunSummary
 from holdfast.views.page import BLANK, Line, Page, columns, heading_row, make_line
@@ -42,7 +43,7 @@ def history_lines(past: Iterable[RunSummary]) -> RenderableType:
 
 
 def _run(run: RunSummary) -> tuple[Text, ...]:
-    cells = (Text(clean(value)) for value in (run.by, run.command or run.verb))
+    cells = (Text(clean(value)) for value in (run.by, respell_command(run.command or run.verb)))
     return (
         Text(run.id, "dim"),
         Text(_format_time(run.begun)),

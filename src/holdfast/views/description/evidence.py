@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from holdfast.audit.result import Severity
 from holdfast.design.planning.units import format_estimate, format_rough_duration
 from holdfast.drills.record import Verdict
+from holdfast.model.aliases import respell_command
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.report import outcomes
 from holdfast.views.report.markdown import escape_markdown, table
@@ -158,7 +159,7 @@ def _unmeasured_check(subject: Subject, test: str, promise: str, command: str) -
         return Check(
             test, promise, f"No result: see holdfast history {attempts[-1].run.id}", Verdict.UNKNOWN, attempts[-1]
         )
-    return Check(test, promise, f"{NEVER_TRIED}: holdfast {command}")
+    return Check(test, promise, f"{NEVER_TRIED}: holdfast {respell_command(command)}")
 
 
 def _restore_checks(subject: Subject) -> Iterator[Check]:

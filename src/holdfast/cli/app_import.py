@@ -1,4 +1,4 @@
-"""The ``import`` command: load an existing site's database and uploaded files."""
+"""The ``app import`` command: load an existing site's database and uploaded files."""
 
 import asyncio
 import sys
@@ -118,7 +118,7 @@ class ImportResult:
     files_s: float = 0.0
 
 
-def import_(
+def app_import(
     dump: Annotated[
         Path | None, typer.Argument(help="A dump of the old database, plain or compressed (gz, xz, bz2, zst, zip).")
     ] = None,

@@ -1,9 +1,9 @@
-"""Commands about Holdfast itself, which need no cluster file."""
+"""The ``show version`` command, which needs no cluster file."""
 
 from holdfast import __version__
 from holdfast.cli.terminal import Format, OutputOption, emit
 
 
-def version(output: OutputOption = Format.TEXT) -> None:
+def show_version(output: OutputOption = Format.TEXT) -> None:
     """Print the version."""
     emit(output, {"schema_version": 1, "version": __version__}, f"holdfast {__version__}")

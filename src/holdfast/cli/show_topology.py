@@ -1,4 +1,4 @@
-"""The ``topology`` command: draw a cluster."""
+"""The ``show topology`` command: draw a cluster."""
 
 import asyncio
 from pathlib import Path
@@ -16,7 +16,7 @@ from holdfast.views.topology import topology_text
 STDOUT = Path("-")
 
 
-def topology(
+def show_topology(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     svg: Annotated[Path | None, typer.Option("--svg", help="Write a picture to this file; - is stdout.")] = None,

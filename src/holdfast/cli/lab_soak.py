@@ -1,4 +1,4 @@
-"""The ``soak`` command: put a lab copy through years of operations and faults."""
+"""The ``lab soak`` command: put a lab copy through years of operations and faults."""
 
 import time
 from typing import Annotated
@@ -21,7 +21,7 @@ from holdfast.soak.run import run_soak
 _CLEANUP_HINT = "the lab is left as it is; holdfast lab down removes it"
 
 
-def soak(
+def lab_soak(
     count: Annotated[int, typer.Option("--steps", min=1, help="How many steps.")] = 20,
     only: Annotated[
         list[Kind] | None, typer.Option("--only", metavar="STEP", help="Only this kind of step. May be repeated.")

@@ -1,4 +1,4 @@
-"""The ``describe`` command: write the design document of a cluster."""
+"""The ``show design`` command: write the design document of a cluster."""
 
 from datetime import UTC, datetime
 from pathlib import Path
@@ -23,7 +23,7 @@ from holdfast.views.description.subject import Subject
 HTML, MARKDOWN = ".html", ".md"
 
 
-def describe(
+def show_design(
     out: Annotated[Path | None, typer.Argument(help="A .html or .md file; by default standard output.")] = None,
     answers: Annotated[
         Path | None, typer.Option("--answers", help="An answers file to use instead of the one that init saved.")

@@ -1,4 +1,4 @@
-"""The ``render`` command: write every configuration file in plain form."""
+"""The ``show config`` command: write every configuration file in plain form."""
 
 from pathlib import Path
 from typing import Annotated
@@ -11,7 +11,7 @@ from holdfast.design.render import render_design
 from holdfast.runner.errors import RunError
 
 
-def render(
+def show_config(
     folder: Annotated[Path, typer.Argument(help="A new or empty folder.")], file: FileOption = CLUSTER_FILE
 ) -> None:
     """Write every config file of the design in plain form into a new or empty folder."""

@@ -1,4 +1,4 @@
-"""The ``diff`` command: show drift."""
+"""The ``check drift`` command: show drift."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from holdfast.runner.plan import Plan
 from holdfast.views.changes import plan_lines
 
 
-def diff(
+def check_drift(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,

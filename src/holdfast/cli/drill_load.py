@@ -1,4 +1,4 @@
-"""The ``load`` command: measure how many visitors a cluster can serve."""
+"""The ``drill load`` command: measure how many visitors a cluster can serve."""
 
 import asyncio
 import math
@@ -39,7 +39,7 @@ CONNECTIONS = 64
 DEFAULT_DURATION_S = 60.0
 
 
-def load(
+def drill_load(
     file: FileOption = CLUSTER_FILE,
     app: AppOption = "",
     page: Annotated[

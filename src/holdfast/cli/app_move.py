@@ -1,4 +1,4 @@
-"""The ``move`` command: move a WordPress site in. Finished steps are skipped, so the same command resumes."""
+"""The ``app move`` command: move a WordPress site in. Finished steps are skipped, so the same command resumes."""
 
 import asyncio
 import re
@@ -11,10 +11,10 @@ from typing import Annotated, Any
 
 import typer
 
+from holdfast.cli.app_import import DumpImport, is_closed, prepare_files, read_dump, run_import
 from holdfast.cli.changes import apply_plan
 from holdfast.cli.check import check
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster, open_design
-from holdfast.cli.import_ import DumpImport, is_closed, prepare_files, read_dump, run_import
 from holdfast.cli.init import cluster_name, parse_servers
 from holdfast.cli.terminal import YesOption, say
 from holdfast.design.design import Design, make_design
@@ -45,7 +45,7 @@ _STAMP = "\n# `holdfast move` may rewrite this file until you edit it: "
 _URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
 
 
-def move(
+def app_move(
     folder: Annotated[Path, typer.Argument(help="The old site's folder, with wp-config.php and the uploads.")],
     dump: Annotated[Path, typer.Argument(help="A dump of its database, plain or compressed.")],
     servers: Annotated[

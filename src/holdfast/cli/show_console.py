@@ -1,4 +1,4 @@
-"""The ``console`` command: open the cluster's web console."""
+"""The ``show console`` command: open the cluster's web console."""
 
 import asyncio
 import webbrowser
@@ -15,7 +15,7 @@ from holdfast.wire.base import WireError
 NO_PAGE = "this cluster has no console: add metrics: {} under layers, and apply"
 
 
-def console(file: FileOption = CLUSTER_FILE) -> None:
+def show_console(file: FileOption = CLUSTER_FILE) -> None:
     """Open the web console over SSH. It stays open until Ctrl-C."""
     design = open_design(file)
     pages = design.by_host(lambda engine: engine.monitoring.web_console)

@@ -1,4 +1,4 @@
-"""The ``export`` command: download a site's database dump and files in portable formats."""
+"""The ``app export`` command: download a site's database dump and files in portable formats."""
 
 import asyncio
 import sys
@@ -33,7 +33,7 @@ from holdfast.views.text import counted, format_list
 from holdfast.wire.base import WireError
 
 
-def export(
+def app_export(
     folder: Annotated[Path, typer.Argument(help="A new folder for the dump and the files.")],
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,

@@ -1,4 +1,4 @@
-"""The ``rotate`` command: replace a cluster's passwords, keys and certificate authorities."""
+"""The ``secret rotate`` command: replace a cluster's passwords, keys and certificate authorities."""
 
 import asyncio
 import os
@@ -24,7 +24,7 @@ from holdfast.views.changes import plan_lines
 RESUME_HINT = "run holdfast rotate again to continue; old secrets stay valid until it finishes"
 
 
-def rotate(
+def secret_rotate(
     keep_recovery_key: Annotated[
         bool, typer.Option("--keep-recovery-key", help="Leave the recovery key as it is. Never after a theft.")
     ] = False,

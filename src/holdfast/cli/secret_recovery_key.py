@@ -1,11 +1,11 @@
-"""The ``state key`` command: print the recovery key."""
+"""The ``secret recovery-key`` command: print the recovery key."""
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster
 from holdfast.cli.terminal import say, stdout_console
 from holdfast.runner.errors import RunError
 
 
-def state_key(file: FileOption = CLUSTER_FILE) -> None:
+def secret_recovery_key(file: FileOption = CLUSTER_FILE) -> None:
     """Print the recovery key. Write it on paper: you need it to manage the cluster from another computer."""
     vault = open_cluster(file).vault
     if vault.is_new:

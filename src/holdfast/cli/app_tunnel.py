@@ -1,4 +1,4 @@
-"""The ``tunnel`` command: connect local programs to an application's database or cache over SSH."""
+"""The ``app tunnel`` command: connect local programs to an application's database or cache over SSH."""
 
 import asyncio
 import os
@@ -29,7 +29,7 @@ from holdfast.wire.base import Wire
 URL_VARIABLES = {"database": "DATABASE_URL", "cache": "CACHE_URL"}
 
 
-def tunnel(
+def app_tunnel(
     what: Annotated[str, typer.Argument(help="database or cache")] = "database",
     command: Annotated[list[str] | None, typer.Argument(help="A program to run meanwhile, after --.")] = None,
     app: AppOption = "",

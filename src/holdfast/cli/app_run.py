@@ -1,4 +1,4 @@
-"""The ``run`` command: run a command in an application's environment."""
+"""The ``app run`` command: run a command in an application's environment."""
 
 import asyncio
 import re
@@ -15,7 +15,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 
 
-def run(
+def app_run(
     command: Annotated[list[str], typer.Argument(help="The command and its arguments, after --.")],
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,

@@ -1,4 +1,4 @@
-"""The ``demo`` command: start a lab cluster, cut the leader's power, and report the effect on clients."""
+"""The ``lab demo`` command: start a lab cluster, cut the leader's power, and report the effect on clients."""
 
 import asyncio
 import os
@@ -37,7 +37,7 @@ POWER_CUT, OFF_S = "leader-power-off", 20.0
 LAST_DRILL = "leader-crash"
 
 
-def demo(
+def lab_demo(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     timeout_s: TimeoutOption = gate.TIMEOUT_S,

@@ -1,4 +1,4 @@
-"""The ``history`` command: list the past runs of a cluster."""
+"""The ``show history`` command: list the past runs of a cluster."""
 
 import asyncio
 from pathlib import Path
@@ -19,7 +19,7 @@ from holdfast.views.changes import plan_lines
 from holdfast.views.tables import history_lines
 
 
-def history(
+def show_history(
     run: Annotated[str, typer.Argument(help="Show this run with its plan.", show_default=False)] = "",
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,

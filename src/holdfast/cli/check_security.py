@@ -1,4 +1,4 @@
-"""The ``audit`` command: check the security of a cluster."""
+"""The ``check security`` command: check the security of a cluster."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -28,7 +28,7 @@ from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 RESULT = RESULT_FILES["audit"]
 
 
-def audit(
+def check_security(
     file: FileOption = CLUSTER_FILE,
     lists: ListsOption = None,
     output: OutputOption = Format.TEXT,

@@ -1,4 +1,4 @@
-"""The ``replace`` command: replace dead servers with empty ones, or rebuild one member's data."""
+"""The ``host replace`` command: replace dead servers with empty ones, or rebuild one member's data."""
 
 import asyncio
 from typing import Annotated
@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.changes import apply_plan, show_and_perform
+from holdfast.cli.check_servers import SkipPreflightOption
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -15,7 +16,6 @@ from holdfast.cli.common import (
     cluster_of,
     open_design,
 )
-from holdfast.cli.preflight import SkipPreflightOption
 from holdfast.cli.terminal import YesOption, confirm, say
 from holdfast.design.cluster_status import replacement_obstacles
 from holdfast.design.design import Design
@@ -30,7 +30,7 @@ from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import HostKey, fetch_host_key
 
 
-def replace(
+def host_replace(
     hosts: Annotated[list[str], typer.Argument(help="The hosts that have new machines at the same addresses.")],
     host_key: Annotated[
         list[str] | None,

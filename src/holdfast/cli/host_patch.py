@@ -1,4 +1,4 @@
-"""The ``patch`` command: install updates."""
+"""The ``host patch`` command: install updates."""
 
 import asyncio
 import re
@@ -37,7 +37,7 @@ _DESPITE_HELP = "Go on whatever the health of this application, even if it goes 
 _ALL_HOSTS = "nothing was changed: patching takes one host out of service, so all must be up"
 
 
-def patch(
+def host_patch(
     packages: Annotated[
         list[str] | None, typer.Argument(help="Update only these packages.", show_default=False)
     ] = None,

@@ -1,4 +1,4 @@
-"""The ``restart`` command: a rolling restart of one layer."""
+"""The ``app restart`` command: a rolling restart of one layer."""
 
 from typing import Annotated
 
@@ -12,14 +12,16 @@ from holdfast.runner import gate
 from holdfast.runner.operation import Operation, Restart
 
 
-def restart(
-    layer: Annotated[str, typer.Argument(help="What is restarted: app, database, the name of any layer.")] = "app",
+def app_restart(
+    layer: Annotated[
+        str, typer.Option("--app", "--layer", help="The application, or any other layer, such as cache.")
+    ] = "app",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
-    """Restart the members of a layer, one at a time, each when the previous one is healthy."""
+    """Restart an application or another layer, one member at a time, each when the previous one is healthy."""
     design = open_design(file)
     component = design.serving(layer)
     if not component:

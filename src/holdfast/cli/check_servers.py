@@ -1,4 +1,4 @@
-"""The ``preflight`` command, which examines new servers. Plan and apply run the same checks."""
+"""The ``check servers`` command, which examines new servers. Plan and apply run the same checks."""
 
 import asyncio
 from dataclasses import replace
@@ -29,7 +29,7 @@ class UnfitError(KnownError):
     exit = Exit.UNFIT
 
 
-def preflight(
+def check_servers(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
     """Check that new servers and their network are fit for the cluster. It changes nothing.

@@ -1,4 +1,4 @@
-"""The ``prove`` command: run a suite of drills and write its report."""
+"""The ``drill prove`` command: run a suite of drills and write its report."""
 
 import asyncio
 from typing import Annotated
@@ -25,7 +25,7 @@ from holdfast.drills.record_json import as_json
 from holdfast.views.report import matrix
 
 
-def prove(
+def drill_prove(
     file: FileOption = CLUSTER_FILE,
     full: Annotated[bool, typer.Option("--full/--fast", help="Every drill, or the dozen that matter most.")] = False,
     only: Annotated[list[str] | None, typer.Option("--only", help="Only these drills. May be repeated.")] = None,

@@ -1,4 +1,4 @@
-"""The ``exec`` command: run a command on servers selected by name, layer or current role."""
+"""The ``host exec`` command: run a command on servers selected by name, layer or current role."""
 
 import asyncio
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ class HostResult:
     why: str = ""
 
 
-def exec(
+def host_exec(
     target: Annotated[
         str, typer.Argument(help="A host, a layer, `all`, or a role such as leader, replica or vip_holder.")
     ],

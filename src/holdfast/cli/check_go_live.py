@@ -1,4 +1,4 @@
-"""The ``go-live`` command: check whether a cluster is ready for visitors."""
+"""The ``check go-live`` command: check whether a cluster is ready for visitors."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -29,7 +29,7 @@ from holdfast.views.description.subject import Subject
 from holdfast.views.go_live import ITEMS, Facts, Result, checklist_lines, evaluate_checklist
 
 
-def go_live(
+def check_go_live(
     skip: Annotated[
         list[str] | None, typer.Option("--skip", help="An item that you choose to do without. May be repeated.")
     ] = None,

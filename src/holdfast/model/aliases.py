@@ -1,0 +1,61 @@
+"""Alternative spellings of commands: those of version 1.0, and names that users of other tools try first.
+
+The command line accepts them without listing them. Locks, tasks and the history store commands in the spelling of
+1.0, because they are compared with what other versions have stored; `respell_command` translates them for display.
+"""
+
+from collections.abc import Sequence
+
+# In a key, NAME stands for a positional argument that is now an option.
+ALIASES = {
+    "audit": "check security",
+    "console": "show console",
+    "demo": "lab demo",
+    "deploy": "release",
+    "describe": "show design",
+    "diff": "check drift",
+    "exec": "host exec",
+    "export": "app export",
+    "go-live": "check go-live",
+    "history": "show history",
+    "import": "app import",
+    "load": "drill load",
+    "move": "app move",
+    "patch": "host patch",
+    "preflight": "check servers",
+    "prove": "drill prove",
+    "render": "show config",
+    "replace": "host replace",
+    "restart": "app restart",
+    "rollback": "release rollback",
+    "rotate": "secret rotate",
+    "run": "app run",
+    "schema": "show schema",
+    "soak": "lab soak",
+    "ssh": "host exec",
+    "state key": "secret recovery-key",
+    "topology": "show topology",
+    "tunnel": "app tunnel",
+    "version": "show version",
+    "app restart NAME": "app restart --layer NAME",
+    "release NAME": "release --app NAME",
+    "release rollback NAME": "release rollback --app NAME",
+    "logs -f": "logs --follow",
+}
+
+
+def expand_alias(args: Sequence[str]) -> list[str]:
+    """Return a command line with the current name of its command. Options and arguments are left unchanged."""
+    for length in (1, 2):
+        alias = " ".join(args[:length])
+        if alias in ALIASES and not alias.endswith((" NAME", " -f")):
+            return [*ALIASES[alias].split(), *args[length:]]
+    return list(args)
+
+
+def respell_command(stored_command: str) -> str:
+    """Return a stored command, such as ``replace b``, in the current spelling: ``host replace b``."""
+    args = expand_alias(stored_command.split(" "))
+    if args[:2] == ["app", "restart"]:
+        args.insert(2, "--layer")
+    return " ".join(args)
