@@ -22,10 +22,10 @@ from typing import Any
 
 from benchmarks import page
 from benchmarks.plan import CommandError, cluster, say, status_of
-from holdfast.cli.common import open_design
-from holdfast.cli.lab import lab_of
 from holdfast.drills.statistics import percentile
 from holdfast.lab.lab import lab_obstacle
+from holdfast.workflows.clusters import open_design
+from holdfast.workflows.lab import lab_of
 
 MACHINES = 3
 TIMEOUT_S = 20.0

@@ -20,9 +20,6 @@ from pathlib import Path
 from benchmarks import page
 from benchmarks.plan import SPECS, CommandError, cluster, say
 from benchmarks.steal import TOLERATED, StealMonitor
-from holdfast.cli.common import cluster_of, open_design
-from holdfast.cli.drill_environment import environment_of
-from holdfast.cli.lab_demo import leading_host
 from holdfast.design.cluster_status import HEALTHY
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError, Injector
@@ -33,6 +30,9 @@ from holdfast.lab.lab import lab_obstacle
 from holdfast.lab.plan import LabError, LabPlan
 from holdfast.model.fault import Targets
 from holdfast.wire.base import WireError
+from holdfast.workflows.clusters import cluster_of, open_design
+from holdfast.workflows.demo import leading_host
+from holdfast.workflows.drill_environment import environment_of
 
 SPEC = SPECS[3]
 # A stop that must not be taken for a death, and how often one machine or another has it.

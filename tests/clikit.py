@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 import holdfast.cli
-from holdfast.cli import common
 from holdfast.model.errors import Exit
 from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.releases import Releases
 from holdfast.wire.base import Address, Wire, WireError
+from holdfast.workflows import clusters
 from house import ROOT
 from machine import Data, Machine
 
@@ -91,7 +91,7 @@ class Desk:
 
     def __post_init__(self) -> None:
         self.monkeypatch.chdir(self.folder)
-        self.monkeypatch.setattr(common, "connect", self._connect)
+        self.monkeypatch.setattr(clusters, "connect", self._connect)
 
     async def _connect(self, where: Address) -> Wire:
         if where.host in self.down:

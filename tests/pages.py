@@ -14,7 +14,6 @@ from typer.core import TyperArgument
 
 import house
 from holdfast.cli.dispatch import load_command
-from holdfast.cli.measurements import estimate_move
 from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design, weaknesses
@@ -32,6 +31,7 @@ from holdfast.model.errors import Exit
 from holdfast.model.fault import Fault
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
+from holdfast.workflows.measurements import estimate_move
 from test_contract import home
 
 FRESH = "<!-- Written by tests/test_docs.py: `make docs` after a change. -->"

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.restore_releases import describe_release_match
 from holdfast.components.app.service import before_release
 from holdfast.components.app.service.before_release import (
     GAVE_WAY,
@@ -23,6 +22,7 @@ from holdfast.host.errors import Failed
 from holdfast.model import parts
 from holdfast.model.parts import Once
 from holdfast.model.spec import Source
+from holdfast.runner.restore_releases import describe_release_match
 
 CLUSTER = """\
 name: shop

@@ -19,11 +19,11 @@ import pytest
 import house
 from clikit import Desk, a_shop
 from holdfast.cli.dispatch import PACKAGE, load_command
-from holdfast.cli.remote_command import stream_command
 from holdfast.cli.terminal import Format, emit
 from holdfast.cli.verbs import VERBS
 from holdfast.model.errors import Exit
 from holdfast.wire.local import LocalWire
+from holdfast.workflows.remote_command import stream_command
 
 CLI = (sys.executable, "-m", "holdfast")
 BROKEN = "name: Shop\nhosts: {a: 10.0.0.1}\nlayers:\n  database: {hosts: [b]}\n"
@@ -210,7 +210,7 @@ def test_ctrl_c_while_a_verb_is_loaded_is_one_sentence(desk: Desk) -> None:
 
 
 def test_a_command_runs_wherever_a_role_is(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.cli.remote_command.secrets.token_hex", lambda _: "mark")
+    monkeypatch.setattr("holdfast.workflows.remote_command.secrets.token_hex", lambda _: "mark")
     for name, (code, text) in {"a": (0, "one\n\ntwo\n"), "b": (4, "no end"), "c": (0, "")}.items():
         desk.machines[name].says = f"{text}\nmark{code}\n"
     code, printed, _ = desk.holdfast("exec", "all", "--", "df", "-h")

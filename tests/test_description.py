@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from clikit import Desk, a_shop
-from holdfast.cli.measurements import estimate_move
 from holdfast.design.design import weaknesses
 from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
@@ -26,6 +25,7 @@ from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.topology import format_spread
+from holdfast.workflows.measurements import estimate_move
 from test_failures import design
 
 pytestmark = pytest.mark.slow

@@ -4,11 +4,11 @@ import re
 
 import pytest
 
-from holdfast.cli.measurements import estimate_move
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Subject
+from holdfast.workflows.measurements import estimate_move
 from test_description import FILES, WITH_FILES, document, file_of, row, subject
 from test_failures import design
 

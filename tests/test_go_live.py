@@ -195,9 +195,9 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
 def test_a_test_alert_and_a_test_mail_are_remembered(desk: Desk) -> None:
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"})
     desk.monkeypatch.setattr(Cluster, "try_alerts", AsyncMock(return_value="a"))
-    desk.monkeypatch.setattr("holdfast.cli.mail._ask_relays", lambda *_: {"a": ""})
+    desk.monkeypatch.setattr("holdfast.cli.mail.ask_relays", lambda *_: {"a": ""})
     desk.holdfast("alert", "test")
     desk.holdfast("mail", "test", "me@example.org")
     assert only(desk, "alerts", "mail") == (Exit.OK, {"ok"})
-    desk.monkeypatch.setattr("holdfast.cli.go_live.is_lab", lambda _: True)
+    desk.monkeypatch.setattr("holdfast.workflows.go_live.is_lab", lambda _: True)
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"}), "those were other servers"

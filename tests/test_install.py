@@ -13,10 +13,10 @@ from ruamel.yaml import YAML
 import house
 from clikit import a_shop
 from holdfast import __version__
-from holdfast.cli.lab_demo import EXAMPLE
 from holdfast.design.load import load
 from holdfast.runner import version
 from holdfast.runner.errors import RunError
+from holdfast.workflows.demo import EXAMPLE
 from lab.installed import run
 from test_tidy import must_be_empty
 

@@ -10,7 +10,6 @@ from benchmarks.steal import StealMonitor
 from checkkit import write
 from clikit import Desk, a_shop
 from fake_wire import FakeWire
-from holdfast.cli.common import open_design
 from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.catalogue import faults_of, scenarios
 from holdfast.drills.history import Kind, Outcome, Request
@@ -29,6 +28,7 @@ from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.record import Moment, PathNumbers, Promise, Verdict, worst
 from holdfast.drills.scenario import PlannedFault, Scenario, derive_drill_seed
 from holdfast.model.errors import Exit
+from holdfast.workflows.clusters import open_design
 
 EXAMPLES = ("cluster.yaml", "examples/standard/cluster.yaml")
 

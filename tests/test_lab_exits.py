@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.common import open_cluster
 from holdfast.cli.lab import lab_up
 from holdfast.design.lab_exits import find_lab_exits
 from holdfast.design.parse import parse
 from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
+from holdfast.workflows.clusters import open_cluster
 from lab import test_acme, test_provider, test_site_traffic
 from lab.providers import PAGES, furnished, spec_on_page
 

@@ -11,7 +11,6 @@ from typing import cast
 import pytest
 
 import house
-from holdfast.cli.mail import select_for_retry
 from holdfast.components.exim.readings import read_relay
 from holdfast.components.exim.service import queues
 from holdfast.design.design import Design, make_design
@@ -31,6 +30,7 @@ from holdfast.runner.mail import find_mail_left_behind, find_stranded_mail
 from holdfast.runner.plan import Change, Plan
 from holdfast.views.mail import readable_mail
 from holdfast.wire.base import Wire
+from holdfast.workflows.mail import select_for_retry
 
 SERVICE = "mail: {server: smtp.example.org, sender: web@example.org, user: web, password: mail.key}\n"
 CLUSTER = """\

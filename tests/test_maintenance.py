@@ -10,9 +10,6 @@ from typing import Any, cast
 
 import pytest
 
-from holdfast.cli import drill_maintenance
-from holdfast.cli.common import open_design
-from holdfast.cli.drill_maintenance import MARKER_FILE, maintenance_of
 from holdfast.design.design import Design
 from holdfast.design.load import source_digest, source_files
 from holdfast.drills.maintenance import ChangeCallback, Maintenance, MaintenanceResult, MaintenanceRun
@@ -20,6 +17,9 @@ from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from holdfast.model.event import Event
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.releases import Releases
+from holdfast.workflows import drill_maintenance
+from holdfast.workflows.clusters import open_design
+from holdfast.workflows.drill_maintenance import MARKER_FILE, maintenance_of
 
 ROOT = Path(__file__).parents[1]
 

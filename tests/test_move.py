@@ -10,8 +10,6 @@ from unittest.mock import AsyncMock
 import pytest
 
 from clikit import Desk
-from holdfast.cli.app_import import ExistingData, is_closed
-from holdfast.cli.common import open_design
 from holdfast.components.app.spec import directory
 from holdfast.components.galera.dump_loading import DUMPS
 from holdfast.components.galera.dump_rules import Translation
@@ -22,6 +20,8 @@ from holdfast.moving import wordpress, wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.runner.sealing import Stamp
 from holdfast.runner.vault import Vault
+from holdfast.workflows.clusters import open_design
+from holdfast.workflows.importing import ExistingData, is_closed
 
 SITE = Path(__file__).parent / "data/agency/site"
 DUMP = b"""-- MySQL dump
@@ -301,7 +301,7 @@ def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
 def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz")
     seen = [ExistingData("", ()), ExistingData("database app has 12 tables", ())]
-    desk.monkeypatch.setattr("holdfast.cli.import_._inspect_target", AsyncMock(side_effect=seen))
+    desk.monkeypatch.setattr("holdfast.workflows.importing._inspect_target", AsyncMock(side_effect=seen))
     assert "has got data meanwhile" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
 
 

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.switchover import plan_switchover
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.lock import LockedError, measurement_lock
 from holdfast.runner.operation import Operation
 from holdfast.runner.runs import past_runs
 from holdfast.wire.base import WireError
+from holdfast.workflows.switchover import plan_switchover
 from test_converge import Lab
 
 

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from holdfast.cli.restore import restore_warnings
 from holdfast.components.pgbackrest.service import restoring
 from holdfast.components.postgres.service import recovery, replay, restored_copy
 from holdfast.components.postgres.service.replay import ArchiveEnd, describe_missing_wal, stop_at_last_record
 from holdfast.model.backup import Backup, Backups
+from holdfast.workflows.restore import restore_warnings
 
 NINTH, TENTH = "000000010000000000000009", "00000001000000000000000A"
 REPLAYED = f"""\

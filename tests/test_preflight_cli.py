@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from clikit import Desk, a_shop
-from holdfast.cli import preflight as verb
 from holdfast.model.errors import Exit
 from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, refusal, warning
+from holdfast.workflows import preflight as verb
 
 
 @pytest.fixture

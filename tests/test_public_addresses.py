@@ -7,8 +7,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from holdfast.cli import terminal
-from holdfast.cli.lab import _check_topology
 from holdfast.components.firewall.build import render_incoming_table, render_outgoing_table
 from holdfast.components.keepalived.build import PEER_PORT
 from holdfast.components.keepalived.service.peers import PeerSockets
@@ -19,6 +17,8 @@ from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.runner.errors import RunError
+from holdfast.views import terminal
+from holdfast.workflows.lab import check_topology
 from lab.providers import spec_on_page
 from test_lab_provider import VIP, a_plan
 from test_wireguard import Mesh, meshed
@@ -95,7 +95,7 @@ def test_a_lab_runs_no_command_that_moves_a_real_address() -> None:
     vip = parse(text, "f", lambda *_: "0" * 64).entry.vip or ""
     real = parse(text.replace(vip, "192.88.99.1"), "f", lambda *_: "0" * 64)
     with pytest.raises(UsageError, match="is a real address"):
-        _check_topology(Path("f"), real, Topology.NAT)
+        check_topology(Path("f"), real, Topology.NAT)
 
 
 def test_only_the_uplink_s_own_address_leaves_a_lab() -> None:

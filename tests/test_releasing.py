@@ -99,7 +99,7 @@ def test_an_unfit_rollback_ends_with_the_release_that_was_live(settled: Desk) ->
 
 def test_a_source_that_changes_meanwhile_is_not_released(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     line = desk.line()
-    monkeypatch.setattr("holdfast.cli.release.confirm", lambda *_: desk.paint("third"))
+    monkeypatch.setattr("holdfast.workflows.release.confirm", lambda *_: desk.paint("third"))
     ended, _, said = desk.holdfast("release")
     assert (ended, desk.line()) == (Exit.ERROR, line)
     assert "has changed since the plan was shown" in said

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.host_replace import accept_host_key
 from holdfast.components.galera.readings import read_member
 from holdfast.components.gluster import component as gluster
 from holdfast.components.gluster.readings import read_folder
@@ -23,6 +22,7 @@ from holdfast.runner.rebuild import find_member, plan_rebuild
 from holdfast.wire.base import Address
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import HostKey
+from holdfast.workflows.replace import accept_host_key
 from house import COMPONENTS, ROOT
 
 ROLES = {"etcd": ("leader", "follower"), "postgres": ("leader", "replica"), "valkey": ("primary", "replica")}

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from holdfast.cli.common import parse_time
-from holdfast.cli.restore import refuse_irreversible, refuse_unreachable
 from holdfast.components.postgres.operations import read_recovery_targets
 from holdfast.components.postgres.service import recovery_target, start
 from holdfast.components.postgres.service.partial_restore import resolve_table_name
@@ -33,6 +32,7 @@ from holdfast.runner.operation import (
     plan_restored_copy,
     refuse_changed_leader,
 )
+from holdfast.workflows.restore import refuse_irreversible, refuse_unreachable
 from sqlkit import Keys, facts
 
 NOW = datetime(2026, 12, 18, 15, 0, tzinfo=timezone(timedelta(hours=1)))

@@ -9,7 +9,6 @@ import pytest
 from cryptography import x509
 
 from clikit import Desk, a_shop, released
-from holdfast.cli.common import open_design
 from holdfast.components.postgres.service import roles
 from holdfast.model.errors import Exit
 from holdfast.model.parts import File
@@ -19,6 +18,7 @@ from holdfast.runner.authority import now
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.manifest import content
 from holdfast.runner.vault import Vault
+from holdfast.workflows.clusters import open_design
 from test_state import KEY, another, recovery_key
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.common import address_of, addresses_outside_lab, stay_in_lab
 from holdfast.design.errors import SpecError
 from holdfast.design.lab_copy import HEADING
 from holdfast.design.load import load
@@ -17,6 +16,7 @@ from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.route import Route, find_route
+from holdfast.workflows.clusters import address_of, addresses_outside_lab, stay_in_lab
 
 KEY = asyncssh.generate_private_key("ssh-ed25519")
 RSA = asyncssh.generate_private_key("ssh-rsa")

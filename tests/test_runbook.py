@@ -11,7 +11,6 @@ from typer.testing import CliRunner
 import house
 import pages_of_alerts
 from holdfast.cli import app
-from holdfast.cli.common import cluster_of
 from holdfast.cli.dispatch import load_command
 from holdfast.cli.verbs import VERBS
 from holdfast.components.prometheus.alerts import DEDICATED_ALERTS
@@ -21,6 +20,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
 from holdfast.views.runbook import DOCS, PAGES, runbook_page, sections
 from holdfast.views.status import problem_report
+from holdfast.workflows.clusters import cluster_of
 from test_alerts import TEXT, design, settings
 
 

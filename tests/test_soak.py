@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.common import open_design
-from holdfast.cli.lab import lab_copy, lab_of
+from holdfast.cli.lab import lab_copy
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.planning.first_file import spec_of
 from holdfast.model.errors import UsageError
@@ -17,6 +16,8 @@ from holdfast.soak.growth import Usage, find_leaks
 from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Kind, plan_steps
 from holdfast.soak.steps import STEP_ACTIONS
+from holdfast.workflows.clusters import open_design
+from holdfast.workflows.lab import lab_of
 
 ROOT = Path(__file__).parents[1]
 TWO_SITES = """name: shop
@@ -48,7 +49,7 @@ def test_only_a_host_that_was_added_is_removed() -> None:
 
 def test_a_file_that_may_be_production_is_refused() -> None:
     with pytest.raises(UsageError, match="no lab copy"):
-        soak(file=ROOT / "cluster.yaml")
+        lab_soak(file=ROOT / "cluster.yaml")
 
 
 @pytest.mark.parametrize("example", [".", "examples/wordpress", "examples/packages", "examples/standard"])

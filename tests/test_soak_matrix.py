@@ -9,8 +9,6 @@ import pytest
 from ruamel.yaml import YAML
 
 import holdfast.cli
-from holdfast.cli.common import open_design, refuse_exits
-from holdfast.cli.lab import lab_of
 from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
@@ -25,6 +23,8 @@ from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Kind, plan_steps, unsupported_reason
 from holdfast.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
 from holdfast.soak.till_source import write_code
+from holdfast.workflows.clusters import open_design, refuse_exits
+from holdfast.workflows.lab import lab_of
 from house import ROOT
 from lab.soak_files import CONTAINER, FILES, IMPOSSIBLE, NOWHERE, PLAIN, PROGRAM, ROUTED, SoakFile, file_of
 from soak_matrix import all_features, as_toml, names, page, reported_run

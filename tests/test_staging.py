@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.app_run import print_lines
 from holdfast.components.staging.build import find_obstacle
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
@@ -28,6 +27,7 @@ from holdfast.moving.promotion import Change, Listing
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import build_dump_commands
 from holdfast.views.staging import change_lines
+from holdfast.workflows.remote_command import print_lines
 
 FILE = """
 name: bakery

@@ -10,12 +10,12 @@ import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from clikit import Desk, Settled, a_shop, released
-from holdfast.cli import common
 from holdfast.design.load import load
 from holdfast.model.errors import Exit
 from holdfast.runner.releases import Releases, pack_to_bytes
 from holdfast.wire.base import Address, Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
+from holdfast.workflows import clusters
 from machine import Data
 from test_state import ELSEWHERE, KEY, another, recovery_key
 
@@ -194,7 +194,7 @@ def test_pinned_host_keys_keep_a_new_folder_from_whoever_poses_as_the_servers(de
             raise WireError("another host key")
         return bob.machines[where.host].wire()
 
-    bob.monkeypatch.setattr(common, "connect", connect)
+    bob.monkeypatch.setattr(clusters, "connect", connect)
     some = dict(list(pinned.items())[1:])
     for given, why in (
         ("[1]", "not the content"),

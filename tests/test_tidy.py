@@ -27,6 +27,7 @@ ORDER = (
     "moving",
     "soak",
     "views",
+    "workflows",
     "cli",
     "__main__",
 )

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.app_tunnel import local_url
+from holdfast.workflows.tunnel import local_url
 
 SECURE = "sslmode=verify-full&sslrootcert="
 

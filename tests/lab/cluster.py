@@ -17,7 +17,6 @@ from typing import Any
 
 import pytest
 
-from holdfast.cli.lab import lab_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.lab import partitions
@@ -26,6 +25,7 @@ from holdfast.lab.processes import machine_directory
 from holdfast.model.warnings import GRAVE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.symbols import LEADING_ROLES
+from holdfast.workflows.lab import lab_of
 from lab.customers import HASTY_S, Customers
 from lab.traces import traces
 

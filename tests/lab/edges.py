@@ -9,11 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from holdfast.cli.lab import new_lab
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.lab.computer import run_unchecked
 from holdfast.lab.lab import Lab
+from holdfast.workflows.lab import new_lab
 from lab.cluster import ROOT, LabCluster
 from lab.traces import traces
 

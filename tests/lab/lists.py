@@ -10,7 +10,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from holdfast.cli.common import cluster_of
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
 from holdfast.drills.clients.base import LoadPace
@@ -22,6 +21,7 @@ from holdfast.drills.record import Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import RefusedError
 from holdfast.wire.sql import SqlSession
+from holdfast.workflows.clusters import cluster_of
 from lab.cluster import LabCluster
 
 # How a row is changed: in one statement, or by reading it and writing it back, without or with a lock.

@@ -101,7 +101,7 @@ BUGS = (
     OldBug(
         "double-rollback",
         "An interrupted `release rollback`, given again, went back two releases.",
-        (Edit("cli/release.py", "releases.before_rollback(layer)", "releases.line(layer)"),),
+        (Edit("workflows/release.py", "releases.before_rollback(layer)", "releases.line(layer)"),),
         SoakFile(PLAIN, 1, PROGRAM, "postgres"),
         seed=16059,
         steps=(Kind.ROLLBACK, Kind.ROLLBACK),
@@ -128,7 +128,11 @@ BUGS = (
                 "archive_binlogs(facts, job.left, relist=True)\n    catalog,",
                 "pass\n    catalog,",
             ),
-            Edit("cli/restore.py", "backups(thorough=True)", "backups(thorough=beside or any(part))"),
+            Edit(
+                "workflows/restore.py",
+                "backups(thorough=True)",
+                "backups(thorough=options.beside or bool(options.table))",
+            ),
         ),
         SoakFile(PLAIN, 1, PROGRAM, "galera"),
         seed=20,

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 
 import pytest
 
-from holdfast.cli.common import cluster_of
 from holdfast.drills.check.bank import check_bank
 from holdfast.drills.check.cache import check_cache
 from holdfast.drills.check.ledger import check_ledger
@@ -21,6 +20,7 @@ from holdfast.drills.record import CheckResult, Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import UnansweredError
 from holdfast.wire.sql import SqlSession
+from holdfast.workflows.clusters import cluster_of
 from lab.cluster import LabCluster
 from lab.measurements import Measured
 

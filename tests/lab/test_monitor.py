@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.cli.common import address_of
 from holdfast.drills.monitoring.monitor import ADDRESS_ROLE, Monitor, Observations
 from holdfast.model.fault import HYPERVISOR
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
+from holdfast.workflows.clusters import address_of
 from lab.cluster import LabCluster
 from lab.measurements import Measured
 

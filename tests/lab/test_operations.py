@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.cli.common import cluster_of
 from holdfast.model.event import Event
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Operation
+from holdfast.workflows.clusters import cluster_of
 from lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab

@@ -2,8 +2,8 @@
 
 import pytest
 
-from holdfast.cli.lab import lab_of
 from holdfast.host.waiting import holds_within
+from holdfast.workflows.lab import lab_of
 from lab.cluster import own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

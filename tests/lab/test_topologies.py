@@ -9,7 +9,6 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.cli.lab import new_lab
 from holdfast.lab import machine, router, topology
 from holdfast.lab.api.cloud import resource_id
 from holdfast.lab.computer import run, run_unchecked
@@ -17,6 +16,7 @@ from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab
 from holdfast.lab.plan import LabPlan, Topology, find_machine
 from holdfast.model.fault import Injection
+from holdfast.workflows.lab import new_lab
 from lab.cluster import CLI, LabCluster
 from lab.edges import seconds_until
 from lab.providers import furnished

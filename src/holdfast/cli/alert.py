@@ -2,10 +2,12 @@
 
 import asyncio
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
-from holdfast.cli.terminal import Format, OutputOption, emit, say
+from holdfast.cli.common import FileOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.runner.runs import record_run
 from holdfast.views.alerts import alerts_lines
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 
 def alert_list(

@@ -1,36 +1,13 @@
 """The ``app export`` command: download a site's database dump and files in portable formats."""
 
-import asyncio
-import sys
-import time
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from holdfast.cli import progress
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    AppOption,
-    FileOption,
-    open_cluster,
-    resolve_application,
-    without_standby,
-)
-from holdfast.cli.terminal import say
-from holdfast.host import files
-from holdfast.host.packing import despite_deletions
-from holdfast.model.errors import UsageError
-from holdfast.model.progress import Meter, Progress, size_words
-from holdfast.model.spec import SiteOptions
-from holdfast.moving.database import Database, find_database, has_database
-from holdfast.moving.export import DUMP_FILE, FILES_FILE, make_portable, pack_command, stream_compressed
-from holdfast.moving.uploads import find_upload_folders, measure_archive
-from holdfast.runner.cluster import Cluster
-from holdfast.runner.errors import RunError
-from holdfast.views.text import counted, format_list
-from holdfast.wire.base import WireError
+from holdfast.cli.common import AppOption, FileOption
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+from holdfast.workflows.export import export_application
 
 
 def app_export(
@@ -42,62 +19,4 @@ def app_export(
 
     Any hoster takes them, and so does `holdfast import`. The folder appears only when both are complete.
     """
-    cluster = open_cluster(file)
-    design = cluster.design
-    layer = resolve_application(file, design.spec, app)
-    database = find_database(design, layer) if has_database(design, layer) else None
-    folders = SiteOptions.of(design.spec.layers[layer]).files
-    if not database and not folders:
-        raise UsageError(f"layer {layer} has neither a database nor files: there is nothing to export")
-    if folder.exists() and any(folder.iterdir()):
-        raise UsageError(f"{folder} is not empty: name a new folder")
-    cluster = without_standby(cluster)
-    with files.scratch(folder.resolve().parent) as scratch_folder:
-        if database:
-            _export_database(cluster, database, scratch_folder / DUMP_FILE)
-        if folders:
-            _export_files(cluster, layer, folders, scratch_folder / FILES_FILE)
-        files.move(scratch_folder, folder.resolve())
-    say(f"done: {folder}/ has the data of {layer}. Its code is not in there: take that from your source")
-
-
-def _export_database(cluster: Cluster, database: Database, target: Path) -> None:
-    component = cluster.design.serving(database.layer)
-    roles = cluster.design.components[component].leading.roles
-    readings = asyncio.run(cluster.status()).members
-    # A replica may be behind, and may cancel a long query.
-    leaders = [member.host for member, reading in readings if member.component == component and reading.role in roles]
-    say(f"dumping database {database.name}")
-    asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
-    rows = make_portable(database.dumps, target).rows
-    say(f"{target.name}: {counted(len(rows), 'table')}, {counted(sum(rows.values()), 'row')}")
-
-
-def _export_files(cluster: Cluster, layer: str, folders: Sequence[str], target: Path) -> None:
-    say(f"packing {format_list(folders)}")
-    locations = find_upload_folders(cluster.design, layer, folders[0])
-    commands = {location.member.host: pack_command(location, folders) for location in locations}
-    host = despite_deletions(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
-    say(f"{target.name}: {counted(measure_archive(target).files, 'file')}")
-    unshared = [folder for folder in folders if not find_upload_folders(cluster.design, layer, folder)[0].is_shared]
-    if unshared and locations[1:]:
-        say(f"each host has its own {format_list(unshared)}: these are the files of {host}")
-
-
-async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], target: Path) -> str:
-    """Save the stdout of the first reachable host's command, and return that host. Raises RunError, WireError."""
-    async with cluster.reachable() as fleet:
-        host = next((name for name in commands if name in fleet.wires), "")
-        if not host:
-            raise RunError(f"no host can provide {target.name} now: holdfast status says why")
-        display, meter = progress.Progress(sys.stderr), Meter()
-        try:
-            with target.open("wb") as file:
-                async for chunk in stream_compressed(fleet.wires[host], commands[host]):
-                    file.write(chunk)
-                    meter.advances(Progress(file.tell()), time.monotonic())
-                    if pace := meter.pace():
-                        display.live(f"{target.name}: {size_words(file.tell())}, {pace}")
-        finally:
-            display.end()
-    return host
+    export_application(open_cluster(file), app, folder)

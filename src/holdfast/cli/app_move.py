@@ -1,48 +1,18 @@
-"""The ``app move`` command: move a WordPress site in. Finished steps are skipped, so the same command resumes."""
+"""The ``app move`` command: move a WordPress site in."""
 
-import asyncio
-import re
-import sys
 from collections.abc import Mapping
-from dataclasses import replace
-from getpass import getpass
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
-from holdfast.cli.app_import import DumpImport, is_closed, prepare_files, read_dump, run_import
-from holdfast.cli.changes import apply_plan
-from holdfast.cli.check import check
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster, open_design
-from holdfast.cli.init import cluster_name, parse_servers
-from holdfast.cli.terminal import YesOption, say
-from holdfast.design.design import Design, make_design
-from holdfast.design.errors import SpecError
-from holdfast.design.planning.first_file import (
-    LAB_VIP,
-    MIN_SERVERS,
-    Servers,
-    add_stamp,
-    is_unedited,
-    lab_servers,
-    spec_of,
-)
-from holdfast.host import files
-from holdfast.model.errors import KnownError, UsageError
-from holdfast.moving import wordpress
-from holdfast.moving.database import find_database
-from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import examine
-from holdfast.moving.wordpress import LAYER, SOURCE, DumpRewriter, MoveOptions, OldSite, Origin
-from holdfast.runner.transition import read_layout
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
-from holdfast.views.text import counted, format_list
-
-PASSWORD_FILE = "mail.password"  # noqa: S105 (its name)
-AGAIN = "holdfast move again"
-_STAMP = "\n# `holdfast move` may rewrite this file until you edit it: "
-_URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
+from holdfast.cli.common import FileOption
+from holdfast.cli.init import parse_servers
+from holdfast.cli.terminal import YesOption
+from holdfast.model.errors import UsageError
+from holdfast.moving.wordpress import MoveOptions
+from holdfast.workflows.clusters import CLUSTER_FILE
+from holdfast.workflows.move import PASSWORD_FILE, host_of_url, move_site
 
 
 def app_move(
@@ -74,30 +44,8 @@ def app_move(
     """
     login = {"user": mail_user, "password": mail_user and PASSWORD_FILE, "ca": mail_ca}
     service = _mail_service(mail, mail_sender or mail_user, login)
-    wishes = MoveOptions(parse_servers(servers or (), vip, ()), url and _host_of_url(url), acme, service, rehearse)
-    site = _read_old_site(folder, file)
-    # A draft design for reading the dump: nothing is written until the dump has been checked.
-    draft = make_design(spec_of(wordpress.render_cluster_file(cluster_name(file), site, MoveOptions())))
-    data = read_dump(dump, find_database(draft, LAYER))
-    origin = wordpress.find_origin(site, InputFile(dump), data.database.dumps)
-    _copy_site_code(site, origin, file.parent / SOURCE)
-    _write_cluster_file(file, site, origin, wishes, again)
-    design = open_design(file)
-    host = _site_host(design)
-    _warn_of_old_address(site, origin, host, file.parent / SOURCE)
-    check(file)
-    if _waits_for_lab(file, design):
-        say(f"Next: sudo holdfast lab up, and {AGAIN}. Or name your servers: holdfast move FOLDER DUMP ADDRESS...")
-        return
-    cluster = open_cluster(file)
-    apply_plan(cluster, asyncio.run(cluster.plan()), yes, diffs=False, command="move")
-    if is_closed(design, LAYER) or again:
-        _import_site(file, site, data, DumpRewriter(site, origin, host), yes)
-        say(f"the site is open at https://{host}/")
-    else:
-        say("the site is open already, so its data stays as it is; --replace imports the dump and the uploads")
-    if wordpress.REHEARSAL in file.read_text():
-        say(f"this is a rehearsal, so WordPress's cron rests: see schedule in {file}")
+    wishes = MoveOptions(parse_servers(servers or (), vip, ()), url and host_of_url(url), acme, service, rehearse)
+    move_site(file, folder, dump, wishes, again, yes)
 
 
 def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
@@ -109,130 +57,3 @@ def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[st
     if "@" not in sender:
         raise UsageError("from which address does the site's mail come? Add --mail-sender web@example.org")
     return {"server": server, "sender": sender, **login}
-
-
-def _host_of_url(url: str) -> str:
-    if match := _URL.fullmatch(url.lower()):
-        return match[1]
-    raise UsageError(f"the site's address must be like https://www.example.org, without port and path, not {url!r}")
-
-
-def _site_host(design: Design) -> str:
-    return _host_of_url(_options(design).get("environment", {}).get("SITE_URL", ""))
-
-
-def _options(design: Design) -> dict[str, Any]:
-    if LAYER not in design.spec.layers:
-        raise KnownError(f"the cluster file has no layer {LAYER} any more: {wordpress.MANUAL_ADVICE}")
-    return design.spec.layers[LAYER].options.model_dump()
-
-
-def _read_old_site(folder: Path, file: Path) -> OldSite:
-    """Read the old site's folder. Raises KnownError if the move would write into it, or overwrite foreign files."""
-    source = file.parent / SOURCE
-    if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(source.resolve()):
-        raise UsageError(f"{folder} must stay as it is, and the move writes {file} and {source}/: run it elsewhere")
-    if file.exists() and not file.read_text().startswith(wordpress.HEADING):
-        raise KnownError(f"{file} is there already: move in an empty folder, or see docs/how-to/move-in.md")
-    if source.exists() and not wordpress.is_copy(source):
-        raise KnownError(f"{source}/ is there already, and is no copy of an earlier move: move in an empty folder")
-    return wordpress.read_old_site(folder)
-
-
-def _write_cluster_file(file: Path, site: OldSite, origin: Origin, wishes: MoveOptions, again: bool) -> None:
-    """Write the cluster file, unless it was edited. Raises UsageError if the cluster runs on other servers."""
-    old_text = file.read_text() if file.exists() else ""
-    if old_text and not is_unedited(old_text, _STAMP):
-        if wishes != MoveOptions():
-            say(f"{file} was edited, so it stays as it is: the servers and options of this command do not count")
-        return
-    previous = _previous_options(file) if old_text else MoveOptions()
-    wishes = wishes.over(replace(previous, rehearsal=False) if again else previous)
-    if old_text and wishes.servers != previous.servers and read_layout(file.resolve().parent / FOLDER):
-        raise UsageError(f"{file} runs on other servers. Leave yours out, or after a lab: sudo holdfast lab down")
-    if wishes.servers and not wishes.host:
-        wishes = replace(wishes, host=origin.hosts[0].partition(":")[0])
-    if wishes.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
-        _ask_password(file.resolve().parent / PASSWORD_FILE, wishes.mail["user"])
-    if previous.rehearsal and not wishes.rehearsal:
-        # The site closes again, or its cron would begin on the rehearsal's old data.
-        vault = Vault.beside(file)
-        vault.forget_imports()
-        vault.save()
-    if (text := add_stamp(wordpress.render_cluster_file(cluster_name(file), site, wishes), _STAMP)) != old_text:
-        files.replace(file.resolve(), text)
-        say(f"{file} is written")
-    if not (gitignore := file.resolve().with_name(".gitignore")).exists():
-        files.replace(gitignore, f"{FOLDER}/\n{PASSWORD_FILE}\n")
-
-
-def _previous_options(file: Path) -> MoveOptions:
-    """Recover the options of an earlier move from its cluster file; the defaults if that file is invalid."""
-    try:
-        design = open_design(file)
-    except SpecError:
-        return MoveOptions()
-    spec, host = design.spec, _site_host(design)
-    servers = Servers({server.name: server.address for server in spec.hosts}, spec.entry.vip or "")
-    mail = spec.mail.model_dump(exclude_defaults=True) if spec.mail else {}
-    real_servers = None if servers.in_lab else servers
-    rehearsal = real_servers is not None and wordpress.REHEARSAL in file.read_text()
-    return MoveOptions(real_servers, "" if host == LAB_VIP else host, spec.entry.acme, mail, rehearsal)
-
-
-def _ask_password(path: Path, user: str) -> None:
-    password = getpass(f"Password of {user}: ") if sys.stdin.isatty() else sys.stdin.readline()
-    if not password.strip():
-        raise UsageError(f"no password was given for {user}: type it, or put it into {path}")
-    files.replace(path, password.rstrip("\r\n") + "\n", 0o600)
-
-
-def _copy_site_code(site: OldSite, origin: Origin, source: Path) -> None:
-    if source.exists():
-        say(f"{source}/ is there already. If the old site's code has changed, delete it and run {AGAIN}")
-        return
-    changed = wordpress.copy_code(site, origin, source)
-    say(f"{source}/ has the site's code, with new settings in {', '.join(changed)}")
-    if site.links:
-        say(f"left out, as links or special files: {format_list(site.links)}")
-    if site.backups:
-        say(f"left out, as they look like backups; copy real downloads into {source}/: {format_list(site.backups)}")
-    if site.tools:
-        say(
-            "left out, as your tools might run them; "
-            f"copy what the site needs into {source}/: {format_list(site.tools)}"
-        )
-    if wordpress.OBJECT_CACHE in site.names:
-        say(f"left out, as it needs the old server's cache: {wordpress.OBJECT_CACHE}")
-    if wordpress.DATABASE_DROP_IN in site.names:
-        say(f"the site has its own {wordpress.DATABASE_DROP_IN}, so pages fail instead of waiting during a failover")
-
-
-def _warn_of_old_address(site: OldSite, origin: Origin, host: str, source: Path) -> None:
-    """List the files that mention the old host. Code is not rewritten: that could create a redirect loop."""
-    old_host = origin.hosts[0]
-    if old_host != host and (places := tuple(wordpress.find_mentions(source, site.code, old_host))):
-        say(f"these files in {source}/ still name {old_host}: {format_list(places)}")
-
-
-def _waits_for_lab(file: Path, design: Design) -> bool:
-    hosts = {host.name: host.address for host in design.spec.hosts}
-    return hosts == lab_servers(MIN_SERVERS).hosts and not (file.parent / FOLDER / LAB_KEY_FILE).exists()
-
-
-def _import_site(file: Path, site: OldSite, data: DumpImport, rewriting: DumpRewriter, yes: bool) -> None:
-    cluster = open_cluster(file)
-    design = cluster.design
-    database = find_database(design, LAYER)
-    if not database.dumps.editing:
-        raise KnownError(f"layer {database.layer} cannot hold the data of WordPress: its engine was changed")
-    database = replace(database, dumps=replace(database.dumps, load=database.dumps.editing(rewriting)))
-    folders = filter(site.brings, _options(design)["files"])
-    uploads = {folder: examine(site.folder / folder, folder) for folder in folders}
-    with prepare_files(file, design, LAYER, uploads) as prepared:
-        # Any data in a closed site is left from an interrupted attempt.
-        run_import(cluster, LAYER, replace(data, database=database), prepared, replace=True, yes=yes)
-    say(f"the old address or folder was replaced in {counted(rewriting.changed.total(), 'value')}")
-    if rewriting.left:
-        values = counted(rewriting.left.total(), "value")
-        say(f"it stays in {values} that this would damage, in {format_list(tuple(rewriting.left))}")

@@ -4,12 +4,14 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import show_and_perform
-from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, WithoutOption, cluster_of, open_design
-from holdfast.cli.terminal import YesOption, say
+from holdfast.cli.common import FileOption, TimeoutOption, WithoutOption
+from holdfast.cli.terminal import YesOption
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate
 from holdfast.runner.operation import Operation, Restart
+from holdfast.views.terminal import say
+from holdfast.workflows.changes import show_and_perform
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
 
 def app_restart(

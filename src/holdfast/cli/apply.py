@@ -7,13 +7,13 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import apply_plan
-from holdfast.cli.check_servers import SkipPreflightOption
-from holdfast.cli.common import CLUSTER_FILE, FileOption, TakeOverOption, TimeoutOption, WithoutOption, open_cluster
+from holdfast.cli.common import FileOption, SkipPreflightOption, TakeOverOption, TimeoutOption, WithoutOption
 from holdfast.cli.terminal import YesOption
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan, parse_saved_plan
+from holdfast.workflows.changes import apply_plan
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 
 def apply(

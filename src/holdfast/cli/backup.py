@@ -2,54 +2,26 @@
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import asdict, replace
-from datetime import UTC, datetime
-from typing import Annotated
+from dataclasses import asdict
 
 import typer
 
-from holdfast.cli.changes import show_and_perform
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    FileOption,
-    TimeoutOption,
-    WithoutOption,
-    cluster_of,
-    open_cluster,
-    open_design,
-    site_in_charge,
-    without_standby,
-)
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit, print_error, say
+from holdfast.cli.common import FileOption, FromOption, TimeoutOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.model.backup import Backups
-from holdfast.model.errors import Exit, UsageError
-from holdfast.model.storage import folder_of
-from holdfast.model.warnings import Code
+from holdfast.model.errors import Exit
 from holdfast.runner import gate
 from holdfast.runner.canary import try_canaries
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import find_unlisted_backups
-from holdfast.runner.operation import plan_backup, plan_restore_tests
 from holdfast.views.backups import backups_lines
-
-FromOption = Annotated[
-    str,
-    typer.Option("--from", help="Use the off-site backups of the other site: its name, or a removed site's number."),
-]
-
-
-def resolve_source_folder(cluster: Cluster, source: str) -> str:
-    """Return the off-site folder that --from selects; "" for the site in charge. Raises UsageError, RunError."""
-    if not source:
-        return ""
-    spec = cluster.design.spec
-    if not folder_of(spec):
-        raise UsageError("--from needs s3 or sftp in the backup layer: only a site itself reads those on its hosts")
-    names = [site.name for site in spec.sites]
-    if source not in names and not source.isdecimal():
-        raise UsageError(f"--from takes {' or '.join((*names, 'the number of a removed site, such as 1'))}")
-    folder = folder_of(spec.at(source) if source in names else replace(spec, site_number=int(source)))
-    return "" if folder == folder_of(spec.at(site_in_charge(cluster))) else folder
+from holdfast.views.terminal import print_error, say
+from holdfast.workflows.backup import resolve_source_folder, run_restore_tests, take_backups
+from holdfast.workflows.clusters import (
+    CLUSTER_FILE,
+    open_cluster,
+    without_standby,
+)
 
 
 def backup_list(
@@ -103,16 +75,7 @@ def backup_run(
     without: WithoutOption = None,
 ) -> None:
     """Take a full backup to every repository now. It continues if you disconnect; run it again to follow it."""
-    design = open_design(file)
-    cluster = without_standby(cluster_of(file, design, timeout_s, without))
-    backup_members = tuple(
-        member for member in design.contexts if design.components[member.component].backups.back_up
-    )
-    readings = asyncio.run(cluster.observe(backup_members)) if backup_members else {}
-    leaders = frozenset(member for member in backup_members if gate.is_leader(design, member, readings))
-    corrupt = frozenset(member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings)
-    operation = plan_backup(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt)
-    show_and_perform(cluster, operation, yes)
+    take_backups(open_cluster(file, timeout_s, without), yes)
     say("done. Next: holdfast backup list")
 
 
@@ -123,12 +86,5 @@ def backup_prove(
 
     This also happens by itself, once a week on each host that has a database.
     """
-    design = open_design(file)
-    cluster = cluster_of(file, design, timeout_s)
-    active = design.at(site_in_charge(cluster))
-    readings = {
-        member: reading for member, reading in asyncio.run(cluster.status()).members if member in active.contexts
-    }
-    operation = plan_restore_tests(active, datetime.now(UTC), readings)
-    show_and_perform(cluster, operation, yes)
+    run_restore_tests(open_cluster(file, timeout_s), yes)
     say("done: the restore test passed. Next: holdfast backup list")

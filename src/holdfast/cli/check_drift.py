@@ -4,11 +4,13 @@ import asyncio
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
-from holdfast.cli.terminal import Format, OutputOption, emit, print_error
+from holdfast.cli.common import FileOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.model.errors import Exit
 from holdfast.runner.plan import Plan
 from holdfast.views.changes import plan_lines
+from holdfast.views.terminal import print_error
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 
 def check_drift(

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 from rich.console import Group
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design, parse_time
+from holdfast.cli.common import FileOption, WithoutOption, parse_time
 from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design.cluster_status import HEALTHY
 from holdfast.model.logs import LogQuery
@@ -15,6 +15,7 @@ from holdfast.runner.diagnosis import diagnose as diagnosed
 from holdfast.runner.errors import RunError
 from holdfast.views.diagnosis import current_problem_lines, diagnosis_lines
 from holdfast.views.page import BLANK
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
 # The window searched for an outage: RECENT before now, or BEFORE and AFTER the time given with --at.
 RECENT, BEFORE, AFTER = timedelta(minutes=30), timedelta(minutes=5), timedelta(minutes=10)

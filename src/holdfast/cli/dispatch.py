@@ -1,7 +1,7 @@
 """Find and run the verbs of the command line.
 
-`holdfast app run` is the function `app_run`, in `app_run.py` if that module exists and otherwise in `app.py`. A verb's
-module is imported on demand, which keeps startup fast. `tests/test_command_line.py` loads them all.
+`holdfast app run` is the function `app_run`, in `app_run.py` if that module exists and otherwise in `app.py`.
+A verb's module is imported on demand, which keeps startup fast. `tests/test_command_line.py` loads them all.
 """
 
 import signal

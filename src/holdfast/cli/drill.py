@@ -4,12 +4,16 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
-from holdfast.cli.drill_environment import environment_of
-from holdfast.cli.drill_suite import SeedOption, choose_seed, confirm_by_name, find_scenario, run_single_drill
+from holdfast.cli.common import FileOption, SeedOption
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.design.design import plain
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
+from holdfast.drills.record_json import as_json
+from holdfast.views.report import summary
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import CLUSTER_FILE, open_design
+from holdfast.workflows.drill_environment import environment_of
+from holdfast.workflows.drill_suite import choose_seed, confirm_by_name, exit_code, find_scenario, run_single_drill
 
 
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -39,4 +43,7 @@ def drill_run(
     scenario = find_scenario(design, name)
     environment = environment_of(file, design)
     confirm_by_name(environment, yes)
-    raise typer.Exit(run_single_drill(file, environment, scenario, choose_seed(seed), output))
+    record, folder = run_single_drill(file, environment, scenario, choose_seed(seed))
+    emit(output, as_json(record), summary(record))
+    say(f"full results: {folder}")
+    raise typer.Exit(exit_code(record.verdict))

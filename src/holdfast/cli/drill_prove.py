@@ -1,28 +1,25 @@
 """The ``drill prove`` command: run a suite of drills and write its report."""
 
-import asyncio
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
-from holdfast.cli.drill_environment import environment_of, experiment
-from holdfast.cli.drill_suite import (
-    INTERRUPT_MESSAGE,
-    SeedOption,
-    Suite,
+from holdfast.cli.common import FileOption, SeedOption
+from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.drills.faults.catalogue import scenarios
+from holdfast.drills.record import worst
+from holdfast.drills.record_json import as_json
+from holdfast.views.report import matrix
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import CLUSTER_FILE, open_design
+from holdfast.workflows.drill_environment import environment_of
+from holdfast.workflows.drill_suite import (
     choose_seed,
     confirm_by_name,
     exit_code,
     find_scenario,
-    run_drills,
+    run_suite,
 )
-from holdfast.cli.terminal import Format, OutputOption, YesOption, emit, say
-from holdfast.drills.environment import find_obstacle
-from holdfast.drills.faults.catalogue import scenarios, unsupported
-from holdfast.drills.record import Unsupported, worst
-from holdfast.drills.record_json import as_json
-from holdfast.views.report import matrix
 
 
 def drill_prove(
@@ -40,19 +37,8 @@ def drill_prove(
     )
     environment = environment_of(file, design)
     confirm_by_name(environment, yes)
-    obstacles = {scenario.name: reason for scenario in selected if (reason := find_obstacle(scenario, environment))}
-    missing = (
-        *unsupported(design),
-        *(
-            Unsupported(scenario.name, scenario.title, scenario.codes, obstacles[scenario.name])
-            for scenario in selected
-            if scenario.name in obstacles
-        ),
-    )
-    with experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
-        suite = Suite("full" if full else "fast", file, choose_seed(seed), run, output)
-        playable = tuple(scenario for scenario in selected if scenario.name not in obstacles)
-        proof = asyncio.run(run_drills(environment, suite, playable, missing))
+    name = "full" if full else "fast"
+    proof, folder = run_suite(file, environment, name, selected, choose_seed(seed), output is Format.TEXT)
     emit(output, as_json(proof), matrix(proof))
-    say(f"the report: {run.folder}/report.html (also report.md, junit.xml, proof.json)")
+    say(f"the report: {folder}/report.html (also report.md, junit.xml, proof.json)")
     raise typer.Exit(exit_code(worst(record.verdict for record in proof.drills)))

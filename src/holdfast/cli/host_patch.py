@@ -1,40 +1,20 @@
 """The ``host patch`` command: install updates."""
 
-import asyncio
 import re
-from collections.abc import Mapping
-from dataclasses import replace
-from datetime import UTC, datetime
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
-from pydantic import TypeAdapter, ValidationError
 
-from holdfast.audit.exposure import send_exposure
-from holdfast.audit.lists import VulnerabilityLists, load_newest_lists
-from holdfast.cli.changes import perform
-from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, open_cluster, resolve_application
-from holdfast.cli.drill_environment import find_lab
-from holdfast.cli.terminal import YesOption, say, show
-from holdfast.lab.processes import find_running_machines
+from holdfast.cli.common import FileOption, ListsOption
+from holdfast.cli.terminal import YesOption
 from holdfast.model.errors import UsageError
-from holdfast.model.event import Event
-from holdfast.model.updates import TIMEOUT_S, Order, Pending
-from holdfast.runner import patching
-from holdfast.runner.agent import HelperError
-from holdfast.runner.cluster import Cluster
-from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import observe, run_on_hosts
-from holdfast.runner.operation import Operation, Patch
-from holdfast.runner.plan import redact_secrets
-from holdfast.views.changes import step_lines
-from holdfast.views.text import clean, counted, format_list
-from holdfast.wire.base import Wire
+from holdfast.model.updates import TIMEOUT_S
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+from holdfast.workflows.patch import PatchOptions, patch_hosts
 
 _PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
 _TIMEOUT_HELP = "Seconds a host may take to become healthy, and an installation may be silent."
 _DESPITE_HELP = "Go on whatever the health of this application, even if it goes down. May be repeated."
-_ALL_HOSTS = "nothing was changed: patching takes one host out of service, so all must be up"
 
 
 def host_patch(
@@ -64,100 +44,5 @@ def host_patch(
         raise UsageError("choose one: names of packages, --all or --rollback")
     if invalid := [name for name in names if not _PACKAGE.fullmatch(name)]:
         raise UsageError(f"{invalid[0]!r} is not the name of a Debian package, such as openssl")
-    cluster = _with_reboots(open_cluster(file))
-    ignored = tuple(resolve_application(file, cluster.design.spec, name, "--despite") for name in despite or ())
-    vuln_lists = VulnerabilityLists() if rollback else asyncio.run(load_newest_lists(file, lists))
-    for name, reason in vuln_lists.why.items():
-        since = f" since {vuln_lists.of[name]:%Y-%m-%d}" if name in vuln_lists.of else ""
-        say(f"no data on exploited or remote vulnerabilities{since} ({reason})")
-    order = Order(
-        datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=timeout_s, despite=ignored
-    )
-    steps = asyncio.run(_plan_patches(cluster, order, names, everything, vuln_lists))
-    for step in steps:
-        show(step_lines(step))
-    if not steps:
-        say("there is nothing to roll back" if rollback else "there is nothing to patch")
-    elif not check:
-        arguments = ("--rollback",) if rollback else ("--all",) if everything else names
-        command = " ".join(("patch", *arguments, *(f"--despite {name}" for name in ignored)))
-        perform(cluster, Operation(command, steps), yes)
-        say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")
-
-
-def _with_reboots(cluster: Cluster) -> Cluster:
-    """Simulate reboots in a lab, whose machines power off instead: switch them on again when connecting."""
-    lab = find_lab(cluster.file, cluster.design)
-    if lab is None:
-        return cluster
-    were_on = find_running_machines(lab.plan.name).keys()
-
-    async def connect(host: str) -> Wire:
-        if host in were_on and host not in find_running_machines(lab.plan.name):
-            await asyncio.to_thread(lab.power_on, host)
-        return await cluster.connect(host)
-
-    return replace(cluster, connect=connect)
-
-
-async def _plan_patches(
-    cluster: Cluster, order: Order, names: tuple[str, ...], everything: bool, lists: VulnerabilityLists
-) -> tuple[Patch, ...]:
-    """Ask every host for its pending updates, and plan the steps. Raises UnreachableError, RunError, UsageError."""
-
-    async def ask(host: str, wire: Wire) -> Pending:
-        try:
-            exposure = await send_exposure(wire, lists)
-            answer = await patching.call_patch_tool(
-                wire, "pending", {"names": names, "all": everything, "back": order.back}
-            )
-            updates = TypeAdapter(Pending).validate_json(answer)
-        except ValidationError as error:
-            raise HelperError("its answer cannot be read; holdfast apply brings it up to date") from error
-        _warn_of_exposure(host, updates, exposure)
-        return updates
-
-    await _follow_running_patches(cluster, order.back)
-    say("asking the hosts about their packages")
-    async with cluster.connected() as fleet:
-        if fleet.unreachable:
-            raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS]))
-        pending, failures = await run_on_hosts(fleet, ask)
-        if failures:
-            raise RunError(
-                "\n".join([*(f"{host}: {reason}" for host, reason in failures.items()), "nothing was changed"])
-            )
-        if unknown := [
-            name for name in names if all(name in host_updates.absent for host_updates in pending.values())
-        ]:
-            raise UsageError(f"no host has a package called {', '.join(unknown)}; nothing was changed")
-        return patching.plan_patch_steps(cluster.design, pending, await observe(cluster.design, fleet), order)
-
-
-async def _follow_running_patches(cluster: Cluster, back: bool) -> None:
-    """Wait for hosts that are being patched already. Raises RunError if one fails, unless rolling ``back``."""
-    hidden = cluster.vault.hidden()
-
-    def tell(event: Event) -> None:
-        cluster.tell(replace(event, text=redact_secrets(event.text, hidden)))
-
-    # Without the lock: scheduled patch runs would wait for it.
-    async with cluster.connected() as fleet:
-        hosts = await patching.find_patching_hosts(fleet)
-        if hosts:
-            say(f"patching is under way on {', '.join(hosts)}: following it first")
-        failures = await asyncio.gather(*(patching.follow(fleet, host, cluster.connect, tell) for host in hosts))
-    if any(failures) and not back:
-        raise RunError(redact_secrets("\n".join(filter(None, failures)), hidden))
-
-
-def _warn_of_exposure(host: str, pending: Pending, exposure: Mapping[str, Any]) -> None:
-    for kind, label in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
-        if sources := [
-            f"{source} ({format_list(exposed[kind], limit=3)})"
-            for source, exposed in exposure.items()
-            if exposed[kind]
-        ]:
-            say(clean(f"{host}: {label}: {', '.join(sources)}"))
-    if pending.held:
-        say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held)}"))
+    options = PatchOptions(names, everything, rollback, tuple(despite or ()), lists, timeout_s)
+    patch_hosts(open_cluster(file), options, check, yes)

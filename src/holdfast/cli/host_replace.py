@@ -1,33 +1,18 @@
 """The ``host replace`` command: replace dead servers with empty ones, or rebuild one member's data."""
 
-import asyncio
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import apply_plan, show_and_perform
-from holdfast.cli.check_servers import SkipPreflightOption
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    FileOption,
-    TakeOverOption,
-    TimeoutOption,
-    address_of,
-    cluster_of,
-    open_design,
-)
-from holdfast.cli.terminal import YesOption, confirm, say
-from holdfast.design.cluster_status import replacement_obstacles
-from holdfast.design.design import Design
+from holdfast.cli.common import FileOption, SkipPreflightOption, TakeOverOption, TimeoutOption
+from holdfast.cli.terminal import YesOption
 from holdfast.model.errors import UsageError
-from holdfast.runner import gate, rebuild
-from holdfast.runner.cluster import Cluster
-from holdfast.runner.errors import RunError
-from holdfast.runner.transition import forget_layout
-from holdfast.runner.vault import Vault
-from holdfast.wire.base import Address
-from holdfast.wire.known_keys import KnownKeys
-from holdfast.wire.ssh import HostKey, fetch_host_key
+from holdfast.runner import gate
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+from holdfast.workflows.replace import (
+    rebuild_member,
+    replace_hosts,
+)
 
 
 def host_replace(
@@ -61,79 +46,5 @@ def host_replace(
             raise UsageError("--layer rebuilds one member on its present server: name one host, and no --host-key")
         rebuild_member(cluster_of(file, design, timeout_s), layer, hosts[0], yes)
         return
-    if set(host_names) == set(hosts):
-        refuse_without_backups(design, cluster_of(file, design).vault)
-        data_origin = "none of the old servers is left: the databases come from their backups"
-    else:
-        refuse_irreplaceable(design, hosts, cluster_of(file, design, timeout_s, without=hosts))
-        data_origin = "their members rejoin the cluster and copy the data from the others"
-    for host in hosts:
-        address = address_of(file, design.spec, host)
-        accept_host_key(address, asyncio.run(fetch_host_key(address)), host_key or [], yes)
-        say(f"{host} gets {', '.join(member.component for member in design.on(host))}")
-    say(data_origin)
     cluster = cluster_of(file, design, timeout_s)
-    if set(host_names) == set(hosts):
-        forget_layout(cluster.vault.path.parent)
-    if set(hosts) & set(design.spec.hosts_of("edge")):
-        # The old server had the key of the public certificate, and may have planted its own.
-        cluster.vault.start_generation()
-    plan = asyncio.run(cluster.plan())
-    command = " ".join(("replace", *hosts))
-    apply_plan(cluster, plan, yes, diffs=False, take_over=take_over, command=command, skip_preflight=skip_preflight)
-
-
-def rebuild_member(cluster: Cluster, layer: str, host: str, yes: bool) -> None:
-    """Rebuild a layer's member on a host, after showing the steps and confirming. Raises UsageError, RunError."""
-    member = rebuild.find_member(cluster.design, layer, host)
-    readings = asyncio.run(cluster.observe(cluster.design.of(member.component)))
-    show_and_perform(cluster, rebuild.plan_rebuild(cluster.design, member, readings), yes)
-    say(f"{member.name} is healthy. Next: holdfast status")
-
-
-def refuse_irreplaceable(design: Design, hosts: list[str], remaining: Cluster) -> None:
-    """Raise RunError if the remaining cluster cannot do without ``hosts``."""
-    status = asyncio.run(remaining.status())
-    readings = dict(status.members)
-    standby_hosts = {host.name for host in design.spec.hosts if status.term and host.site != status.term.site}
-    if standby_hosts == set(hosts) and status.serving:
-        # The whole standby site is rebuilt as a copy of the site in charge.
-        return
-    if reasons := [reason for host in hosts for reason in replacement_obstacles(design, host, readings)]:
-        hint = "bring the other members back first, or the old machine; nothing was changed"
-        raise RunError("\n".join((f"{', '.join(hosts)} cannot be replaced now:", *reasons, hint)))
-
-
-def refuse_without_backups(design: Design, vault: Vault) -> None:
-    """Raise RunError if new servers could not be restored: there are no off-site backups, or their key is missing."""
-    if not design.state_copies():
-        raise RunError(
-            "none of the old servers would be left, and the file names no off-site storage that has their data"
-        )
-    if not vault.path.exists():
-        raise RunError("this folder does not know the key of the backups: holdfast join gets it")
-
-
-def accept_host_key(address: Address, key: HostKey, fingerprints: list[str], yes: bool) -> None:
-    """Trust a new machine's SSH host key if it is expected or the operator confirms it. Raises RunError."""
-    if address.host_key and address.host_key != key.fingerprint:
-        raise RunError(
-            f"{address} shows the SSH host key {key.fingerprint}: if it is the right one, "
-            f"write it into hosts.{address.host}.host_key"
-        )
-    if fingerprints and key.fingerprint not in fingerprints:
-        expected = " or ".join(fingerprints)
-        raise RunError(f"{address} shows the SSH host key {key.fingerprint}, not {expected}")
-    known_keys = KnownKeys(address.known_keys)
-    if known_keys.get(address.address) == key.line:
-        say(f"{address.host} shows the SSH host key that is known: continuing an interrupted replacement")
-        return
-    if not fingerprints and not address.host_key:
-        say(f"the machine at {address.destination} shows the SSH host key {key.fingerprint}")
-        say("on its own console, for comparison: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
-        if yes:
-            raise RunError(
-                f"--yes does not accept an unverified key: if it is the right one, add --host-key {key.fingerprint}"
-            )
-        confirm(f"Is that the new {address.host}?", yes=False)
-    known_keys.learn(address.address, key.line)
+    replace_hosts(cluster, hosts, host_key or [], yes=yes, take_over=take_over, skip_preflight=skip_preflight)

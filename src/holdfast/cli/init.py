@@ -11,10 +11,8 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
+from holdfast.cli.common import FileOption
 from holdfast.cli.interview import interview
-from holdfast.cli.terminal import say, show
-from holdfast.cli.untried import warn_of_untried
 from holdfast.design import planning
 from holdfast.design.errors import SpecError
 from holdfast.design.load import cluster_text
@@ -42,7 +40,10 @@ from holdfast.design.planning.units import slugify
 from holdfast.model.errors import Exit, KnownError, UsageError
 from holdfast.model.fields import FieldError, check_address, check_network, quote_input
 from holdfast.views.proposal import proposal_lines
+from holdfast.views.terminal import say, show
 from holdfast.views.text import format_list
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_name, open_design
+from holdfast.workflows.untried import warn_of_untried
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
 SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
@@ -240,8 +241,3 @@ def _previous_servers(file: Path, answers: Answers) -> Servers | None:
     public = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}
     standby = servers.standby if answers.second_place is SecondPlace.STANDBY else {}
     return replace(servers, standby=standby, public=public, subnet=str(spec.by_site[0].network))
-
-
-def cluster_name(file: Path) -> str:
-    """Derive a valid cluster name from the name of the file's folder."""
-    return slugify(file.resolve().parent.name) or "shop"

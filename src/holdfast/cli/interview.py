@@ -2,7 +2,6 @@
 
 import sys
 
-from holdfast.cli.terminal import print_error, say
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.choices import format_menu
 from holdfast.design.planning.prices import Prices
@@ -11,6 +10,7 @@ from holdfast.design.planning.reading import format_answer, interpret_answers, i
 from holdfast.design.planning.verdict import deal_breakers
 from holdfast.model.errors import StoppedError
 from holdfast.model.fields import FieldError
+from holdfast.views.terminal import print_error, say
 
 BACK = "back"
 _INSTRUCTIONS = (

@@ -1,29 +1,26 @@
 """The ``lab`` commands: run a cluster on test machines on this computer."""
 
 import os
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, is_lab, is_lab_copy, open_design, refuse_exits, state_folder
-from holdfast.cli.terminal import Format, OutputOption, emit, on_interrupt, say
-from holdfast.design.design import Design, plain
+from holdfast.cli.common import FileOption
+from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.design.design import plain
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import cluster_text
-from holdfast.host import files
-from holdfast.lab import guest
 from holdfast.lab.disk import DEFAULT_SIZE_GB
-from holdfast.lab.lab import Lab, LabPlan, MachinePlan, lab_obstacle
-from holdfast.lab.owner import lab_name, read_topology
+from holdfast.lab.lab import lab_obstacle
 from holdfast.lab.plan import Topology
-from holdfast.lab.topology import ENDPOINT
 from holdfast.model.errors import UsageError
-from holdfast.model.spec import Spec
 from holdfast.runner import lab_state
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, make_private_folder
-from holdfast.wire.client import asyncssh
+from holdfast.runner.vault import FOLDER
+from holdfast.views.terminal import on_interrupt, say
+from holdfast.workflows.clusters import CLUSTER_FILE, is_lab_copy, open_design, state_folder
+from holdfast.workflows.lab import check_topology, lab_of, new_lab
 
 NameArgument = Annotated[str, typer.Argument(help="The host's name in the cluster file.")]
 NamesArgument = Annotated[list[str], typer.Argument(help="The names of hosts in the cluster file.")]
@@ -44,29 +41,10 @@ def lab_up(
         design = open_design(file)
         topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
         # Check before the lab's key is created: afterwards the folder cannot reach real servers.
-        _check_topology(file, design.spec, topology)
+        check_topology(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
         lab.up(disk_gb)
     say(f"Next: {'holdfast lab outside, and there ' if lab.plan.plays_provider else ''}holdfast apply")
-
-
-def _check_topology(file: Path, spec: Spec, topology: Topology) -> None:
-    """Raise UsageError if the file would not work on this topology, or would reach the real provider."""
-    if topology is Topology.PUBLIC and not spec.wireguard:
-        raise UsageError(f"{file}: the network public has no private addresses: add `wireguard: true`")
-    if topology is not Topology.PUBLIC and spec.wireguard:
-        raise UsageError(f"{file}: with wireguard, hosts have public addresses only: take --network public")
-    announce = spec.entry.announce
-    # Only a provider's API can be replaced by the lab's. A command or a name server would be the real one.
-    if announce and (topology is Topology.PLAIN or not announce.provider):
-        addresses = (announce.dns, *(site.entry.vip for site in spec.by_site), *(host.public for host in spec.hosts))
-        if real := [address for address in addresses if address and IPv4Address(address).is_global]:
-            raise UsageError(
-                f"{file}: {real[0]} is a real address, and announce would lead customers away from the real servers: "
-                "use a holdfast lab copy"
-            )
-    if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
-        raise UsageError(f"{file}: the lab would ask the real provider: add `endpoint: {ENDPOINT}` to announce")
 
 
 def lab_copy(
@@ -151,50 +129,3 @@ def lab_power_on(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
 
 def _names_with_verb(names: list[str]) -> str:
     return f"{', '.join(names)} {'are' if names[1:] else 'is'}"
-
-
-def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
-    """Return the lab of a design, ready to be created or started. Generates its SSH key on first use.
-
-    Raises UsageError if the file uses services outside the lab, or the folder has state that is not a lab's.
-    """
-    folder = state_folder(file)
-    lab_state.refuse_real_state(folder)
-    if not is_lab(file) and not lab_state.is_left_by_lab(folder) and Vault.beside(file).hidden():
-        raise UsageError(f"{folder} holds secrets that were not set for a lab: {lab_state.USE_A_COPY}")
-    refuse_exits(file, design.spec)
-    path = _key_file(file)
-    if not path.exists():
-        make_private_folder(path.parent)
-        key = asyncssh.generate_private_key("ssh-ed25519", comment="holdfast-lab")
-        files.replace(path.resolve(), key.export_private_key("openssh"), 0o600)
-    return lab_of(file, design, bare, topology)
-
-
-def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
-    """Return the lab that belongs to a cluster file's folder, without creating anything.
-
-    ``topology`` defaults to the one that the lab was created with.
-    """
-    spec, folder, path = design.spec, file.resolve().parent, _key_file(file)
-    key = asyncssh.read_private_key(path).export_public_key("openssh").decode().strip() if path.exists() else ""
-    name = lab_name(spec.name, folder, key)
-    topology = topology or read_topology(name)
-    plain_lab = topology is Topology.PLAIN
-    plan = LabPlan(
-        name=name,
-        network=str(spec.network),
-        machines=tuple(MachinePlan(host.name, host.address, "" if plain_lab else host.public) for host in spec.hosts),
-        packages=(*(() if bare else design.packages()), *(() if plain_lab else guest.PACKAGES)),
-        authorized_key=key,
-        reserved=tuple(site.entry.vip for site in spec.by_site if site.entry.vip),
-        other_networks=tuple(str(site.network) for site in spec.sites[1:]),
-        folder=str(folder),
-        commands=() if bare else design.commands_ahead(),
-        topology=topology,
-    )
-    return Lab(plan, say)
-
-
-def _key_file(file: Path) -> Path:
-    return state_folder(file) / LAB_KEY_FILE

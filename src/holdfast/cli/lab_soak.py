@@ -1,24 +1,15 @@
 """The ``lab soak`` command: put a lab copy through years of operations and faults."""
 
-import time
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, is_lab_copy, open_design
-from holdfast.cli.drill_suite import SeedOption, choose_seed
-from holdfast.cli.lab import lab_of
-from holdfast.cli.terminal import YesOption, confirm, on_interrupt, say, show
-from holdfast.lab.computer import require_lab
-from holdfast.model.errors import UsageError
-from holdfast.runner.vault import make_private_folder
-from holdfast.soak.errors import SoakError
-from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Kind, plan_steps, unsupported_reason
-from holdfast.soak.record import read_record
-from holdfast.soak.run import run_soak
-
-_CLEANUP_HINT = "the lab is left as it is; holdfast lab down removes it"
+from holdfast.cli.common import FileOption, SeedOption
+from holdfast.cli.terminal import YesOption
+from holdfast.soak.plan import Kind
+from holdfast.workflows.clusters import CLUSTER_FILE
+from holdfast.workflows.drill_suite import choose_seed
+from holdfast.workflows.soak import soak_lab_copy
 
 
 def lab_soak(
@@ -34,27 +25,4 @@ def lab_soak(
 
     After each step nothing may be lost, the cluster must become healthy by itself, and the plan must be empty.
     """
-    spec, seed = open_design(file).spec, choose_seed(seed)
-    if not is_lab_copy(file):
-        raise UsageError(f"{file} is no lab copy, and a soak test destroys servers: run holdfast lab copy FOLDER")
-    obstacles = {kind: unsupported_reason(kind, spec) for kind in only or Kind}
-    for kind in filter(obstacles.get, obstacles):
-        if only:
-            raise UsageError(f"--only {kind}: {obstacles[kind]}")
-        say(f"without {kind}: {obstacles[kind]}")
-    steps = plan_steps(
-        seed, [kind for kind, reason in obstacles.items() if not reason], count, read_record().steps_before(seed)
-    )
-    show("\n".join((f"seed {seed}", *map(str, steps))))
-    require_lab()
-    confirm("This edits the copy's file, replaces its machines and rewinds its databases. Go on?", yes)
-    folder = file.resolve().parent / time.strftime(f"soak-{seed}-%Y%m%d-%H%M%S")
-    make_private_folder(folder)
-    operator = Operator(file.resolve(), folder / "commands.log", lambda: lab_of(file, open_design(file)))
-    say(f"setting the cluster up; every command and its output goes to {operator.log}")
-    try:
-        with on_interrupt(_CLEANUP_HINT):
-            run_soak(operator, steps, show)
-    except SoakError as error:
-        raise type(error)(f"{error}\nthat was seed {seed}; {_CLEANUP_HINT}") from None
-    say(f"seed {seed} has passed. Next: holdfast lab down")
+    soak_lab_copy(file, count, only or (), choose_seed(seed), yes)

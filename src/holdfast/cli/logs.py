@@ -9,8 +9,8 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design, parse_time
-from holdfast.cli.terminal import Format, OutputOption, emit, show
+from holdfast.cli.common import FileOption, WithoutOption, parse_time
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
 from holdfast.model.logs import LEVELS, LogQuery
@@ -18,6 +18,8 @@ from holdfast.model.parts import Unit
 from holdfast.runner.cluster import Cluster
 from holdfast.views.logs import log_line
 from holdfast.views.page import Page
+from holdfast.views.terminal import show
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
 UNITS_OF_TIME = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
 

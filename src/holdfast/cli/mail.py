@@ -1,28 +1,25 @@
 """Commands that test the mail delivery of applications and manage the mail queue."""
 
-import asyncio
 import re
-from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
-from pathlib import Path
-from typing import Annotated, TypeVar
+from collections.abc import Mapping
+from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster, resolve_application
-from holdfast.cli.terminal import Format, OutputOption, YesOption, confirm, emit, say
-from holdfast.components.staging.names import Names
+from holdfast.cli.common import FileOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.host import records
 from holdfast.model.errors import UsageError
 from holdfast.model.mail import ADDRESS
 from holdfast.model.mail_queue import MailState
-from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.mail import HostMail, Relays, relay_hosts
 from holdfast.runner.runs import record_run
 from holdfast.views.mail import mail_lines, readable_mail
+from holdfast.views.terminal import confirm, say
 from holdfast.views.text import counted, join_names
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+from holdfast.workflows.mail import act_on_mails, ask_relays, find_mails, select_for_retry
 
-T = TypeVar("T")
 IdsArgument = Annotated[list[str] | None, typer.Argument(help="Only these mails, as `mail list` names them.")]
 OnlyOption = Annotated[str, typer.Option("--app", help="Only the mail of this application.", show_default=False)]
 HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that is held because it exceeded the limit.")]
@@ -40,7 +37,7 @@ def mail_test(
     if not cluster.design.spec.mail:
         raise UsageError(f"{file} names no mail service: add mail with server and sender at its top, and apply")
     with record_run(file, "mail test", cluster.design.digest):
-        _report_test(address, _ask_relays(cluster, lambda relays: relays.test(address)))
+        _report_test(address, ask_relays(cluster, lambda relays: relays.test(address)))
 
 
 def _report_test(address: str, results: Mapping[str, str]) -> None:
@@ -65,7 +62,7 @@ def mail_list(
     It is waiting for the mail service, was refused by it, is held because its application exceeded the limit, or was
     caught.
     """
-    mails = _find_mails(open_cluster(file, without=without), file, (), app)
+    mails = find_mails(open_cluster(file, without=without), file, (), app)
     data = {"schema_version": 1, "mails": [{"host": host, **records.dump(mail)} for host, mail in mails]}
     emit(output, data, mail_lines(mails))
 
@@ -78,8 +75,8 @@ def mail_show(
 ) -> None:
     """Print the text of a mail that has not left its host. JSON has its whole source."""
     cluster = open_cluster(file, without=without)
-    mails = _find_mails(cluster, file, (name,), "")
-    source = _act_on_mails(cluster, "show", mails)
+    mails = find_mails(cluster, file, (name,), "")
+    source = act_on_mails(cluster, "show", mails)
     emit(output, {"schema_version": 1, "id": name, "source": source}, readable_mail(source))
 
 
@@ -95,8 +92,8 @@ def mail_retry(
     Held mail may be spam, so it is sent only with --held or by its ID. Caught mail is never sent.
     """
     cluster = open_cluster(file, without=without)
-    mails = select_for_retry(_find_mails(cluster, file, ids or (), app, held), named=bool(ids) or held)
-    _act_on_mails(cluster, "retry", mails)
+    mails = select_for_retry(find_mails(cluster, file, ids or (), app, held), named=bool(ids) or held)
+    act_on_mails(cluster, "retry", mails)
     say(f"{counted(len(mails), 'mail')} will be tried within a minute" if mails else "there is no such mail to send")
 
 
@@ -110,53 +107,9 @@ def mail_drop(
 ) -> None:
     """Delete mail that has not left its host; by default all of it."""
     cluster = open_cluster(file, without=without)
-    if mails := _find_mails(cluster, file, ids or (), app, held):
+    if mails := find_mails(cluster, file, ids or (), app, held):
         states = [mail.state for _, mail in mails]
         kinds = join_names([f"{states.count(state)} {state}" for state in MailState if state in states])
         confirm(f"Delete {counted(len(mails), 'mail')} for good ({kinds})?", yes)
-        _act_on_mails(cluster, "drop", mails)
+        act_on_mails(cluster, "drop", mails)
     say(f"deleted {counted(len(mails), 'mail')}")
-
-
-def select_for_retry(mails: Sequence[HostMail], named: bool) -> list[HostMail]:
-    """Return the mails that may be sent again. ``named`` means that the operator explicitly asked for held mail."""
-    excluded = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
-    return [(host, mail) for host, mail in mails if mail.state not in excluded]
-
-
-def _find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held: bool = False) -> list[HostMail]:
-    """Return the mails that meet every condition. Raises UsageError for an unknown ID or application."""
-    queued, spec = _ask_relays(cluster, Relays.queued), cluster.design.spec
-    copies = (Names(spec.layers[name]).layer for name in spec.stagings)
-    # An application that was removed from the file may still have mail.
-    if app and app not in {*copies, *(mail.application for _, mail in queued)}:
-        resolve_application(file, spec, app)
-    if unknown := set(ids) - {mail.id for _, mail in queued}:
-        raise UsageError(f"no host has the mail {min(unknown)}: it may have left; see holdfast mail list")
-    return [
-        (host, mail)
-        for host, mail in queued
-        if (not ids or mail.id in ids)
-        and app in ("", mail.application)
-        and (not held or mail.state is MailState.HELD)
-    ]
-
-
-def _act_on_mails(cluster: Cluster, verb: str, mails: Sequence[HostMail]) -> str:
-    return _ask_relays(cluster, lambda relays: relays.act(verb, mails), {host for host, _ in mails}) if mails else ""
-
-
-def _ask_relays(cluster: Cluster, question: Callable[[Relays], Awaitable[T]], only: Container[str] = ()) -> T:
-    """Query the relays of all hosts, or of those in ``only``. Raises RunError if none answers."""
-    hosts = tuple(host for host in relay_hosts(cluster.design) if not only or host in only)
-
-    async def ask() -> T:
-        async with cluster.reachable() as fleet:
-            relays = Relays(hosts, fleet)
-            if relays.unasked == list(hosts):
-                raise RunError(f"no host with a mail relay answers: {join_names(relays.unasked)}")
-            if relays.unasked:
-                say(f"skipped {join_names(relays.unasked)}: no answer, or left out")
-            return await question(relays)
-
-    return asyncio.run(ask())

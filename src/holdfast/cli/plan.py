@@ -7,18 +7,14 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.check_servers import require_fit
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    FileOption,
-    WithoutOption,
-    cluster_of,
-    open_design,
-    warn_of_unreleased_source,
-)
-from holdfast.cli.terminal import Format, OutputOption, emit, print_error, say
+from holdfast.cli.common import FileOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.model.errors import Exit
 from holdfast.views.changes import plan_lines
+from holdfast.views.terminal import print_error, say
+from holdfast.workflows.changes import warn_of_unreleased_source
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+from holdfast.workflows.preflight import require_fit
 
 
 def plan(

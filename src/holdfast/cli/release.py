@@ -1,42 +1,10 @@
-"""The ``release`` commands. The live release changes only when a rollout starts, not when its plan is shown."""
+"""The ``release`` commands: deploy an application, or roll it back."""
 
-import asyncio
-import time
-from collections.abc import Callable, Sequence
-from dataclasses import replace
-from pathlib import Path
-
-import typer
-
-from holdfast.cli.app_run import run_as_application
-from holdfast.cli.changes import require_all_hosts
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    AppOption,
-    FileOption,
-    TimeoutOption,
-    WithoutOption,
-    build_missing,
-    cluster_of,
-    release_argument,
-    store,
-    without_standby,
-)
-from holdfast.cli.terminal import YesOption, confirm, on_interrupt, print_error, say, show
-from holdfast.design.design import make_design
-from holdfast.design.load import load, release_of
-from holdfast.model.errors import Exit, UsageError
-from holdfast.model.spec import Source, Spec
-from holdfast.model.sql import SqlTerms
+from holdfast.cli.common import AppOption, FileOption, TimeoutOption, WithoutOption
+from holdfast.cli.terminal import YesOption
 from holdfast.runner import gate
-from holdfast.runner.cluster import Cluster
-from holdfast.runner.errors import RunError
-from holdfast.runner.operation import Operation
-from holdfast.runner.plan import Plan
-from holdfast.runner.releases import RELEASES_KEPT, Releases
-from holdfast.views.changes import plan_lines
-
-ReleaseHistory = tuple[str, ...]
+from holdfast.workflows.clusters import CLUSTER_FILE
+from holdfast.workflows.release import release_source, roll_back_release
 
 
 def release(
@@ -52,19 +20,6 @@ def release(
     release_source(file, app, yes, timeout_s)
 
 
-def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
-    """Release the current contents of an application's source directory, after confirmation."""
-    spec = load(file)
-    source = _select_source(file, spec, name)
-    new_source = replace(source, digest=release_of(file, spec, source))
-    old_history, app_argument = Releases.beside(file).line(source.name), release_argument(spec, source.name)
-    other_releases = (digest for digest in old_history if digest != new_source.digest)
-    history = (*other_releases, new_source.digest)[-RELEASES_KEPT:]
-    cluster = _cluster_with_release(file, spec, source.name, history, timeout_s)
-    hint = f"run holdfast release{app_argument} to continue, or holdfast release rollback{app_argument} to go back"
-    _roll_out(cluster, source.name, old_history, history, lambda: store(file, spec, new_source), hint, yes)
-
-
 def release_rollback(
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
@@ -73,144 +28,4 @@ def release_rollback(
     without: WithoutOption = None,
 ) -> None:
     """Roll back to the previous release."""
-    spec = load(file)
-    layer = _select_source(file, spec, app).name
-    releases = Releases.beside(file)
-    old_history = releases.before_rollback(layer)
-    if not (history := old_history[:-1]):
-        raise RunError("there is no earlier release to go back to")
-    prefix = "continuing the rollback to" if releases.line(layer) == history else "the previous release is"
-    say(f"{prefix} {history[-1][:12]}")
-    hint = f"run holdfast release rollback{release_argument(spec, layer)} again to continue"
-    cluster = _cluster_with_release(file, spec, layer, history, timeout_s, without)
-    _roll_out(cluster, layer, old_history, history, lambda: releases.begin_rollback(layer), hint, yes)
-    for host in sorted(cluster.without):
-        say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
-
-
-def _select_source(file: Path, spec: Spec, name: str) -> Source:
-    """Return the source of the application ``name``, or of the only application if ``name`` is empty.
-
-    Raises RunError if no layer has a source, and UsageError if the name is unknown or needed.
-    """
-    app_names = ", ".join(spec.sources)
-    if not spec.sources:
-        raise RunError(f"{file}: no layer has a source directory; a package is released by apply")
-    if name and name not in spec.sources:
-        raise UsageError(f"{file}: no layer {name} has a source directory; these have: {app_names}")
-    if not name and len(spec.sources) > 1:
-        raise UsageError(f"which application? --app takes one of: {app_names}")
-    return spec.sources[name or app_names]
-
-
-def _cluster_with_release(
-    file: Path,
-    spec: Spec,
-    layer: str,
-    history: ReleaseHistory,
-    timeout_s: float,
-    without: Sequence[str] | None = None,
-) -> Cluster:
-    """Return the cluster as designed with the last release of ``history`` live in a layer."""
-    sources = {**spec.sources, layer: replace(spec.sources[layer], digest=history[-1])}
-    return cluster_of(file, make_design(replace(spec, sources=sources)), timeout_s, without)
-
-
-def _roll_out(
-    cluster: Cluster,
-    layer: str,
-    old_history: ReleaseHistory,
-    history: ReleaseHistory,
-    prepare: Callable[[], None],
-    hint: str,
-    yes: bool,
-) -> None:
-    """Show the plan, confirm, and roll out the last release of ``history``. Restore ``old_history`` on failure.
-
-    ``prepare`` runs just before the new history is saved. ``hint`` explains how to continue after an interruption.
-    """
-    releases = Releases.beside(cluster.file)
-    plan, planned_at_s = asyncio.run(cluster.plan()), time.monotonic()
-    require_all_hosts(plan, "nothing was released")
-    _refuse_unrelated_changes(cluster, layer, plan)
-    is_selected = False
-
-    def select_release() -> None:
-        nonlocal is_selected
-        prepare()
-        releases.put(layer, history)
-        is_selected = True
-
-    if plan.empty:
-        select_release()
-        releases.settle()
-        if plan.unfinished:
-            asyncio.run(cluster.apply(plan, "release"))
-            _purge_cache(cluster, layer)
-        releases.end_rollback(layer)
-        say("nothing to change: every host runs this release")
-        return
-    show(plan_lines(plan, diffs=False))
-    migrates = any(change.migrates for change in plan.changes)
-    if stall := migrates and asyncio.run(_describe_migration_stall(cluster, layer)):
-        say(stall)
-    spec = cluster.design.spec
-    subject = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
-    confirm(f"Put release {history[-1][:12]} of {subject} live?", yes)
-    build_missing(cluster)
-    with on_interrupt(f"{hint}; a running before_release will finish"):
-        try:
-            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_at_s), select_release))
-        except RunError as error:
-            if not is_selected or history == old_history:
-                raise
-            print_error(str(error))
-            _roll_back(cluster, layer, old_history)
-            raise typer.Exit(Exit.ERROR) from None
-    _purge_cache(cluster, layer)
-    releases.end_rollback(layer)
-    releases.drop_others()
-    say("released. Next: holdfast status")
-
-
-def _purge_cache(cluster: Cluster, layer: str) -> None:
-    design, component = cluster.design, cluster.design.serving(layer)
-    if argv := design.components[component].releases.purge_cache(design.spec.layers[layer]):
-        say("the release is live; purging the page cache")
-        if asyncio.run(run_as_application(without_standby(cluster), component, argv)):
-            print_error("some old pages may be left: delete the cache in the site's admin pages")
-
-
-async def _describe_migration_stall(cluster: Cluster, layer: str) -> str:
-    """Describe how long an application's migration would block all writes; "" if its database blocks none."""
-    design = cluster.design
-    for binding in design.contexts[design.of(design.serving(layer))[0]].bound(SqlTerms)[:1]:
-        if make_probe := design.components[binding.server.component].diagnostics.migration_stall:
-            probe = make_probe(binding.need.account)
-            async with cluster.connected() as fleet:
-                return probe.read(
-                    await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
-                ).reason
-    return ""
-
-
-def _refuse_unrelated_changes(cluster: Cluster, layer: str, plan: Plan) -> None:
-    app_component = cluster.design.serving(layer)
-    # Changes that interrupt nothing are allowed: a new worker needs its firewall rule.
-    interrupted = (change.member for change in plan.changes if change.is_intrusive)
-    other_members = sorted({member.name for member in interrupted if member.component != app_component})
-    if other_members:
-        raise RunError(f"there are other changes to make first ({', '.join(other_members)}): holdfast apply")
-
-
-def _roll_back(cluster: Cluster, layer: str, history: ReleaseHistory) -> None:
-    if not history:
-        raise RunError("there is no earlier release to go back to")
-    print_error(f"going back to {history[-1][:12]}")
-    Releases.beside(cluster.file).put(layer, history)
-    previous = _cluster_with_release(
-        cluster.file, load(cluster.file), layer, history, cluster.gate_timeout_s, sorted(cluster.without)
-    )
-    asyncio.run(previous.apply(asyncio.run(previous.plan()), "rollback"))
-    Releases.beside(cluster.file).drop_others()
-    say(f"release {history[-1][:12]} is live again on every host")
+    roll_back_release(file, app, yes, timeout_s, without)

@@ -8,10 +8,12 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, cluster_of, open_design, resolve_application
-from holdfast.cli.terminal import Format, OutputOption, emit, say
+from holdfast.cli.common import AppOption, FileOption
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import given
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
 
 NameArgument = Annotated[str, typer.Argument(help="The variable, in capital letters.")]
 APPLY_HINT = "holdfast apply rolls it out to the servers, one at a time"

@@ -1,8 +1,9 @@
 """The ``secret recovery-key`` command: print the recovery key."""
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster
-from holdfast.cli.terminal import say, stdout_console
+from holdfast.cli.common import FileOption
 from holdfast.runner.errors import RunError
+from holdfast.views.terminal import say, stdout_console
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 
 def secret_recovery_key(file: FileOption = CLUSTER_FILE) -> None:

@@ -5,10 +5,11 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
-from holdfast.cli.terminal import say
+from holdfast.cli.common import FileOption
 from holdfast.design.render import render_design
 from holdfast.runner.errors import RunError
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 
 
 def show_config(

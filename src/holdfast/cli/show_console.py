@@ -4,13 +4,14 @@ import asyncio
 import webbrowser
 from collections.abc import Mapping
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of, connect, keep_open, open_design
-from holdfast.cli.terminal import say
+from holdfast.cli.common import FileOption
 from holdfast.model.monitoring import WebConsole
 from holdfast.runner.authority import now
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect
+from holdfast.views.terminal import say
 from holdfast.wire.base import WireError
+from holdfast.workflows.clusters import CLUSTER_FILE, address_of, cluster_of, connect, keep_open, open_design
 
 NO_PAGE = "this cluster has no console: add metrics: {} under layers, and apply"
 

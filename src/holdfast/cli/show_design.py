@@ -6,10 +6,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.check import source_findings
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
-from holdfast.cli.measurements import estimate_move, read_run_records
-from holdfast.cli.terminal import say
+from holdfast.cli.common import FileOption
 from holdfast.design.load import weaknesses
 from holdfast.design.planning.prices import load_prices
 from holdfast.design.planning.propose import assess
@@ -19,6 +16,10 @@ from holdfast.views.description.markdown import render_description
 from holdfast.views.description.page import render_description_html
 from holdfast.views.description.pictures import draw_pictures
 from holdfast.views.description.subject import Subject
+from holdfast.views.terminal import say
+from holdfast.workflows.check import source_findings
+from holdfast.workflows.clusters import CLUSTER_FILE, open_design
+from holdfast.workflows.measurements import estimate_move, read_run_records
 
 HTML, MARKDOWN = ".html", ".md"
 

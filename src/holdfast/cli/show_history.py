@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster
-from holdfast.cli.terminal import Format, OutputOption, emit, say, show
+from holdfast.cli.common import FileOption
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design.design import plain
 from holdfast.model.errors import UsageError
 from holdfast.runner import state
@@ -17,6 +17,8 @@ from holdfast.runner.plan import parse_saved_plan
 from holdfast.runner.runs import RunSummary, past_runs, read_json
 from holdfast.views.changes import plan_lines
 from holdfast.views.tables import history_lines
+from holdfast.views.terminal import say, show
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 
 def show_history(

@@ -6,12 +6,14 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, cluster_of, open_design
-from holdfast.cli.terminal import Format, OutputOption, emit, say
+from holdfast.cli.common import FileOption
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design.design import plain
 from holdfast.model.errors import UsageError
 from holdfast.views.svg import topology_svg
+from holdfast.views.terminal import say
 from holdfast.views.topology import topology_text
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
 
 STDOUT = Path("-")
 

@@ -7,12 +7,14 @@ from typing import Annotated, NoReturn
 import typer
 from rich.live import Live
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
-from holdfast.cli.terminal import Format, OutputOption, emit, stdout_console
+from holdfast.cli.common import FileOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design import cluster_status
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
 from holdfast.views.status import StatusView
+from holdfast.views.terminal import stdout_console
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
 
 WATCH_PAUSE_S = 1.0
 HEALTH_EXIT_CODES = {

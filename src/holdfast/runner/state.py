@@ -96,7 +96,8 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     newest = max(map(_parse_claimed_stamp, stamps), key=lambda stamp: stamp.number, default=Stamp())
     if newest.follows(read_stamp(folder)):
         raise RunError(
-            f"{newest.by} changed the cluster at {newest.at} (holdfast {respell_command(newest.command)}), and this folder does not "
+            f"{newest.by} changed the cluster at {newest.at} (holdfast {respell_command(newest.command)}), "
+            "and this folder does not "
             "know of it: holdfast join brings it up to date"
         )
 

@@ -135,7 +135,9 @@ def _replace_host(scene: Scene) -> None:
     operator.run("lab", "up")
     key = operator.shell(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
     # The command is rightly refused until the other hosts have failed over. Without the key it changes nothing.
-    holds_within(lambda: "cannot be replaced now" not in operator.ask("replace", host, "-y").stderr, 2 * SETTLE_S)
+    holds_within(
+        lambda: "cannot be replaced now" not in operator.ask("host", "replace", host, "-y").stderr, 2 * SETTLE_S
+    )
     scene.command("host", "replace", host, "-y", "--host-key", key, usual_s=45)
 
 

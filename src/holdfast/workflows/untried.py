@@ -1,8 +1,8 @@
 """The notice in `check` and `init` about feature combinations that the soak tests have not covered."""
 
-from holdfast.cli.terminal import say
 from holdfast.model.spec import Spec
 from holdfast.soak.record import MATRIX_PAGE, read_record
+from holdfast.views.terminal import say
 from holdfast.views.text import counted
 
 

@@ -10,18 +10,14 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any
-
-import typer
+from typing import Any
 
 from holdfast import __version__
-from holdfast.cli.drill_environment import engine_versions, experiment
-from holdfast.cli.terminal import Format, emit, read_answer, say, show
 from holdfast.design.design import Design
 from holdfast.design.errors import closest_match
 from holdfast.drills.drill import DrillError, run_drill
 from holdfast.drills.environment import Environment, find_obstacle
-from holdfast.drills.faults.catalogue import scenarios
+from holdfast.drills.faults.catalogue import scenarios, unsupported
 from holdfast.drills.judgement import record_of
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
 from holdfast.drills.record_json import as_json
@@ -32,25 +28,22 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULT_FILES, Run
 from holdfast.views.report import html, junit, markdown, summary
 from holdfast.views.svg import topology_svg
+from holdfast.views.terminal import read_answer, show
+from holdfast.workflows.drill_environment import engine_versions, experiment
 
 INTERRUPT_MESSAGE = (
     "the drill's faults are undone, at the latest by their timers; holdfast status shows whether all is well"
 )
-SeedOption = Annotated[
-    int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the random choices of an earlier run.")
-]
 
 
-def run_single_drill(file: Path, environment: Environment, scenario: Scenario, seed: int, output: Format) -> Exit:
-    """Run one drill, print its summary, and return the exit code of its verdict. Raises RunError."""
+def run_single_drill(file: Path, environment: Environment, scenario: Scenario, seed: int) -> tuple[DrillRecord, Path]:
+    """Run one drill. Return its record and the folder of its full results. Raises RunError."""
     if reason := find_obstacle(scenario, environment):
         raise RunError(f"{scenario.name}: {reason}")
     with experiment(file, "drill", environment.design.digest, INTERRUPT_MESSAGE) as run:
         suite = Suite("drill", file, seed, run)
         (record,) = asyncio.run(run_drills(environment, suite, (scenario,), ())).drills
-    emit(output, as_json(record), summary(record))
-    say(f"full results: {run.folder}")
-    return exit_code(record.verdict)
+    return record, run.folder
 
 
 def choose_seed(seed: int | None) -> int:
@@ -88,7 +81,7 @@ class Suite:
     file: Path
     seed: int
     run: Run
-    output: Format = Format.TEXT
+    shows_each_drill: bool = False
 
     def seed_of(self, scenario: Scenario) -> int:
         """Return the seed of one of its drills."""
@@ -105,7 +98,7 @@ async def run_drills(
     proof = _build_proof(environment, suite, engines, 0.0, (), missing)
     for scenario in playable:
         records.append(await _run_and_record(environment, suite, scenario))
-        if suite.name != "drill" and suite.output is Format.TEXT:
+        if suite.shows_each_drill:
             show(summary(records[-1]))
         proof = _build_proof(environment, suite, engines, time.monotonic() - begun_s, tuple(records), missing)
         _write_proof(suite.run, proof)
@@ -196,3 +189,24 @@ def _write_proof(run: Run, proof: Proof) -> None:
 def exit_code(verdict: Verdict) -> Exit:
     """Return the exit code for a verdict."""
     return {Verdict.KEPT: Exit.OK, Verdict.BROKEN: Exit.UNSAFE, Verdict.UNKNOWN: Exit.UNKNOWN}[verdict]
+
+
+def run_suite(
+    file: Path, environment: Environment, name: str, selected: tuple[Scenario, ...], seed: int, shows_each_drill: bool
+) -> tuple[Proof, Path]:
+    """Run those of the selected drills that are possible here. Return the proof and the folder of its reports."""
+    design = environment.design
+    obstacles = {scenario.name: reason for scenario in selected if (reason := find_obstacle(scenario, environment))}
+    missing = (
+        *unsupported(design),
+        *(
+            Unsupported(scenario.name, scenario.title, scenario.codes, obstacles[scenario.name])
+            for scenario in selected
+            if scenario.name in obstacles
+        ),
+    )
+    with experiment(file, "prove", design.digest, INTERRUPT_MESSAGE) as run:
+        suite = Suite(name, file, seed, run, shows_each_drill)
+        playable = tuple(scenario for scenario in selected if scenario.name not in obstacles)
+        proof = asyncio.run(run_drills(environment, suite, playable, missing))
+    return proof, run.folder

@@ -8,9 +8,6 @@ from datetime import UTC, datetime
 from difflib import unified_diff
 from pathlib import Path
 
-from holdfast.cli.changes import perform, require_all_hosts
-from holdfast.cli.common import cluster_of, open_cluster
-from holdfast.cli.terminal import confirm, on_interrupt, say
 from holdfast.design.design import make_design
 from holdfast.design.layout import Layout
 from holdfast.design.load import cluster_text
@@ -25,6 +22,9 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.operation import Operation, backup_tasks
 from holdfast.runner.survivor import assess, detach, format_command, give_up, make_departure_phase
 from holdfast.runner.transition import read_layout
+from holdfast.views.terminal import confirm, on_interrupt, say
+from holdfast.workflows.changes import perform, require_all_hosts
+from holdfast.workflows.clusters import cluster_of, open_cluster
 
 
 def continue_from_survivor(survivor: str, file: Path, timeout_s: float, yes: bool) -> None:

@@ -1,17 +1,20 @@
 """Change a running cluster. Every change, local or on a server, is shown and confirmed first."""
 
 import asyncio
+from pathlib import Path
 
-from holdfast.cli.check_servers import require_fit
-from holdfast.cli.common import build_missing, store, warn_of_unreleased_source
-from holdfast.cli.terminal import confirm, on_interrupt, say, show
+from holdfast.design.load import recipe_of, release_of, tree_of
 from holdfast.model.aliases import respell_command
+from holdfast.model.recipe import split_release_name
+from holdfast.model.spec import Source, Spec
 from holdfast.runner.cluster import Cluster, refuse_takeovers
-from holdfast.runner.errors import UnreachableError
+from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
-from holdfast.views.changes import plan_lines, step_lines
+from holdfast.views.changes import plan_lines, removal_lines, step_lines
+from holdfast.views.terminal import confirm, on_interrupt, say, show
+from holdfast.workflows.preflight import require_fit
 
 
 def apply_plan(
@@ -88,3 +91,62 @@ def _store_first_release(cluster: Cluster) -> None:
     for source in new_sources:
         store(cluster.file, cluster.design.spec, source)
     releases.pin({source.name: source.digest for source in new_sources})
+
+
+def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
+    """Print a notice for each source directory that differs from the live release."""
+    releases = Releases.beside(file)
+    for source in spec.sources.values():
+        if releases.line(source.name) and release_of(file, spec, source) != source.digest:
+            verb = f"holdfast release{release_argument(spec, source.name)}"
+            say(f"{source.path} is not the live release ({source.digest[:12]}): {verb} puts it live")
+
+
+def release_argument(spec: Spec, layer: str) -> str:
+    """Return the --app option for ``holdfast release``, with a leading space; "" if there is one application."""
+    return f" --app {layer}" if len(spec.sources) > 1 else ""
+
+
+def store(file: Path, spec: Spec, source: Source) -> None:
+    """Store a source directory as the planned release. Raises RunError if it has changed since the plan.
+
+    A built release must exist already: its digest is not that of its source files.
+    """
+    _require_unchanged_source(file, spec, source)
+    source_part, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
+    if recipe and source_part in recipe.made(source.digest):
+        Releases.beside(file).packed(source_part)
+    else:
+        Releases.beside(file).keep(source_part, lambda: tree_of(file, spec, source))
+
+
+def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
+    if release_of(file, spec, source) != source.digest:
+        raise RunError(f"{source.path} has changed since the plan was shown; nothing was done: please try again")
+
+
+def build_missing(cluster: Cluster) -> None:
+    """Build on a server the release artifacts that the design needs and that are missing. Raises RunError."""
+    file, spec, releases = cluster.file, cluster.design.spec, Releases.beside(cluster.file)
+    for source in spec.sources.values():
+        missing = releases.missing(source.digest)
+        recipe = recipe_of(file, spec, source) if missing else None
+        if recipe and not set(missing).isdisjoint(recipe.made(source.digest)):
+            _require_unchanged_source(file, spec, source)
+            say(f"building {source.path}: {recipe.what}")
+            asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
+
+
+def remove_from_servers(cluster: Cluster, yes: bool) -> None:
+    """Take a cluster off its servers after confirmation, and keep its data. Raises UnreachableError, RunError."""
+    file, design = cluster.file, cluster.design
+    plan = asyncio.run(cluster.plan())
+    require_all_hosts(plan, "nothing was removed; --without leaves a host out")
+    if plan.moves:
+        raise RunError(f"{file} has other hosts than the cluster: apply it or undo the edit; nothing was removed")
+    show(removal_lines(design, cluster.without))
+    confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
+    with on_interrupt("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
+        asyncio.run(cluster.remove())
+    say(f"done: cluster {design.spec.name} is off its servers")
+    say(f"Keep {cluster.vault.path.parent}: it has the passwords of the data and the key of the backups")

@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from holdfast.cli.common import cluster_of
 from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import source_digest, source_files
@@ -27,6 +26,7 @@ from holdfast.runner.operation import switchover_of
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
+from holdfast.workflows.clusters import cluster_of
 
 # The bad release can never start, so a longer wait is pointless.
 BAD_RELEASE_TIMEOUT_S = 15.0

@@ -6,11 +6,6 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from holdfast.cli.common import address_of, authority_file, is_lab, stay_in_lab
-from holdfast.cli.drill_maintenance import maintenance_of
-from holdfast.cli.lab import lab_of
-from holdfast.cli.progress import Progress
-from holdfast.cli.terminal import on_interrupt
 from holdfast.design.design import Design
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.catalogue import faults_of
@@ -23,9 +18,14 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.lock import measurement_lock
 from holdfast.runner.runs import Run, record_run
 from holdfast.runner.vault import Vault
+from holdfast.views.progress import Progress
+from holdfast.views.terminal import on_interrupt
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
+from holdfast.workflows.clusters import address_of, authority_file, is_lab, stay_in_lab
+from holdfast.workflows.drill_maintenance import maintenance_of
+from holdfast.workflows.lab import lab_of
 
 # A frozen machine answers no keepalives, and its connection must outlive the freeze.
 KEEPALIVE_TIMEOUT_S = 150.0

@@ -1,0 +1,53 @@
+"""The one type in which every check reports a problem: of the cluster file, new servers, security or go-live."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from enum import IntEnum
+
+from holdfast.model.grouping import group_by_key
+
+
+class Severity(IntEnum):
+    """How much a finding matters; a larger value is fixed first."""
+
+    LOW = 1
+    MEDIUM = 2
+    HIGH = 3
+    CRITICAL = 4
+
+    @property
+    def word(self) -> str:
+        """The severity as it is printed."""
+        return self.name.lower()
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A problem (``what``) with its location and its cheapest remedy.
+
+    The location is ``where``, such as a key of the cluster file, or else the servers in ``hosts``. ``check`` names
+    the check that found the problem, and ``subject`` identifies the problem from one run of that check to the next.
+    """
+
+    what: str
+    where: str = ""
+    remedy: str = ""
+    severity: Severity = Severity.MEDIUM
+    hosts: tuple[str, ...] = ()
+    evidence: str = ""
+    check: str = ""
+    subject: str = ""
+
+    @property
+    def refuses(self) -> bool:
+        """Whether the finding is so severe that a preflight refuses the server."""
+        return self.severity >= Severity.HIGH
+
+
+def merge_hosts(findings: Iterable[Finding]) -> list[Finding]:
+    """Merge the findings that differ only in their hosts."""
+    groups = group_by_key((replace(finding, hosts=()), finding.hosts) for finding in findings)
+    return [
+        replace(finding, hosts=tuple(sorted({host for hosts in host_lists for host in hosts})))
+        for finding, host_lists in groups.items()
+    ]

@@ -1,0 +1,42 @@
+"""Run the security audit, compare it with the previous one, and store its reports."""
+
+import asyncio
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from holdfast.audit.audit import run_audit as audited
+from holdfast.audit.lists import load_newest_lists
+from holdfast.audit.result import Audit, compare_with_previous
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.runs import RESULT_FILES, past_runs, read_json, record_run
+from holdfast.views.audit import audit_markdown, audit_page
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import authority_file, stay_in_lab
+
+AUDIT_FILE = RESULT_FILES["audit"]
+
+
+def audit_cluster(cluster: Cluster, lists: Path | None) -> tuple[Audit, Path]:
+    """Audit a cluster and write the reports. Return the audit and the folder of the reports."""
+    file, previous = cluster.file, _read_previous_audit(cluster.file)
+    stay_in_lab(file, cluster.design.spec)
+    with record_run(file, "audit", cluster.design.digest) as run:
+        result = compare_with_previous(asyncio.run(_run_audit(cluster, lists)), previous)
+        run.write(AUDIT_FILE, result.as_json())
+        run.write_text("report.md", audit_markdown(result))
+        run.write_text("report.html", audit_page(result))
+    return result, run.folder
+
+
+async def _run_audit(cluster: Cluster, lists_folder: Path | None) -> Audit:
+    async with cluster.reachable() as fleet:
+        say("scanning the servers from outside, from each other and locally; this takes about a minute")
+        lists = await load_newest_lists(cluster.file, lists_folder)
+        return await audited(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
+
+
+def _read_previous_audit(file: Path) -> dict[str, Any]:
+    """Return the stored result of the last audit, or {} if there is none."""
+    past = (read_json(Path(run.folder) / AUDIT_FILE) for run in reversed(past_runs(file)) if run.verb == "audit")
+    return next(filter(None, past), {})

@@ -1,0 +1,54 @@
+"""Take and test backups on request."""
+
+import asyncio
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from holdfast.model.errors import UsageError
+from holdfast.model.storage import folder_of
+from holdfast.model.warnings import Code
+from holdfast.runner import gate
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.operation import plan_backup, plan_restore_tests
+from holdfast.workflows.changes import show_and_perform
+from holdfast.workflows.clusters import (
+    site_in_charge,
+    without_standby,
+)
+
+
+def resolve_source_folder(cluster: Cluster, source: str) -> str:
+    """Return the off-site folder that --from selects; "" for the site in charge. Raises UsageError, RunError."""
+    if not source:
+        return ""
+    spec = cluster.design.spec
+    if not folder_of(spec):
+        raise UsageError("--from needs s3 or sftp in the backup layer: only a site itself reads those on its hosts")
+    names = [site.name for site in spec.sites]
+    if source not in names and not source.isdecimal():
+        raise UsageError(f"--from takes {' or '.join((*names, 'the number of a removed site, such as 1'))}")
+    folder = folder_of(spec.at(source) if source in names else replace(spec, site_number=int(source)))
+    return "" if folder == folder_of(spec.at(site_in_charge(cluster))) else folder
+
+
+def take_backups(cluster: Cluster, yes: bool) -> None:
+    """Take a full backup to every repository of the site in charge, after confirmation. Raises RunError."""
+    design, cluster = cluster.design, without_standby(cluster)
+    backup_members = tuple(
+        member for member in design.contexts if design.components[member.component].backups.back_up
+    )
+    readings = asyncio.run(cluster.observe(backup_members)) if backup_members else {}
+    leaders = frozenset(member for member in backup_members if gate.is_leader(design, member, readings))
+    corrupt = frozenset(member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings)
+    operation = plan_backup(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt)
+    show_and_perform(cluster, operation, yes)
+
+
+def run_restore_tests(cluster: Cluster, yes: bool) -> None:
+    """Test a restore of each database at the site in charge, after confirmation. Raises RunError."""
+    active = cluster.design.at(site_in_charge(cluster))
+    readings = {
+        member: reading for member, reading in asyncio.run(cluster.status()).members if member in active.contexts
+    }
+    operation = plan_restore_tests(active, datetime.now(UTC), readings)
+    show_and_perform(cluster, operation, yes)

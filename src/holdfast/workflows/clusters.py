@@ -1,0 +1,210 @@
+"""Open the cluster of a cluster file: its design, its state folder, and the connections to its hosts."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+from ipaddress import IPv4Address
+from pathlib import Path
+
+from holdfast.design.bind import BindError
+from holdfast.design.design import Design, make_design
+from holdfast.design.lab_copy import HEADING
+from holdfast.design.lab_exits import find_lab_exits
+from holdfast.design.load import load, read_small_text
+from holdfast.design.planning.units import slugify
+from holdfast.lab.owner import uses_public_addresses
+from holdfast.lab.topology import OUTSIDE_ADDRESS
+from holdfast.model.errors import UsageError
+from holdfast.model.parts import PICTURE, RUNBOOK
+from holdfast.model.spec import Host, Spec
+from holdfast.runner import gate
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.lab_state import HOST_KEYS, has_lab, refuse_lab_state, refuse_real_state
+from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers
+from holdfast.runner.transition import read_layout
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
+from holdfast.views.svg import topology_template
+from holdfast.views.terminal import print_event
+from holdfast.wire.base import Address, Wire
+
+CLUSTER_FILE = Path("cluster.yaml")
+
+
+def resolve_application(file: Path, spec: Spec, name: str, option: str = "--app") -> str:
+    """Return the layer name of the selected application. Raises UsageError if it is unknown or ambiguous."""
+    known = [layer.name for layer in spec.of_kind("app")]
+    if name in known or (not name and len(known) == 1):
+        return name or known[0]
+    if not known:
+        raise UsageError(f"{file} has no application")
+    problem = f"{file}: there is no application {name}" if name else "which application?"
+    raise UsageError(f"{problem} {option} takes one of: {', '.join(known)}")
+
+
+def open_design(file: Path) -> Design:
+    """Load a cluster file and return its design. Raises SpecError, or BindError if a layer is missing."""
+    try:
+        return make_design(load(file))
+    except BindError as error:
+        raise BindError(f"{file}: {error}; is a layer missing?") from error
+
+
+def open_cluster(file: Path, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None) -> Cluster:
+    """Return the Cluster for a cluster file. Raises the errors of `open_design` and `cluster_of`."""
+    return cluster_of(file, open_design(file), timeout_s, without)
+
+
+def cluster_of(
+    file: Path, design: Design, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None
+) -> Cluster:
+    """Return the Cluster for a cluster file and its design.
+
+    Raises VaultError, and UsageError if ``without`` has an unknown host or all hosts, or if lab and production mix.
+    """
+    if is_lab(file):
+        refuse_real_state(state_folder(file))
+        refuse_exits(file, design.spec)
+    else:
+        refuse_lab_state(state_folder(file))
+    known, without = {host.name for host in design.spec.hosts}, without or ()
+    vault = Vault.beside(file)
+    layout = read_layout(vault.path.parent) if without else None
+    former_hosts = layout.names if layout else set()
+    for host in without:
+        if host not in known | former_hosts:
+            raise UsageError(f"--without {host}: no such host in {file}; known: {', '.join(sorted(known))}")
+    if known <= set(without):
+        raise UsageError(f"--without leaves out every host of {file}: no host is left to ask")
+
+    async def open_wire(host: str) -> Wire:
+        return await connect(address_of(file, design.spec, host))
+
+    async def reach(host: Host) -> Wire:
+        return await connect(address_of(file, replace(design.spec, hosts=(host,)), host.name))
+
+    # Lazy and cached: most commands need neither value, and a plan reads them several times.
+    rendered = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
+    return Cluster(file, design, vault, open_wire, print_event, timeout_s, frozenset(without), rendered, reach)
+
+
+def _runbook(spec: Spec) -> dict[str, str]:
+    """Return the runbook page, keyed by RUNBOOK, if the cluster has a console to show it."""
+    if not spec.of_kind("metrics"):
+        return {}
+    from holdfast.views.runbook import runbook_page
+
+    return {RUNBOOK: runbook_page()}
+
+
+def site_in_charge(cluster: Cluster) -> str:
+    """Ask the servers which site is in charge; "" without sites. Raises RunError if no server reports one."""
+    if not cluster.design.spec.sites:
+        return ""
+    if site := find_site_in_charge(asyncio.run(cluster.observe(find_term_keepers(cluster.design)))):
+        return site
+    raise RunError("no host says which site is in charge; holdfast status says why")
+
+
+def without_standby(cluster: Cluster) -> Cluster:
+    """Return a cluster that leaves out the hosts of its standby site, if it has one. Raises RunError."""
+    site = site_in_charge(cluster)
+    standby = {host.name for host in cluster.design.spec.hosts if host.site != site}
+    return replace(cluster, without=cluster.without | standby) if standby else cluster
+
+
+async def keep_open(wire: Wire) -> None:
+    """Keep a connection open for its forwarded ports until it is lost or the user presses Ctrl-C."""
+    while not (await wire.run(("true",))).exit_code:
+        await asyncio.sleep(10)
+
+
+async def connect(address: Address) -> Wire:
+    """Open a connection to a host. Raises WireError with a readable reason."""
+    from holdfast.wire import ssh
+
+    return await ssh.connect(address)
+
+
+def state_folder(file: Path) -> Path:
+    """Return the folder beside a cluster file that holds its vault, releases and history."""
+    return file.resolve().parent / FOLDER
+
+
+def authority_file(file: Path) -> Path:
+    """Return the path of the cluster's CA certificate. The file exists only after the first apply."""
+    return state_folder(file) / "ca.crt"
+
+
+def address_of(file: Path, spec: Spec, host: str) -> Address:
+    """Return the SSH address of a host, including the login key.
+
+    In a lab's folder the address always leads to a lab machine, even if the file describes real servers.
+    Raises LabError if the lab's machines cannot be reached from here.
+    """
+    folder, server = file.resolve().parent, spec.host(host)
+    address = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
+    if is_lab(file):
+        # Only the lab's own key is offered. While the lab is off, its addresses may lead to real servers.
+        name = server.public if uses_public_addresses(folder) else ""
+        return replace(address, key=folder / FOLDER / LAB_KEY_FILE, in_lab=True, name=name)
+    return replace(
+        address,
+        user=spec.ssh.user if spec.ssh.names_user else "",
+        key=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
+        # An operator must log in with one of the listed keys to apply the list, so nobody can lock themselves out.
+        listed=tuple(spec.ssh.operators.values()),
+        name=server.ssh or server.public,
+        jump=spec.ssh.jump,
+        host_key=server.host_key,
+    )
+
+
+def is_lab(file: Path) -> bool:
+    """Return whether the hosts of a cluster file are lab machines."""
+    return has_lab(state_folder(file)) or is_lab_copy(file)
+
+
+def addresses_outside_lab(file: Path, spec: Spec) -> tuple[str, ...]:
+    """Return the public and floating addresses in a lab's file that lead to real servers; none without a lab.
+
+    Raises LabError for a lab that plays a provider, unless called from its "outside" network namespace.
+    """
+    if not is_lab(file) or uses_public_addresses(file.resolve().parent):
+        return ()
+    addresses = (*(host.public for host in spec.hosts), *(site.entry.vip for site in spec.by_site))
+    networks = [site.network for site in spec.by_site]
+    return tuple(
+        address
+        for address in addresses
+        if address and not any(IPv4Address(address) in network for network in networks)
+    )
+
+
+def stay_in_lab(file: Path, spec: Spec) -> None:
+    """Raise UsageError or LabError if scans or visitors that are meant for a lab would reach real servers."""
+    if real := addresses_outside_lab(file, spec):
+        raise UsageError(
+            f"{file}: this folder has a lab, but {', '.join(real)} would lead to real servers; after holdfast lab "
+            "down, let the lab play their provider (holdfast lab up --network), or use a holdfast lab copy"
+        )
+
+
+def refuse_exits(file: Path, spec: Spec) -> None:
+    """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
+    if lab_exits := tuple(find_lab_exits(spec, lambda name: read_small_text(file.parent / name), OUTSIDE_ADDRESS)):
+        raise UsageError(
+            f"{file}: in a lab, {', and '.join(lab_exits)}: take that out, or use a holdfast lab copy; "
+            "before you go on to real servers, run holdfast lab down"
+        )
+
+
+def is_lab_copy(file: Path) -> bool:
+    """Return whether ``holdfast lab copy`` wrote the cluster file."""
+    return file.is_file() and file.read_text().startswith(HEADING)
+
+
+def cluster_name(file: Path) -> str:
+    """Derive a valid cluster name from the name of the file's folder."""
+    return slugify(file.resolve().parent.name) or "shop"

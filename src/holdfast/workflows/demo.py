@@ -1,0 +1,97 @@
+"""The demo: start a lab cluster, cut the leader's power, and measure the effect on customers."""
+
+import asyncio
+import shutil
+import sys
+from dataclasses import replace
+from pathlib import Path
+from textwrap import shorten
+
+from holdfast.design.cluster_status import Status
+from holdfast.design.design import Design
+from holdfast.drills.clients.base import CustomerPace
+from holdfast.drills.drill import DrillError, run_drill
+from holdfast.drills.priority import raised_priority
+from holdfast.model.event import Event
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.lock import measurement_lock
+from holdfast.runner.operation import Operation
+from holdfast.views.progress import Progress
+from holdfast.views.report.story import DemoResult, measure_demo
+from holdfast.views.terminal import say
+from holdfast.views.text import clean, counted
+from holdfast.workflows.changes import perform, require_all_hosts
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of
+from holdfast.workflows.drill_environment import environment_of
+from holdfast.workflows.drill_suite import find_scenario
+from holdfast.workflows.lab import new_lab
+
+EXAMPLE = Path(__file__).parents[1] / "demo-files"
+DATABASE_LAYER = "database"
+# The drill, and how long the machine stays off: long enough that the others must take over.
+POWER_CUT, OFF_S = "leader-power-off", 20.0
+MAX_PROGRESS_WIDTH = 72
+
+
+def run_demo(file: Path, design: Design, timeout_s: float) -> DemoResult:
+    """Start the lab, set the cluster up, and cut the power of the database's leader. Raises RunError, LabError."""
+    if not design.spec.entry.vip:
+        raise RunError(f"{file}: the demo comes in through the floating address; give the edge layer a vip")
+    lab = new_lab(file, design)
+    say(f"1/3 starting {counted(len(design.spec.hosts), 'machine')}")
+    lab.up()
+    cluster = cluster_of(file, design, timeout_s)
+    say("2/3 setting up the cluster")
+    _apply_quietly(cluster)
+    say("3/3 cutting the power of the database's leader while customers shop")
+    return _run_power_cut(file, cluster)
+
+
+def _apply_quietly(cluster: Cluster) -> None:
+    """Apply the design, showing only the latest event. The run's journal keeps them all."""
+    progress = Progress(sys.stderr)
+
+    def show_event(event: Event) -> None:
+        progress.live(f"    {shorten(clean(event.text), MAX_PROGRESS_WIDTH, placeholder=' …')}")
+
+    plan = asyncio.run(cluster.plan())
+    require_all_hosts(plan, "nothing was changed")
+    if plan.empty and not plan.unfinished:
+        return
+    try:
+        perform(replace(cluster, tell=show_event), Operation("apply", (plan,)), yes=True)
+    finally:
+        progress.end()
+
+
+def write_example(folder: Path) -> None:
+    """Copy the example cluster file and its shop into a folder."""
+    shutil.copytree(EXAMPLE / "examples", folder / "examples", ignore=shutil.ignore_patterns("__pycache__", ".*"))
+    shutil.copy(EXAMPLE / CLUSTER_FILE, folder)
+    say(f"wrote the example: {folder / CLUSTER_FILE}, and a shop in {folder / 'examples/shop'}")
+
+
+def _run_power_cut(file: Path, cluster: Cluster) -> DemoResult:
+    """Cut the database leader's power under customer load. Raises RunError if the drill cannot be run."""
+    design, pace = cluster.design, CustomerPace()
+    scenario = find_scenario(design, POWER_CUT)
+    scenario = replace(scenario, faults=tuple(replace(fault, hold_s=OFF_S) for fault in scenario.faults))
+    say(f"    each second, {pace.reads_per_s:g} customers browse and {pace.writes_per_s:g} order")
+    try:
+        with measurement_lock(file, "demo"), raised_priority():
+            drill = asyncio.run(run_drill(environment_of(file, design), scenario, seed=1, shop_only=True))
+        leader = leading_host(design, asyncio.run(cluster.status()))
+        return measure_demo(drill, leader, design.spec.promises.rto_s)
+    except DrillError as error:
+        raise RunError(str(error)) from error
+
+
+def leading_host(design: Design, status: Status) -> str:
+    """Return the host that leads the database layer, "" when none does."""
+    engine = design.serving(DATABASE_LAYER)
+    roles = design.components[engine].leading.roles
+    leaders = (
+        member.host for member, reading in status.members if member.component == engine and reading.role in roles
+    )
+    return next(leaders, "")

@@ -1,0 +1,46 @@
+"""Collect the facts that the checklist for going live judges."""
+
+import asyncio
+from datetime import UTC, datetime
+from functools import cache
+
+from holdfast.audit import tls
+from holdfast.model.monitoring import PAGE_PORT
+from holdfast.runner.canary import try_canaries
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.fleet import expected_backups
+from holdfast.views.description.subject import Subject
+from holdfast.views.go_live import Facts
+from holdfast.workflows.check import collect_findings
+from holdfast.workflows.clusters import (
+    authority_file,
+    is_lab,
+    stay_in_lab,
+    without_standby,
+)
+from holdfast.workflows.measurements import read_run_records
+
+
+def collect_facts(cluster: Cluster) -> Facts:
+    """Return the inputs of the checklist. Servers are queried only when an item needs them."""
+    file, design, in_lab = cluster.file, cluster.design, is_lab(cluster.file)
+    # Results from a former lab in this folder do not apply to the real servers.
+    past = tuple(record for record in read_run_records(file) if record.run.lab == in_lab)
+    active = cache(lambda: without_standby(cluster))
+    return Facts(
+        Subject(design, collect_findings(file, design), records=past),
+        datetime.now(UTC),
+        status=lambda: asyncio.run(cluster.status(thorough=True)),
+        plan=lambda: asyncio.run(cluster.plan()),
+        backups=cache(lambda: asyncio.run(active().backups(thorough=True))),
+        expected_backups=lambda: expected_backups(design, active().without),
+        canaries=lambda: asyncio.run(try_canaries(active())),
+        handshakes=lambda: _handshakes(cluster),
+    )
+
+
+def _handshakes(cluster: Cluster) -> tuple[tls.Handshake, ...]:
+    """Test TLS on each edge host directly: DNS may still point to the old site. The console is not for visitors."""
+    stay_in_lab(cluster.file, cluster.design.spec)
+    edges = (endpoint for endpoint in tls.public_endpoints(cluster.design) if endpoint.port != PAGE_PORT)
+    return tls.probe_endpoints(edges, authority_file(cluster.file))

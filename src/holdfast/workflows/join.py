@@ -1,0 +1,68 @@
+"""Fetch a cluster's state to this computer."""
+
+import asyncio
+import json
+import os
+import sys
+from collections.abc import Iterator
+from getpass import getpass
+from pathlib import Path
+
+from holdfast.model.errors import UsageError
+from holdfast.model.spec import Spec
+from holdfast.runner.state import KEY_VARIABLE, WrongKeyError, pull_from_folder
+from holdfast.runner.vault import Vault
+from holdfast.views.terminal import say
+from holdfast.wire.known_keys import KnownKeys
+from holdfast.workflows.clusters import address_of, open_cluster
+
+HOST_KEYS_VARIABLE = "HOLDFAST_HOST_KEYS"
+
+
+def join_cluster(file: Path, copy: Path | None) -> None:
+    """Fetch the state from the servers, or from the state folder ``copy`` of a backup. Raises WrongKeyError."""
+    cluster = open_cluster(file)
+    _pin_host_keys(file, cluster.design.spec)
+    problem = "the recovery key is missing"
+    for key in _candidate_keys(cluster.vault):
+        try:
+            state = asyncio.run(
+                pull_from_folder(copy, key, cluster.vault.path.parent) if copy else cluster.pull_state(key)
+            )
+        except WrongKeyError as error:
+            problem = str(error)
+        else:
+            # The pulled state brings its own host keys, which lack servers that are new in the cluster file.
+            _pin_host_keys(file, cluster.design.spec)
+            for warning in state.warnings:
+                say(warning)
+            say(f"this folder knows the cluster as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
+            return
+    raise WrongKeyError(f"{problem}\nset {KEY_VARIABLE} to what holdfast state key prints for the last operator")
+
+
+def _pin_host_keys(file: Path, spec: Spec) -> None:
+    """Pin the SSH host keys from the environment, if it has any. Raises UsageError if a host's key is missing."""
+    if not (given := os.environ.get(HOST_KEYS_VARIABLE)):
+        return
+    try:
+        keys = dict(json.loads(given))
+    except (ValueError, TypeError):
+        raise UsageError(f"{HOST_KEYS_VARIABLE} is not the content of a .holdfast/known_hosts.json") from None
+    for host_address in (address_of(file, spec, host.name) for host in spec.hosts if not host.host_key):
+        if host_address.address not in keys:
+            raise UsageError(
+                f"{HOST_KEYS_VARIABLE} has no key for {host_address}: run holdfast plan on your own "
+                "computer, and set it to your .holdfast/known_hosts.json again"
+            )
+        KnownKeys(host_address.known_keys).learn(host_address.address, keys[host_address.address])
+
+
+def _candidate_keys(vault: Vault) -> Iterator[str]:
+    """Yield the recovery keys to try. The user is prompted only after all other keys have failed."""
+    if given := os.environ.get(KEY_VARIABLE):
+        yield given
+    if not vault.is_new:
+        yield vault.recovery_key
+    if sys.stdin.isatty():
+        yield getpass("the cluster's current recovery key: ")

@@ -1,0 +1,114 @@
+"""Load tests: find the highest request rate that a cluster serves in time, or hold a given rate."""
+
+import asyncio
+import math
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from holdfast.capacity.fixed_rate import Tally
+from holdfast.capacity.measure import Capacity, CapacityTest
+from holdfast.capacity.visitors import Visitors
+from holdfast.design.design import Design, plain
+from holdfast.drills.clients.base import LoadError
+from holdfast.drills.clients.endpoints import Application, applications
+from holdfast.drills.environment import Environment
+from holdfast.drills.faults.injector import InjectionError
+from holdfast.model.errors import UsageError
+from holdfast.runner.errors import RunError
+from holdfast.runner.runs import RESULT_FILES, record_run
+from holdfast.views.capacity import capacity_lines, tally_lines
+from holdfast.views.page import Page
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import authority_file, cluster_of, open_design, resolve_application
+from holdfast.workflows.drill_environment import environment_of, experiment
+from holdfast.workflows.drill_suite import confirm_by_name
+
+# Visitors share this many persistent connections. Otherwise a short delay causes a storm of new ones, and more delay.
+CONNECTIONS = 64
+
+
+@dataclass(frozen=True, slots=True)
+class LoadOptions:
+    """The options of a load test. ``within_s`` is the time that an answer may take.
+
+    With ``rate_per_s``, that rate is held for ``duration_s``. Otherwise the test searches for the highest rate, and
+    with ``failures`` repeats the search with each host down.
+    """
+
+    app: str
+    pages: tuple[str, ...]
+    within_s: float
+    failures: bool
+    rate_per_s: float | None
+    duration_s: float
+
+
+def run_load_test(file: Path, options: LoadOptions, yes: bool) -> tuple[dict[str, object], Page]:
+    """Run a load test and record it. Return its results as JSON data and as text. Raises UsageError, RunError."""
+    within_s, rate_per_s = options.within_s, options.rate_per_s
+    design = open_design(file)
+    target = _target_application(file, design, options.app)
+    environment = environment_of(file, design)
+    confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
+    # With --rate the floating address may move during the test, which requires new connections.
+    edge = target.door if rate_per_s else replace(target.door, connections=CONNECTIONS, renewal_s=math.inf)
+    visitors = Visitors(edge, options.pages or (target.page,), within_s)
+
+    async def measure() -> tuple[dict[str, object], Page]:
+        try:
+            workload = await visitors.arrive()
+            if rate_per_s:
+                tally = await _hold_rate(visitors, rate_per_s, options.duration_s)
+                results = {"visitors": workload, "rate_per_s": rate_per_s, "tally": plain(tally)}
+                return results, tally_lines(tally, workload, within_s)
+            capacities = await _measure(file, environment, visitors, options.failures)
+            return {"visitors": workload, "capacity": list(map(plain, capacities))}, capacity_lines(
+                capacities, workload, within_s
+            )
+        finally:
+            await edge.close()
+
+    stop_text = "the load test has stopped; holdfast status shows whether all is well"
+    # A fixed rate may run alongside other commands; a search for the limit needs the cluster to itself.
+    run_context = (
+        record_run(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, stop_text)
+    )
+    with run_context as run:
+        try:
+            results, lines = asyncio.run(measure())
+        except (LoadError, InjectionError) as error:
+            raise RunError(str(error)) from error
+        data = {"schema_version": 1, "cluster": design.spec.name, "application": target.name, "within_s": within_s}
+        run.write(RESULT_FILES["load"], data | results)
+    if environment.hypervisor:
+        say("The lab's machines share this computer's processors with the load generator. Real servers do more.")
+    return data | results, lines
+
+
+async def _hold_rate(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
+    """Hold a request rate. On Ctrl-C, print the failed and late requests so far."""
+    say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
+    try:
+        return await visitors.stay(rate_per_s, duration_s)
+    except asyncio.CancelledError:
+        tally = visitors.seen()
+        say(f"until now {tally.failed:,} of {tally.requests:,} requests failed, and {tally.late:,} more were late")
+        raise
+
+
+async def _measure(file: Path, environment: Environment, visitors: Visitors, failures: bool) -> list[Capacity]:
+    cluster = cluster_of(file, environment.design)
+    async with CapacityTest(environment, visitors, cluster.status) as test:
+        capacities = [await test.find()]
+        for host in environment.design.spec.hosts if failures else ():
+            capacities.append(await test.find_without(host.name, max(1.0, capacities[0].per_s / 2)))
+        return capacities
+
+
+def _target_application(file: Path, design: Design, name: str) -> Application:
+    """Return the application to load. Raises UsageError if it is ambiguous or has no floating address."""
+    layer = resolve_application(file, design.spec, name)
+    for candidate in applications(design, authority_file(file)):
+        if candidate.name == layer:
+            return candidate
+    raise UsageError(f"{layer} has no floating address, so it cannot be reached from here")

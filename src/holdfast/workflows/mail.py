@@ -1,0 +1,63 @@
+"""Find queued mail on the hosts, and act on it."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Container, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+from holdfast.components.staging.names import Names
+from holdfast.model.errors import UsageError
+from holdfast.model.mail_queue import MailState
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.mail import HostMail, Relays, relay_hosts
+from holdfast.views.terminal import say
+from holdfast.views.text import join_names
+from holdfast.workflows.clusters import resolve_application
+
+T = TypeVar("T")
+
+
+def select_for_retry(mails: Sequence[HostMail], named: bool) -> list[HostMail]:
+    """Return the mails that may be sent again. ``named`` means that the operator explicitly asked for held mail."""
+    excluded = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
+    return [(host, mail) for host, mail in mails if mail.state not in excluded]
+
+
+def find_mails(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held: bool = False) -> list[HostMail]:
+    """Return the mails that meet every condition. Raises UsageError for an unknown ID or application."""
+    queued, spec = ask_relays(cluster, Relays.queued), cluster.design.spec
+    copies = (Names(spec.layers[name]).layer for name in spec.stagings)
+    # An application that was removed from the file may still have mail.
+    if app and app not in {*copies, *(mail.application for _, mail in queued)}:
+        resolve_application(file, spec, app)
+    if unknown := set(ids) - {mail.id for _, mail in queued}:
+        raise UsageError(f"no host has the mail {min(unknown)}: it may have left; see holdfast mail list")
+    return [
+        (host, mail)
+        for host, mail in queued
+        if (not ids or mail.id in ids)
+        and app in ("", mail.application)
+        and (not held or mail.state is MailState.HELD)
+    ]
+
+
+def act_on_mails(cluster: Cluster, verb: str, mails: Sequence[HostMail]) -> str:
+    """Have the relays show, retry or drop mails, and return their output. Raises RunError."""
+    return ask_relays(cluster, lambda relays: relays.act(verb, mails), {host for host, _ in mails}) if mails else ""
+
+
+def ask_relays(cluster: Cluster, question: Callable[[Relays], Awaitable[T]], only: Container[str] = ()) -> T:
+    """Query the relays of all hosts, or of those in ``only``. Raises RunError if none answers."""
+    hosts = tuple(host for host in relay_hosts(cluster.design) if not only or host in only)
+
+    async def ask() -> T:
+        async with cluster.reachable() as fleet:
+            relays = Relays(hosts, fleet)
+            if relays.unasked == list(hosts):
+                raise RunError(f"no host with a mail relay answers: {join_names(relays.unasked)}")
+            if relays.unasked:
+                say(f"skipped {join_names(relays.unasked)}: no answer, or left out")
+            return await question(relays)
+
+    return asyncio.run(ask())

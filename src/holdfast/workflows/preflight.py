@@ -1,0 +1,47 @@
+"""The preflight: examine new servers before they are changed for the first time."""
+
+import asyncio
+from dataclasses import replace
+
+from holdfast.model.errors import Exit, KnownError
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.plan import Plan
+from holdfast.runner.preflight.examine import examine
+from holdfast.runner.preflight.findings import Check, Preflight
+from holdfast.runner.transition import read_layout
+from holdfast.views.preflight import preflight_lines
+from holdfast.views.terminal import say, stderr_console
+from holdfast.views.text import format_list
+from holdfast.workflows.clusters import addresses_outside_lab
+
+
+class UnfitError(KnownError):
+    """The preflight has refused a server."""
+
+    exit = Exit.UNFIT
+
+
+def require_fit(cluster: Cluster, plan: Plan) -> None:
+    """Examine the hosts that a plan would change for the first time, if there are any. Raises UnfitError."""
+    if not plan.new_hosts:
+        return
+    say(f"examining the new servers: {format_list(plan.new_hosts)}")
+    result = asyncio.run(examine_servers(cluster))
+    # The plan lists these itself, and --take-over may allow them.
+    result = replace(
+        result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check is not Check.TAKEOVER)
+    )
+    stderr_console.print(preflight_lines(result), soft_wrap=True, markup=False)
+    if result.refuses:
+        raise UnfitError(
+            "nothing was changed; mend what was refused, and see with holdfast preflight if that helped. "
+            "If a refusal is wrong, apply and replace take --skip-preflight"
+        )
+
+
+async def examine_servers(cluster: Cluster) -> Preflight:
+    """Run the preflight on the hosts that are not set up yet."""
+    is_first_apply = read_layout(cluster.vault.path.parent) is None and not cluster.without
+    real_addresses = addresses_outside_lab(cluster.file, cluster.design.spec)
+    async with cluster.connected() as fleet:
+        return await examine(cluster.design, fleet, cluster.vault.id, is_first_apply, real_addresses)

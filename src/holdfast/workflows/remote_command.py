@@ -1,0 +1,118 @@
+"""Run the operator's commands on servers, streaming their output and returning their exit code."""
+
+import asyncio
+import re
+import secrets
+import sys
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+
+from holdfast.design.design import Design
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.views.terminal import show_plain, strip_control_chars
+from holdfast.wire.base import Wire, WireError, single_chunk
+
+# Arguments: a marker, then the command. Prints the merged stdout and stderr, then the marker with the exit code.
+EXIT_CODE_SCRIPT = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'
+ArgvWrapper = Callable[[tuple[str, ...]], tuple[str, ...]]
+
+
+@asynccontextmanager
+async def connect_to_application(cluster: Cluster, component: str) -> AsyncIterator[tuple[Wire, ArgvWrapper]]:
+    """Connect to the first reachable host of an application. Raises RunError if no host answers.
+
+    Yields the connection, and a function that wraps an argv so that it runs in the application's environment.
+    """
+    reasons, wrap_command = [], cluster.design.components[component].releases.command
+    for member in (candidate for candidate in cluster.design.of(component) if candidate.host not in cluster.without):
+        try:
+            wire = await cluster.connect(member.host)
+        except WireError as error:
+            reasons.append(str(error))
+            continue
+        try:
+            yield wire, partial(wrap_command, cluster.design.contexts[member]) if wrap_command else tuple
+        finally:
+            await wire.close()
+        return
+    raise RunError("\n".join(reasons))
+
+
+async def stream_command(wire: Wire, command: Sequence[str], on_lines: Callable[[Sequence[str]], None]) -> int | None:
+    """Run a command and pass its output to ``on_lines``. Return its exit code, or None if none was reported."""
+    marker, exit_code, blank_lines = secrets.token_hex(16), None, list[str]()
+    async for line in wire.lines(("sh", "-c", EXIT_CODE_SCRIPT, "holdfast", marker, *command), single_chunk(b"")):
+        if line.startswith(marker):
+            exit_code = int(line.removeprefix(marker))
+        elif line:
+            on_lines([*blank_lines, line])
+            blank_lines = []
+        else:
+            blank_lines.append(line)
+    # One trailing blank line comes from the script, which prints a newline in case the output lacks one.
+    on_lines(blank_lines[1:])
+    return exit_code
+
+
+async def run_as_application(cluster: Cluster, component: str, command: tuple[str, ...]) -> int:
+    """Run a command on a host of an application; return its exit code. Raises RunError."""
+    async with connect_to_application(cluster, component) as (wire, wrap_argv):
+        exit_code = await stream_command(wire, wrap_argv(command), print_lines)
+    if exit_code is None:
+        raise RunError("the command ended without an exit code")
+    return exit_code
+
+
+def print_lines(lines: Sequence[str]) -> None:
+    """Print an application's output, without control characters on a terminal: the application may be compromised."""
+    for line in lines:
+        show_plain(strip_control_chars(re.sub(r"\x1b\[[\d;]*m", "", line)) if sys.stdout.isatty() else line)
+
+
+@dataclass(frozen=True, slots=True)
+class HostResult:
+    """The result of a command on one host. If ``exit_code`` is None (unknown), ``why`` gives the reason."""
+
+    host: str
+    exit_code: int | None
+    output: Sequence[str]
+    why: str = ""
+
+
+def find_static_hosts(design: Design, target: str) -> tuple[str, ...]:
+    """Return the hosts for a host name, a layer or ``all``; none for a role, which depends on the status."""
+    all_hosts = tuple(host.name for host in design.spec.hosts)
+    layers = {name: layer.hosts for name, layer in design.spec.layers.items()}
+    return {**layers, "all": all_hosts, **{name: (name,) for name in all_hosts}}.get(target, ())
+
+
+async def run_on_each_host(
+    cluster: Cluster, hosts: Sequence[str], command: Sequence[str], live: bool
+) -> list[HostResult]:
+    """Run a command on all ``hosts`` at once. With ``live``, print the output as it arrives."""
+    return await asyncio.gather(*(_run_on_host(cluster, host, command, live) for host in hosts))
+
+
+async def _run_on_host(cluster: Cluster, host: str, command: Sequence[str], live: bool) -> HostResult:
+    """Run a command on one host. With ``live``, print its output as it arrives."""
+    output_lines: list[str] = []
+
+    def on_output(lines: Sequence[str]) -> None:
+        output_lines.extend(lines)
+        for line in lines if live else ():
+            show_plain(f"{host}: {line}")
+
+    try:
+        wire = await cluster.connect(host)
+        try:
+            code = await stream_command(wire, command, on_output)
+        finally:
+            await wire.close()
+    except WireError as error:
+        return HostResult(host, None, output_lines, str(error))
+    return HostResult(
+        host, code, output_lines, "" if code is not None else f"{host}: the command ended without an exit code"
+    )

@@ -1,0 +1,281 @@
+"""Point-in-time recovery of a database, a part of it, or files."""
+
+import asyncio
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from holdfast.design.design import Design
+from holdfast.model.backup import Backups
+from holdfast.model.errors import UsageError
+from holdfast.model.guarantees import Feature
+from holdfast.model.member import Member
+from holdfast.model.probes import Reading
+from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, RecoveryTarget
+from holdfast.model.task import Task
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.operation import (
+    NO_BACKUPS,
+    MatchRelease,
+    Operation,
+    plan_file_restore,
+    plan_partial_restore,
+    plan_restore,
+    plan_restored_copy,
+    refuse_changed_leader,
+)
+from holdfast.runner.restore_releases import KEEP_RELEASE_FLAG, release_steps
+from holdfast.views.changes import step_lines
+from holdfast.views.terminal import say, show
+from holdfast.wire.ssh import format_ssh_command
+from holdfast.workflows.changes import perform, show_and_confirm, show_and_perform
+from holdfast.workflows.clusters import (
+    address_of,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreOptions:
+    """The options of ``holdfast restore``.
+
+    ``target_spec`` is the recovery target in the form that engines take, and ``target_args`` as it is typed.
+    """
+
+    layer: str
+    target_spec: str
+    target_args: tuple[str, ...]
+    beside: bool
+    database: str
+    table: str
+    missing: bool
+    keep_release: bool
+    without_undo: bool
+
+
+def restore_layer(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
+    """Restore an application's files or a database, after confirmation. Raises UsageError, RunError."""
+    layer, now = options.layer, datetime.now(UTC)
+    if tasks := plan_file_restore(cluster.design, layer, options.target_spec, options.missing, now, cluster.without):
+        _restore_files(cluster, options, tasks, yes)
+    elif options.missing:
+        raise UsageError(f"--missing is for files, and {layer} is not an application with files")
+    else:
+        _restore_data(cluster, options, yes)
+
+
+def _restore_data(cluster: Cluster, options: RestoreOptions, yes: bool) -> None:
+    """Restore all data of a layer, one database or table, or a separate copy."""
+    layer, target_spec, keep_release = options.layer, options.target_spec, options.keep_release
+    command_args = (
+        "restore",
+        "--layer",
+        layer,
+        *options.target_args,
+        *((KEEP_RELEASE_FLAG,) if keep_release else ()),
+    )
+    design, engine = cluster.design, _find_recovery_engine(cluster.design, layer)
+    if other_layers := [
+        other.name for other in design.spec.of_kind("database") if design.serving(other.name) != engine
+    ]:
+        say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(other_layers)}")
+    # The leader archives its newest WAL or binlog first.
+    repositories = [repo for repo in asyncio.run(cluster.backups(thorough=True)) if repo.database == layer]
+    sources = _find_repositories(cluster, layer, target_spec, repositories)
+    readings = asyncio.run(cluster.observe(tuple(design.contexts)))
+    targets = asyncio.run(cluster.search(engine, target_spec, readings))
+    for doubt in restore_warnings(targets[-1].at, sources):
+        say(doubt)
+    if options.beside:
+        _restore_beside(cluster, engine, shlex.join((*command_args, "--beside")), targets[-1], readings, yes)
+        return
+    database, table = options.database, options.table
+    if database or table:
+        part_args = (f"--{name}={value}" for name, value in (("database", database), ("table", table)) if value)
+        command = shlex.join((*command_args, *part_args))
+        part_names = (database, table) if table else (database,)
+        # Existing data is untouched and still records its release. A database that was dropped may not.
+        match_steps = () if table else release_steps(cluster, engine, None, keep_release)
+        _restore_part(cluster, engine, command, targets[-1], part_names, readings, match_steps, yes)
+        return
+    has_leader = any(readings[member].role in design.components[engine].leading.roles for member in design.of(engine))
+    if has_leader and not (options.without_undo or targets[0].begun):
+        refuse_irreversible(repositories)
+    match_steps = release_steps(cluster, engine, targets[-1].at, keep_release)
+    targets = tuple(replace(target, without_undo=options.without_undo) for target in targets)
+    target, operation = plan_restore(
+        design, engine, shlex.join(command_args), targets, readings, cluster.without, match_steps
+    )
+    if guarantees := design.components[engine].rules.guarantees:
+        engine_guarantees = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
+        for limit in engine_guarantees.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
+            say(limit)
+    say(describe_consequence(target, layer))
+    show_and_confirm(cluster, operation, yes)
+    if not target.begun:
+        # The search and the confirmation may have taken minutes.
+        refuse_changed_leader(design, engine, readings, asyncio.run(cluster.observe(tuple(design.of(engine)))))
+    perform(cluster, operation, yes=True)
+    undo_command = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
+    say(f"done: {layer} is restored. To undo this: {undo_command}. Next: holdfast status")
+
+
+def _find_repositories(cluster: Cluster, layer: str, target_spec: str, local_repos: list[Backups]) -> list[Backups]:
+    """Return the repositories that a restore reads. Raises RunError when the recovery target is not in them."""
+    moment, _, folder = target_spec.partition("@")
+    if not folder:
+        hint = "\nfor a time when the other site was in charge, add --from SITE"
+        refuse_unreachable(moment, local_repos, hint if cluster.design.spec.sites else "")
+        return local_repos
+    folder_repos = [repo for repo in asyncio.run(cluster.backups(folder=folder)) if repo.database == layer]
+    if not folder_repos:
+        raise RunError(f"no server could list the folder {folder}: does holdfast plan show changes?")
+    refuse_unreachable(moment, folder_repos, f"\nthat is in the folder {folder}: check what you gave to --from")
+    # Unlike this site's repositories, these do not reach up to the present.
+    newest = max(repo.newest for repo in folder_repos if repo.newest)
+    if moment != LATEST and datetime.fromisoformat(moment) > newest:
+        raise RunError(
+            f"the backups in {folder} end at {format_local_and_utc(newest)}: choose an earlier time, or --latest"
+        )
+    return folder_repos
+
+
+def _restore_files(cluster: Cluster, options: RestoreOptions, tasks: tuple[Task, ...], yes: bool) -> None:
+    layer, moment = options.layer, options.target_spec.partition("@")[0]
+    if options.beside or options.table or options.database or moment == BEFORE_DROP:
+        raise UsageError(f"{layer} has files: say --to, --latest or --undo, and --missing if only some are gone")
+    command = ("restore", "--layer", layer, *options.target_args, *(("--missing",) if options.missing else ()))
+    at = None if moment in (LATEST, UNDO) else datetime.fromisoformat(moment)
+    match_steps = release_steps(cluster, cluster.design.serving(layer), at, options.keep_release)
+    show_and_perform(cluster, Operation(shlex.join(command), (*tasks, *match_steps)), yes)
+    if options.missing:
+        say("each host has said what it restored, if anything. A newer backup lacks what was deleted before it:")
+        say("if files are still missing, give --to a time when they were there")
+    else:
+        say(f"done. To undo this: holdfast restore --layer {layer} --undo")
+
+
+def _restore_beside(
+    cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
+) -> None:
+    refuse_unfinished(target)
+    copy = plan_restored_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
+    say(f"the copy is of {describe_recovery_target(target)}")
+    show(step_lines(copy.task))
+    perform(cluster, Operation(command, (copy.task,)), yes)
+    address = address_of(cluster.file, cluster.design.spec, copy.task.member.host)
+    say(f"done: the copy is running. Connect to it with\n  {format_ssh_command(address, copy.enter)}")
+
+
+def _restore_part(
+    cluster: Cluster,
+    engine: str,
+    command: str,
+    target: RecoveryTarget,
+    part: tuple[str, ...],
+    readings: Mapping[Member, Reading],
+    match_steps: tuple[MatchRelease, ...],
+    yes: bool,
+) -> None:
+    refuse_unfinished(target)
+    task = plan_partial_restore(cluster.design, engine, target, part, datetime.now(UTC), readings)
+    say(f"as it was at {describe_recovery_target(target)}")
+    show_and_perform(cluster, Operation(command, (task, *match_steps)), yes)
+
+
+def refuse_unfinished(target: RecoveryTarget) -> None:
+    """Raise RunError if a restore of the whole database is unfinished."""
+    if not target.arguments:
+        raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
+
+
+def _find_recovery_engine(design: Design, layer: str) -> str:
+    engine = design.serving(layer)
+    if not engine or design.components[engine].recovery is None:
+        restorable = [name for name in design.spec.layers if design.components[design.serving(name)].recovery]
+        raise RunError(f"layer {layer} cannot be restored; these can: {', '.join(restorable) or 'none'}")
+    return engine
+
+
+def refuse_unreachable(wanted: str, places: list[Backups], hint: str = "") -> None:
+    """Raise RunError if no repository (``places``) has a backup, or the target ``wanted`` predates the oldest."""
+    if not places:
+        raise RunError(NO_BACKUPS)
+    oldest = [repo.oldest for repo in places if repo.oldest]
+    if not oldest:
+        raise RunError("\n".join(f"{repo.place} has no backup: {repo.problem}" for repo in places) + hint)
+    if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
+        raise RunError(
+            f"the oldest backup is from {format_local_and_utc(min(oldest))}: nothing before it can be restored{hint}"
+        )
+
+
+def restore_warnings(at: datetime | None, repositories: list[Backups]) -> list[str]:
+    """Return reasons why a restore to ``at`` (None: the newest state) may fail or miss commits.
+
+    A gap is only a warning: one repository may fill another's gap, and only the replay shows whether it does.
+    """
+    warnings = [
+        f"{repo.place} cannot be used, and may have newer data: {repo.problem}"
+        for repo in repositories
+        if not repo.backups
+    ]
+    gaps = [_find_gap_start(at, repo) for repo in repositories if repo.oldest and (at is None or repo.oldest <= at)]
+    if gaps and all(gaps):
+        last_gap_start = format_local_and_utc(max(filter(None, gaps)))
+        remedy = f"choose {last_gap_start} or earlier, or a time after the next backup"
+        warnings.append(
+            f"every repository has a gap before the recovery target, so this will probably fail: {remedy}"
+        )
+    return warnings
+
+
+def _find_gap_start(at: datetime | None, repository: Backups) -> datetime | None:
+    """Return the start of the repository's gap that contains ``at``, or None if no gap does."""
+    if repository.is_cut and repository.newest and (at is None or at > repository.newest):
+        return repository.newest
+    return next((begin for begin, end in repository.gaps if at and begin < at < end), None)
+
+
+def refuse_irreversible(repositories: list[Backups]) -> None:
+    """Raise RunError if no repository has all the data of the running database."""
+    if all(repo.shortfall for repo in repositories):
+        reasons = (f"{repo.place}: {repo.shortfall}" for repo in repositories)
+        message = (
+            "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
+        )
+        raise RunError("\n".join((message, *reasons, "run holdfast backup run first, or add --without-undo")))
+
+
+def describe_consequence(target: RecoveryTarget, layer: str) -> str:
+    """Describe the recovery target, and the writes that restoring to it removes."""
+    prefix = f"continuing the restore begun at {format_local_and_utc(target.begun)}: " if target.begun else ""
+    summary = f"{prefix}{layer} goes back to {describe_recovery_target(target)}"
+    if target.at is None:
+        return summary
+    age = datetime.now(UTC) - target.at
+    return (
+        f"{summary}\n"
+        f"what was written since then ({_format_duration(age.total_seconds())}) will be removed; the backups keep it"
+    )
+
+
+def describe_recovery_target(target: RecoveryTarget) -> str:
+    """Describe a recovery target for the operator."""
+    if target.at is None:
+        return "the newest state that the backups have"
+    return format_local_and_utc(target.at) + (f", right before {target.what}" if target.what else "")
+
+
+def format_local_and_utc(moment: datetime) -> str:
+    """Format a time in this computer's time zone, and also in UTC if that differs."""
+    local, utc = moment.astimezone(), moment.astimezone(UTC)
+    local_text = f"{local:%Y-%m-%d %H:%M:%S.%f %Z}"
+    return local_text if local.utcoffset() == utc.utcoffset() else f"{local_text} ({utc:%H:%M:%S} UTC)"
+
+
+def _format_duration(seconds: float) -> str:
+    if seconds < 120:
+        return f"{seconds:.0f} seconds"
+    return f"{seconds / 60:.0f} minutes" if seconds < 7200 else f"{seconds / 3600:.1f} hours"

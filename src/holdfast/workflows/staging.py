@@ -1,0 +1,269 @@
+"""Create and remove the staging copy of an application, and promote its code to a release."""
+
+import asyncio
+import json
+import re
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from holdfast.components.staging import tasks
+from holdfast.components.staging.build import find_obstacle, production_domains
+from holdfast.components.staging.names import Names
+from holdfast.design.design import make_design
+from holdfast.design.load import load, private_files, recipe_of, release_of
+from holdfast.design.transition import plan_phases
+from holdfast.model.errors import UsageError
+from holdfast.model.fields import DOMAIN
+from holdfast.model.member import Member
+from holdfast.model.restore import LATEST
+from holdfast.model.spec import Layer, SiteOptions, Spec
+from holdfast.model.sql import SqlTerms
+from holdfast.model.staging import STAGING_PREFIX, Staging
+from holdfast.moving import promotion
+from holdfast.moving.promotion import Change, Listing
+from holdfast.runner.agent import run_data_command
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.mail import Relays, relay_hosts
+from holdfast.runner.operation import Operation, build_dump_commands, pick_least_busy_host
+from holdfast.runner.plan import Plan
+from holdfast.runner.transition import read_layout
+from holdfast.views.changes import plan_lines, step_lines
+from holdfast.views.staging import change_lines
+from holdfast.views.terminal import confirm, on_interrupt, say, show
+from holdfast.wire.base import Wire, single_chunk
+from holdfast.workflows.changes import perform, release_argument, require_all_hosts
+from holdfast.workflows.clusters import authority_file, cluster_of, open_cluster, resolve_application
+from holdfast.workflows.release import release_source
+from holdfast.workflows.restore import refuse_unfinished, refuse_unreachable
+
+
+def create_staging(file: Path, app: str, name: str, yes: bool) -> None:
+    """Create or replace an application's staging copy under the DNS name ``name``. Raises UsageError, RunError."""
+    requested_at, spec = datetime.now(UTC), load(file)
+    site = spec.layers[resolve_application(file, spec, app)]
+    if reason := find_obstacle(spec, site):
+        raise UsageError(reason)
+    domain, existing = _choose_domain(spec, site, name), spec.stagings.get(site.name)
+    host, dump = _choose_host_and_dump(cluster_of(file, make_design(spec)), site)
+    cluster = _cluster_with_staging(file, spec, site, Staging(domain, host))
+    plan = _plan_and_show(cluster)
+    task = tasks.fill_task(cluster.design.contexts[Member(Names(site).member, host)], dump, requested_at)
+    show(step_lines(task))
+    if existing:
+        say(f"all that was changed on {existing.domain} and not promoted is lost: holdfast staging status lists it")
+    old_authority = authority_file(file).read_text()
+    perform(cluster, Operation(format_command(spec, site, "create"), (task,) if plan.empty else (plan, task)), yes)
+    if authority_file(file).read_text() != old_authority and not spec.entry.acme:
+        say(f"{authority_file(file)} covers the new name now: whoever has imported it must import it again")
+    say(
+        f"done: https://{domain}/ is the copy, once DNS leads there. "
+        f"Next: holdfast {format_command(spec, site, 'login')}"
+    )
+
+
+def promote_staging(file: Path, app: str, paths: Sequence[str], yes: bool, timeout_s: float) -> None:
+    """Write the copy's changes (all, or those in ``paths``) into the source, and release it. Raises RunError."""
+    cluster, site, staging = open_staging(file, app)
+    spec = cluster.design.spec
+    source = spec.sources[site.name]
+    folder = (file.resolve().parent / source.path).resolve()
+    changes = promotion.list_changes(asyncio.run(fetch_listing(cluster, site, staging)), paths)
+    if paths and not changes:
+        raise UsageError(
+            f"nothing to promote in {', '.join(paths)}: see holdfast {format_command(spec, site, 'status')}"
+        )
+    promotable = [change for change in changes if not change.left_out]
+    show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
+    recipe = recipe_of(file, spec, source)
+    if conflicts := [
+        *promotion.find_conflicts(folder, promotable, private_files(file, spec), bool(recipe and recipe.finish))
+    ]:
+        remedy = "name the paths that you want, or make a new copy"
+        raise RunError(
+            "\n  ".join((f"these changes do not fit {source.path}, so nothing was promoted; {remedy}:", *conflicts))
+        )
+    promotion.require_free_space(folder, promotable)
+    if release_of(file, spec, source) != source.digest:
+        say(f"{source.path} differs from the live release already: those changes are released, too")
+    if promotable:
+        confirm(f"Write these changes into {source.path}?", yes)
+        with on_interrupt(f"run holdfast {format_command(spec, site, 'promote')} again to continue"):
+            asyncio.run(_promote_changes(cluster, site, staging, promotable, folder))
+    release_source(file, site.name, yes, timeout_s)
+    if promotable:
+        say(f"To go back: holdfast release rollback{release_argument(spec, site.name)}")
+
+
+def remove_staging(file: Path, app: str, yes: bool) -> None:
+    """Remove an application's staging copy and all its data, after confirmation. Raises RunError."""
+    spec = load(file)
+    site = spec.layers[resolve_application(file, spec, app)]
+    cluster, command = _cluster_with_staging(file, spec, site, None), format_command(spec, site, "remove")
+    for name in cluster.vault.unused(cluster.design):
+        if name.startswith(Names(site).secrets):
+            cluster.vault.give(name, "")
+    plan = _plan_and_show(cluster)
+    confirm(f"Remove the staging copy of {site.name}, and all that was not promoted?", yes)
+    with on_interrupt(f"run holdfast {command} again to continue"):
+        # Stop the copy first: an apply removes its firewall rules long before it stops its units.
+        asyncio.run(_run_on_all_hosts(cluster, command, tasks.halt_command(site)))
+        # There is no relay if the copy's host is gone, or was never set up.
+        with suppress(RunError):
+            asyncio.run(_drop_mail(cluster_of(file, make_design(spec)), site))
+        perform(cluster, Operation(command, (plan,)), yes=True)
+        asyncio.run(_run_on_all_hosts(cluster, command, tasks.purge_command(site)))
+    say(f"done: {site.name} has no staging copy")
+
+
+def format_command(spec: Spec, site: Layer, verb: str) -> str:
+    """Return a staging command without the program name; it has --app if there are several applications."""
+    return f"staging {verb}" + (f" --app {site.name}" if len(spec.of_kind("app")) > 1 else "")
+
+
+def _choose_domain(spec: Spec, site: Layer, name: str) -> str:
+    """Return the copy's domain: ``name``, else its current one, else a subdomain of the application's domain."""
+    existing, domains = spec.stagings.get(site.name), SiteOptions.of(site).domains
+    default = f"staging.{domains[0].removeprefix('*.').removeprefix('www.')}" if domains else ""
+    domain = name.lower() or (existing.domain if existing else default)
+    if not re.fullmatch(DOMAIN, domain) or not re.search("[a-z]", domain):
+        reason = f"{name!r} is no DNS name" if name else f"{site.name} has no domains"
+        raise UsageError(f"{reason}: name the copy, as in --name staging.example.org")
+    other_spec = replace(spec, stagings={key: staging for key, staging in spec.stagings.items() if key != site.name})
+    # The edge rewrites production links into links to the copy, matching them by prefix.
+    if domain in (*other_spec.domains, spec.entry.visited_as) or domain.startswith(production_domains(spec, site)):
+        raise UsageError(f"{domain} is, or begins with, a name of production: give another --name")
+    return domain
+
+
+def _choose_host_and_dump(cluster: Cluster, site: Layer) -> tuple[str, tuple[str, ...]]:
+    """Return the host for the copy, and the command that dumps the database there. Raises RunError."""
+    design, existing = cluster.design, cluster.design.spec.stagings.get(site.name)
+    readings = asyncio.run(cluster.observe(design.members))
+    dump_by_host: dict[str, tuple[str, ...]] = dict.fromkeys(site.hosts, ())
+    for binding in design.contexts[design.of(design.serving(site.name))[0]].bound(SqlTerms)[:1]:
+        engine, layer = binding.server.component, design.contexts[binding.server].layer.name
+        # The leader archives its newest WAL or binlog first.
+        refuse_unreachable(LATEST, [repo for repo in asyncio.run(cluster.backups(True)) if repo.database == layer])
+        target = asyncio.run(cluster.search(engine, LATEST, readings))[-1]
+        refuse_unfinished(target)
+        dump_by_host = {
+            host: argv
+            for host, argv in build_dump_commands(design, engine, target, binding.need.account).items()
+            if host in dump_by_host
+        }
+        if not dump_by_host:
+            raise RunError(f"staging needs a host that has both {site.name} and {layer}, and there is none")
+    if existing and existing.host in site.hosts and existing.host not in dump_by_host:
+        raise RunError(f"{existing.host} has the copy, but no database any more: run holdfast staging remove first")
+    host = (
+        existing.host
+        if existing and existing.host in dump_by_host
+        else pick_least_busy_host(design, dump_by_host, readings)
+    )
+    return host, dump_by_host[host]
+
+
+def _cluster_with_staging(file: Path, spec: Spec, site: Layer, staging: Staging | None) -> Cluster:
+    """Return the cluster with the given staging copy (None: without). The vault is saved when a change begins."""
+    stagings = {name: copy for name, copy in {**spec.stagings, site.name: staging}.items() if copy}
+    cluster = cluster_of(file, make_design(replace(spec, stagings=stagings)))
+    cluster.vault.give(STAGING_PREFIX + site.name, staging.noted if staging else "")
+    return cluster
+
+
+def _plan_and_show(cluster: Cluster) -> Plan:
+    """Make and show the plan. Raises RunError if it could affect customers, which staging must never do."""
+    if cluster.vault.is_new:
+        raise RunError("this folder knows no running cluster: holdfast apply, or holdfast join")
+    plan, engines = asyncio.run(cluster.plan()), cluster.design.components
+    require_all_hosts(plan, "nothing was changed")
+    interrupted = {change.member for change in plan.changes if change.is_intrusive and change.action != "-"}
+    vital_members = sorted(
+        member.name for member in interrupted if member.component in engines and engines[member.component].vital
+    )
+    # A mail relay may be added or removed with the copy. Any other move comes from an edit of the cluster file.
+    if vital_members or (plan.moves and _has_moves(cluster)):
+        raise RunError(
+            f"there are other changes to make first ({', '.join(vital_members) or 'hosts'}): holdfast apply"
+        )
+    if not plan.empty:
+        show(plan_lines(plan, diffs=False))
+    return plan
+
+
+def _has_moves(cluster: Cluster) -> bool:
+    """Return whether members would join or leave even without a change to any staging copy."""
+    layout = read_layout(cluster.vault.path.parent)
+    return bool(layout and plan_phases(layout, make_design(load(cluster.file)), frozenset()))
+
+
+def open_staging(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
+    """Return the cluster, the selected application, and its staging copy. Raises UsageError if it has no copy."""
+    cluster = open_cluster(file)
+    spec = cluster.design.spec
+    site = spec.layers[resolve_application(file, spec, app)]
+    if site.name not in spec.stagings or not cluster.design.of(Names(site).member):
+        raise UsageError(
+            f"{site.name} has no staging copy: holdfast {format_command(spec, site, 'create')} makes one"
+        )
+    return cluster, site, spec.stagings[site.name]
+
+
+async def _run_tool(wire: Wire, site: Layer, verb: str, stdin: bytes = b"") -> str:
+    result = await run_data_command(wire, Names(site).tool(verb), stdin.decode())
+    if result.exit_code:
+        raise RunError(f"the copy of {site.name}: {result.stderr.strip() or 'no answer'}")
+    return result.stdout
+
+
+async def fetch_listing(cluster: Cluster, site: Layer, staging: Staging) -> Listing:
+    """Return the copy's files, as they were and as they are. Raises RunError if the copy is empty."""
+    wire = await cluster.connect(staging.host)
+    try:
+        listing = promotion.read_listing(await _run_tool(wire, site, "list"))
+    finally:
+        await wire.close()
+    if not listing.before:
+        raise RunError(f"the copy is empty: holdfast {format_command(cluster.design.spec, site, 'create')} fills it")
+    return listing
+
+
+async def _promote_changes(
+    cluster: Cluster, site: Layer, staging: Staging, promotable: Sequence[Change], source: Path
+) -> None:
+    """Fetch all changes, write them into the source directory, and then mark them as promoted on the copy."""
+    wire, to_fetch = await cluster.connect(staging.host), [change for change in promotable if change.now]
+    lines = wire.lines(
+        Names(site).tool("send"), single_chunk(json.dumps([change.name for change in to_fetch]).encode())
+    )
+    try:
+        with TemporaryDirectory(dir=cluster.vault.path.parent) as folder:
+            async with aclosing(lines):
+                await promotion.receive(lines, to_fetch, Path(folder))
+            # In a thread, so that the connection stays alive.
+            await asyncio.to_thread(promotion.apply_changes, source, promotable, Path(folder))
+        await _run_tool(wire, site, "note", promotion.encode_promoted(promotable))
+    finally:
+        await wire.close()
+
+
+async def _drop_mail(cluster: Cluster, site: Layer) -> None:
+    async with cluster.reachable() as fleet:
+        relays = Relays(relay_hosts(cluster.design), fleet)
+        await relays.act(
+            "drop", [queued for queued in await relays.queued() if queued[1].application == Names(site).layer]
+        )
+
+
+async def _run_on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:
+    """Run ``argv`` on every host, because after an interruption the copy's host is no longer known."""
+    async with cluster.undisturbed(command) as fleet:
+        results = await asyncio.gather(*(run_data_command(wire, argv) for wire in fleet.wires.values()))
+        for host, result in zip(fleet.wires, results, strict=True):
+            if result.exit_code:
+                raise RunError(f"{host}: {' '.join(argv)}: {(result.stderr or result.stdout).strip()}")

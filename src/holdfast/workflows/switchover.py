@@ -1,0 +1,63 @@
+"""Move a layer's leader to another host."""
+
+import asyncio
+
+from holdfast.design.design import Design
+from holdfast.model.member import Member
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.gate import in_roles
+from holdfast.runner.lock import locked
+from holdfast.runner.operation import Operation, switchover_command, switchover_of
+from holdfast.views.changes import step_lines
+from holdfast.views.terminal import say, show
+from holdfast.workflows.changes import perform
+from holdfast.workflows.clusters import site_in_charge
+
+
+def switch_over(cluster: Cluster, layer: str, to: str, yes: bool) -> None:
+    """Move a layer's leader to the host ``to``, or to any healthy host if ``to`` is "". Raises RunError."""
+    design = cluster.design
+    component = _find_switchover_engine(design, layer)
+    site = site_in_charge(cluster)
+    members = design.at(site).of(component)
+    hosts = [member.host for member in members]
+    if to and to not in hosts:
+        site_prefix = site and f"at {site}, which is in charge, "
+        raise RunError(f"{site_prefix}{component} does not run on {to}; it runs on {', '.join(hosts)}")
+    operation = asyncio.run(plan_switchover(cluster, members, to))
+    for step in operation.steps:
+        show(step_lines(step))
+    if operation.steps:
+        perform(cluster, operation, yes)
+    leaders = in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
+    say(f"{', '.join(member.name for member in leaders) or 'nobody'} leads now. Next: holdfast status")
+
+
+async def plan_switchover(cluster: Cluster, members: tuple[Member, ...], to: str) -> Operation:
+    """Return the operation that remains to be done. If an interrupted switchover is still running, wait for it.
+
+    Raises RunError, LockedError, UnreachableError.
+    """
+    design, component = cluster.design, members[0].component
+    readings = await cluster.observe(members)
+    if not in_roles(readings, design.components[component].leading.roles):
+        resumed = Operation(switchover_command(design.contexts[members[0]].layer.name, to), ())
+        async with cluster.connected() as fleet, locked(fleet, resumed.command) as running_tasks:
+            is_running = bool(running_tasks)
+        if is_running:
+            await cluster.carry_out(resumed)
+            return resumed
+        # The interrupted switchover may have finished just now.
+        readings = await cluster.observe(members)
+    return switchover_of(design, component, to, readings)
+
+
+def _find_switchover_engine(design: Design, layer: str) -> str:
+    engine = design.serving(layer)
+    if not engine or design.components[engine].leading.switchover is None:
+        switchable = [
+            name for name in design.spec.layers if design.components[design.serving(name)].leading.switchover
+        ]
+        raise RunError(f"layer {layer} has no leader that can be switched over; these have: {', '.join(switchable)}")
+    return engine
