@@ -15,9 +15,10 @@ from holdfast.design import bind
 from holdfast.design.parse import parse
 from holdfast.host.dcs import DcsError
 from holdfast.model.contract import Component, Instance
+from holdfast.model.finding import Finding
 from holdfast.model.guarantees import Guarantees
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, Finding, Host, Layer, Options, Problem, Promises, Spec
+from holdfast.model.spec import Durability, Host, Layer, Options, Problem, Promises, Spec
 from holdfast.model.ssh import Ssh
 
 # Every engine that can serve a database, the default first. A new one meets the whole suite of promises by this.

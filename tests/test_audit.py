@@ -11,21 +11,13 @@ import pytest
 from holdfast.audit import access, packages, ports
 from holdfast.audit.facts import Facts, read_facts
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE, VulnerabilityLists
-from holdfast.audit.result import (
-    SERVERS,
-    Audit,
-    AuditFinding,
-    Check,
-    Severity,
-    Unknown,
-    compare_with_previous,
-    rank_findings,
-)
+from holdfast.audit.result import SERVERS, Audit, Check, Unknown, compare_with_previous, make_finding, rank_findings
 from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabilities
 from holdfast.audit.versions import version_sort_key
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.design.parse import parse
+from holdfast.model.finding import Finding, Severity
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 from holdfast.views.description.page import render_description_html
 from house import ROOT
@@ -242,10 +234,10 @@ def test_ports_that_take_anybody_for_a_member_are_spared(design: Design) -> None
         assert all(((address, flow.port) in targets[each]) is not transient for each in ("", flow.source))
 
 
-FINDING = AuditFinding("x", "one", Severity.HIGH, "what", "evidence", "remedy", ("a",))
+FINDING = make_finding("x", "one", Severity.HIGH, "what", "evidence", "remedy", ("a",))
 
 
-def an_audit(*findings: AuditFinding, **more: Any) -> Audit:
+def an_audit(*findings: Finding, **more: Any) -> Audit:
     made = Audit("shop", "1.0", "d" * 64, NOW.isoformat(), (Check("x", "all"),), rank_findings(findings), (), ())
     return replace(made, **more)
 

@@ -15,8 +15,9 @@ import asyncssh
 import pytest
 
 from holdfast.audit import ports, tls
-from holdfast.audit.result import Severity, Unknown
+from holdfast.audit.result import Unknown
 from holdfast.audit.tls import EXPIRY_MARGIN, Endpoint, judge_handshakes, probe_endpoints
+from holdfast.model.finding import Severity
 from holdfast.runner.onhost import audit
 from holdfast.runner.onhost.connect import OPEN, REFUSED, tried
 

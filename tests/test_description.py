@@ -16,7 +16,7 @@ from holdfast.design.planning.propose import assess
 from holdfast.design.planning.reading import read_answers
 from holdfast.design.site_findings import site_weaknesses
 from holdfast.model.errors import Exit
-from holdfast.model.spec import Finding
+from holdfast.model.finding import Finding
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from holdfast.views.description.markdown import render_description

@@ -16,8 +16,8 @@ from holdfast.design.cluster_status import Status, judge
 from holdfast.model.backup import Backup, Backups
 from holdfast.model.canary import Canary, Verdict
 from holdfast.model.errors import Exit
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Finding
 from holdfast.model.warnings import Code
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import expected_backups
@@ -67,7 +67,7 @@ def status(reading: Reading) -> Status:
 def ready() -> Facts:
     past = (record("alert test"), record("mail test"), record("audit", CLEAN), record("prove", drill("kept")))
     return Facts(
-        Subject(designed(TEXT), (Finding("a remark", "", "", "info"),), records=past),
+        Subject(designed(TEXT), (Finding("a remark", "", "", Severity.LOW),), records=past),
         NOW,
         status=lambda: status(Reading(State.OK)),
         plan=lambda: Plan("shop", "", ()),
@@ -184,8 +184,8 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
     desk.down = {"c"}
     code, printed, _ = desk.holdfast("go-live", "--skip", "certificate", "--skip", "ransomware")
     assert code == Exit.DEGRADED
-    assert "unknown  applied: The servers match the cluster file\n         c does not answer\n" in printed
-    assert "unknown  backup:" in printed, "these servers answer nonsense"
+    assert "? unknown applied: The servers match the cluster file\n  c does not answer\n" in printed
+    assert "unknown backup:" in printed, "these servers answer nonsense"
     desk.down = set("abc")
     assert only(desk, "health", "applied", "backup", "restore", "ransomware") == (Exit.UNKNOWN, {"unknown"})
     assert only(desk, "patching", "dns") == (Exit.OK, {"ok", "manual"})

@@ -22,6 +22,7 @@ from holdfast.components.postgres import parameter_risks as postgres_risks
 from holdfast.design.document import Document
 from holdfast.design.errors import SpecError
 from holdfast.design.load import load, tree_of, weaknesses
+from holdfast.model.finding import Severity
 from holdfast.model.tree import Tree
 
 SOUND = """{name: shop, hosts: {a: 10.77.0.11, b: 10.77.0.12, c: 10.77.0.13}, layers: {edge: {vip: 10.77.0.100},
@@ -102,7 +103,9 @@ def warnings(file: Path) -> str:
     for name, source in spec.sources.items():
         texts = {each: path.read_text() for each, path, _ in tree_of(file, spec, source)}
         found += registry()["app"].releases.weaknesses(spec, spec.layers[name], Tree(tuple(texts), texts.__getitem__))
-    return "\n".join(f"{each.where}: {each.what}; {each.remedy}" for each in found if each.severity == "warning")
+    return "\n".join(
+        f"{each.where}: {each.what}; {each.remedy}" for each in found if each.severity == Severity.MEDIUM
+    )
 
 
 @pytest.mark.parametrize(("change", "said"), table("warned"))

@@ -14,6 +14,7 @@ import pytest
 from fake_wire import FakeWire
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
+from holdfast.model.finding import Finding
 from holdfast.model.preflight import Card, Echo, Facts, Identity, Listener, Packages, Place, Reach, Route, Target
 from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
@@ -24,7 +25,7 @@ from holdfast.runner.onhost import sources
 from holdfast.runner.onhost.reach import NO_ANSWER, Prober
 from holdfast.runner.preflight import machine, network, system
 from holdfast.runner.preflight.examine import judge_hosts, judge_network
-from holdfast.runner.preflight.findings import Check, Obstacle, merge_obstacles
+from holdfast.runner.preflight.findings import Check, merge_obstacles
 from holdfast.runner.preflight.machine import GB, MB
 from holdfast.wire.local import LocalWire
 from house import ROOT
@@ -80,13 +81,13 @@ def apt(**other: Any) -> dict[str, Any]:
     return {"packages": replace(PACKAGES, **other)}
 
 
-def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple[Obstacle, ...]:
+def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple[Finding, ...]:
     """Judge three servers, of which b differs."""
     identities = {host: identity(host) for host in ADDRESSES} | {"b": b or identity("b")}
     return merge_obstacles(judge_hosts(shop(), identities, {"a": FIT, "b": replace(FIT, **facts), "c": FIT}, first))
 
 
-def verdicts(found: Iterable[Obstacle]) -> list[tuple[Check, bool]]:
+def verdicts(found: Iterable[Finding]) -> list[tuple[Check, bool]]:
     return [(each.check, each.refuses) for each in merge_obstacles(found)]
 
 
@@ -262,7 +263,7 @@ def reaches(broken: Echo | None = None, protocol: str = "", **route: Any) -> dic
     return {source: one(source) for source in ADDRESSES}
 
 
-def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[Obstacle, ...]:
+def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[Finding, ...]:
     return merge_obstacles(judge_network(spec or shop().spec, {}, found, ()))
 
 

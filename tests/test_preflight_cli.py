@@ -7,7 +7,8 @@ import pytest
 
 from clikit import Desk, a_shop
 from holdfast.model.errors import Exit
-from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, refusal, warning
+from holdfast.model.finding import Finding
+from holdfast.runner.preflight.findings import Check, Preflight, refusal, warning
 from holdfast.workflows import preflight as verb
 
 
@@ -17,7 +18,7 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return Desk(tmp_path, monkeypatch, capsys)
 
 
-def finding(desk: Desk, *obstacles: Obstacle) -> None:
+def finding(desk: Desk, *obstacles: Finding) -> None:
     """Make b a new server, in which the preflight finds something."""
 
     async def examine(*_: object) -> Preflight:

@@ -12,6 +12,7 @@ import house
 from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
+from holdfast.model.finding import Finding
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
 from holdfast.model.probes import Reading, State
@@ -19,7 +20,6 @@ from holdfast.runner.log_excerpts import JournalLine, failure_reason, was_stoppe
 from holdfast.runner.onhost import evidence, users
 from holdfast.runner.root_causes import (
     BlockedConnection,
-    Cause,
     blocked_connections,
     causes_of,
     describe_blocked_connections,
@@ -170,7 +170,9 @@ def test_closed_ports_are_told_in_one_sentence() -> None:
 
 def test_the_cause_comes_first_and_what_was_noticed_after_it() -> None:
     noticed = Reading(State.DOWN, reason="does not answer", remedy="read the journal")
-    found = prepend_causes(noticed, (Cause("the disk is full", "make room"),), "could not write: No space left")
+    found = prepend_causes(
+        noticed, (Finding("the disk is full", remedy="make room"),), "could not write: No space left"
+    )
     assert found.reason == "the disk is full; its log says: could not write: No space left (does not answer)"
     assert found.remedy == "make room"
     assert prepend_causes(noticed, (), "") == noticed
@@ -246,7 +248,7 @@ def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None
     same: dict[str, dict[str, str]] = {key_of(part): {"state": "same"} for part in own}
     other = same | {key_of(file): {"state": "differs", "why": "content", "sha256": "b"}}
 
-    def seen(written: str) -> tuple[Cause, ...]:
+    def seen(written: str) -> tuple[Finding, ...]:
         ledger = {"design": SHOP.digest, "files": {file.path: {"sha256": written}}}
         return causes_of(SHOP, member, {"ledger": ledger, "states": other}, told(member))
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.lab import lab_copy
+from holdfast.cli.lab_soak import lab_soak
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.planning.first_file import spec_of
 from holdfast.model.errors import UsageError

@@ -10,17 +10,18 @@ from rich.console import Console, RenderableType
 from rich.text import Text
 
 from holdfast.design.explain import Setting
+from holdfast.model.finding import Finding
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Finding
 from holdfast.model.warnings import Code
 from holdfast.runner.plan import Change, Plan
 from holdfast.runner.runs import RunSummary
 from holdfast.views.changes import plan_lines
+from holdfast.views.findings import findings_lines
 from holdfast.views.page import Line, Page, columns, wrap_line
 from holdfast.views.status import StatusView
-from holdfast.views.tables import explain_lines, findings_lines, history_lines
+from holdfast.views.tables import explain_lines, history_lines
 from holdfast.views.text import clean, counted, format_list
 from picture_toys import host_down, make, status_of
 

@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.audit.facts import Account, AuthorizedKey, Facts
-from holdfast.audit.result import AuditFinding, Check, Login, Severity, Unknown
+from holdfast.audit.result import Check, Login, Unknown, make_finding
 from holdfast.design.design import Design
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.parts import File, values_in
 from holdfast.model.ssh import Ssh
 from holdfast.model.ssh_keys import fingerprint
@@ -26,14 +27,14 @@ def secret_files(design: Design, host: str) -> dict[str, File]:
     }
 
 
-def judge_access(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
+def judge_access(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
     """Yield the access findings of one host. ``designed_files`` is the result of `secret_files`."""
     yield from _judge_files(host, facts, designed_files)
     yield from _judge_accounts(host, facts.accounts)
     yield from _judge_sshd(host, facts.ssh)
 
 
-def _judge_files(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[AuditFinding]:
+def _judge_files(host: str, facts: Facts, designed_files: Mapping[str, File]) -> Iterator[Finding]:
     for path, actual in facts.secrets.items():
         part, mode = designed_files[path], actual.mode
         if actual.open:
@@ -43,40 +44,40 @@ def _judge_files(host: str, facts: Facts, designed_files: Mapping[str, File]) ->
         else:
             continue
         evidence = f"{actual.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
-        yield AuditFinding(
+        yield make_finding(
             SECRETS, path, severity, f"{path} {summary}", evidence, "holdfast apply corrects them", (host,)
         )
     for path in set(facts.open_keys) - designed_files.keys():
         summary = f"the private key {path} can be read by every user and service of the server"
         remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
-        yield AuditFinding(
+        yield make_finding(
             SECRETS, path, Severity.HIGH, summary, "everybody may read the file and enter its folder", remedy, (host,)
         )
 
 
-def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
+def _judge_accounts(host: str, accounts: Iterable[Account]) -> Iterator[Finding]:
     for account in accounts:
         user = account.user
         if not account.uid and user != "root":
             remedy = f"userdel {user}, unless you know why it is there"
-            yield AuditFinding(
+            yield make_finding(
                 ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, (host,)
             )
         if account.no_password:
             summary, remedy = f"{user} has an empty password", f"passwd --lock {user}"
-            yield AuditFinding(
+            yield make_finding(
                 ACCOUNTS, f"password of {user}", Severity.HIGH, summary, "/etc/shadow", remedy, (host,)
             )
         for key in account.keys:
             if key.kind == "ssh-dss" or 0 < key.bits < MIN_RSA_BITS:
                 summary = f"{user} has an authorized key that is too weak"
                 remedy = "make a new one (ssh-keygen -t ed25519), and remove this one from authorized_keys"
-                yield AuditFinding(
+                yield make_finding(
                     ACCOUNTS, key.fingerprint, Severity.MEDIUM, summary, _describe_key(key), remedy, (host,)
                 )
 
 
-def find_unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
+def find_unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[Finding]:
     """Yield a finding for each authorized key that is not in ``ssh.operators``, unless that list is empty."""
     operator_keys = set(map(fingerprint, ssh.operators.values()))
     for account in facts.accounts if operator_keys else ():
@@ -87,7 +88,7 @@ def find_unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFindi
         )
         for key in account.keys:
             if key.fingerprint not in operator_keys:
-                yield AuditFinding(
+                yield make_finding(
                     ACCOUNTS,
                     f"{key.fingerprint} of {account.user}",
                     severity,
@@ -98,7 +99,7 @@ def find_unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFindi
                 )
 
 
-def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
+def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[Finding]:
     permits_empty = settings.get("permitemptypasswords") == "yes"
     methods = [
         name for name in ("passwordauthentication", "kbdinteractiveauthentication") if settings.get(name) == "yes"
@@ -106,7 +107,7 @@ def _judge_sshd(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding
     if methods:
         severity = Severity.HIGH if permits_empty else Severity.MEDIUM
         evidence = f"sshd -T says {' and '.join(methods)} yes"
-        yield AuditFinding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY, (host,))
+        yield make_finding(SSH, "passwords", severity, PASSWORD_LOGIN, evidence, KEYS_ONLY, (host,))
 
 
 def _describe_key(key: AuthorizedKey) -> str:

@@ -9,8 +9,9 @@ from holdfast import __version__
 from holdfast.audit import access, packages, ports, tls
 from holdfast.audit.facts import Facts, read_facts
 from holdfast.audit.lists import VulnerabilityLists
-from holdfast.audit.result import SERVERS, Audit, AuditFinding, Check, Unknown, merge_unknown, rank_findings
+from holdfast.audit.result import SERVERS, Audit, Check, Unknown, merge_unknown, rank_findings
 from holdfast.design.design import Design
+from holdfast.model.finding import Finding
 from holdfast.runner import agent
 from holdfast.runner.agent import HelperError
 from holdfast.runner.fleet import Fleet, run_on_hosts
@@ -84,7 +85,7 @@ def _summarize_host_checks(
         )
 
 
-def _judge_hosts(design: Design, facts: Mapping[str, Facts], lists: VulnerabilityLists) -> Iterable[AuditFinding]:
+def _judge_hosts(design: Design, facts: Mapping[str, Facts], lists: VulnerabilityLists) -> Iterable[Finding]:
     for host, host_facts in facts.items():
         yield from packages.judge_packages(host, host_facts, lists)
         yield from access.judge_access(host, host_facts, access.secret_files(design, host))

@@ -5,8 +5,9 @@ from datetime import UTC, datetime, timedelta
 
 from holdfast.audit.facts import Facts, InstalledPackage
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE, VulnerabilityLists
-from holdfast.audit.result import AuditFinding, Check, Severity, Unknown, join_limited
+from holdfast.audit.result import Check, Unknown, join_limited, make_finding
 from holdfast.audit.tracker import Vulnerability, source_versions
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.updates import read_updates
 
 VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing updates", "packages from elsewhere"
@@ -16,7 +17,7 @@ MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
 REMEDY = "holdfast patch installs security updates, host by host; with --all, the other updates too"
 
 
-def judge_packages(host: str, facts: Facts, lists: VulnerabilityLists) -> Iterator[AuditFinding]:
+def judge_packages(host: str, facts: Facts, lists: VulnerabilityLists) -> Iterator[Finding]:
     """Yield the package findings of one host."""
     updates = [update for update in read_updates(facts.updates) if update.old]
     source_of = {package.name: package.source for package in facts.packages}
@@ -31,10 +32,10 @@ def judge_packages(host: str, facts: Facts, lists: VulnerabilityLists) -> Iterat
         elif source_of.get(update.name) not in reported_sources:
             summary = f"{update.name} is missing a security update"
             evidence = f"{update.old} is installed, {update.new} is available"
-            yield AuditFinding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, (host,))
+            yield make_finding(UPDATES, update.name, Severity.MEDIUM, summary, evidence, REMEDY, (host,))
     if other_updates:
         evidence = join_limited(other_updates)
-        yield AuditFinding(
+        yield make_finding(
             UPDATES, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, (host,)
         )
     yield from _find_third_party(host, facts, {update.name for update in updates if DEBIAN in update.origin})
@@ -52,7 +53,7 @@ def urgent_vulnerabilities(
 
 def _vulnerability_finding(
     host: str, source: str, version: str, urgent: list[Vulnerability], lists: VulnerabilityLists
-) -> AuditFinding:
+) -> Finding:
     exploited = [entry for entry in urgent if entry.name in lists.exploited]
     if exploited:
         severity, summary = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
@@ -63,17 +64,17 @@ def _vulnerability_finding(
     worst_first = sorted(urgent, key=lambda entry: (entry not in exploited, not entry.remote, entry.name))
     evidence = f"version {version}: {join_limited(entry.name for entry in worst_first)}"
     remedy = REMEDY if any(entry.has_update for entry in urgent) else "Debian has no update yet: stop or firewall it"
-    return AuditFinding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, (host,))
+    return make_finding(VULNERABILITIES, source, severity, f"{source} {summary}", evidence, remedy, (host,))
 
 
-def _find_third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[AuditFinding]:
+def _find_third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[Finding]:
     """Yield a finding for each package that Debian has neither in the installed version nor in a newer one."""
     if not facts.debians:
         return
     debian_packages = {*facts.debians, *updated}
     for package in facts.packages:
         if package.name not in debian_packages:
-            yield AuditFinding(
+            yield make_finding(
                 THIRD_PARTY,
                 package.name,
                 Severity.LOW,

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
 from holdfast.audit.facts import Listener
-from holdfast.audit.result import AuditFinding, Check, Severity, Unknown
+from holdfast.audit.result import Check, Unknown, make_finding
 from holdfast.design.design import Design
 from holdfast.model.component import Flow
+from holdfast.model.finding import Finding, Severity
 from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, run_on_hosts
 from holdfast.runner.onhost.connect import OPEN, tried
@@ -145,9 +146,7 @@ def find_unscanned_hosts(design: Design, accepted: Iterable[Target], hosts: Iter
     return {host: reason.format(address) for host, address in scanned_addresses.items() if address not in reached}
 
 
-def judge_ports(
-    design: Design, listening: Mapping[str, Iterable[Listener]], scan: PortScan
-) -> tuple[AuditFinding, ...]:
+def judge_ports(design: Design, listening: Mapping[str, Iterable[Listener]], scan: PortScan) -> tuple[Finding, ...]:
     """Return a finding for each open port that the design does not need, with the sources that reach it."""
     host_by_address = {
         address: host.name for host in design.spec.hosts for address in (host.address, host.public) if address
@@ -182,7 +181,7 @@ def judge_ports(
 
 def _port_finding(
     port: tuple[str, str, int], sources: list[str], program: str | None, networks: tuple[str, ...]
-) -> AuditFinding:
+) -> Finding:
     host, protocol, number = port
     reason = f"though it is only for {', '.join(networks)}" if networks else "and nothing in the design needs it"
     if "" in sources:
@@ -197,7 +196,7 @@ def _port_finding(
     stop = () if networks else (f"stop the listener ({program or 'see ss -tulpn'})",)
     close = ("holdfast apply removes firewall rules that were added by hand",) if sources else ()
     remedy = "; ".join((*stop, *close))
-    return AuditFinding(
+    return make_finding(
         NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {summary}", evidence, remedy, (host,)
     )
 

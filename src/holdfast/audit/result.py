@@ -2,39 +2,13 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
-from enum import IntEnum
 from typing import Any
+
+from holdfast.model.finding import Finding, Severity, merge_hosts
 
 SCHEMA_VERSION = 1
 # The check of whether a server responds. All other checks of that server depend on it.
 SERVERS = "servers"
-
-
-class Severity(IntEnum):
-    """How much a finding matters; a larger value is fixed first."""
-
-    LOW = 1
-    MEDIUM = 2
-    HIGH = 3
-    CRITICAL = 4
-
-    @property
-    def word(self) -> str:
-        """The severity as it is printed."""
-        return self.name.lower()
-
-
-@dataclass(frozen=True, slots=True)
-class AuditFinding:
-    """A problem to fix, summarized in ``what``. ``subject`` identifies it, and stays the same between audits."""
-
-    check: str
-    subject: str
-    severity: Severity
-    what: str
-    evidence: str
-    remedy: str
-    hosts: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,19 +49,26 @@ class Audit:
     digest: str
     at: str
     checks: tuple[Check, ...]
-    findings: tuple[AuditFinding, ...]
+    findings: tuple[Finding, ...]
     unknown: tuple[Unknown, ...]
     logins: tuple[Login, ...]
     former: str = ""
-    new: tuple[AuditFinding, ...] = ()
-    gone: tuple[AuditFinding, ...] = ()
+    new: tuple[Finding, ...] = ()
+    gone: tuple[Finding, ...] = ()
 
     def as_json(self) -> dict[str, Any]:
         """Return the audit as plain data."""
         data = asdict(self)
         for name in ("findings", "new", "gone"):
-            data[name] = [finding | {"severity": finding["severity"].word} for finding in data[name]]
+            data[name] = [_finding_json(finding) for finding in getattr(self, name)]
         return {"schema_version": SCHEMA_VERSION} | data
+
+
+def make_finding(
+    check: str, subject: str, severity: Severity, what: str, evidence: str, remedy: str, hosts: tuple[str, ...]
+) -> Finding:
+    """Return a finding with every field that an audit needs. ``subject`` must stay the same between audits."""
+    return Finding(what, "", remedy, severity, hosts, evidence, check, subject)
 
 
 def join_limited(names: Iterable[str], limit: int = 12) -> str:
@@ -97,12 +78,9 @@ def join_limited(names: Iterable[str], limit: int = 12) -> str:
     return ", ".join(all_names[:limit]) + rest
 
 
-def rank_findings(findings: Iterable[AuditFinding]) -> tuple[AuditFinding, ...]:
+def rank_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     """Merge findings that are identical on several hosts, and sort them with the most severe first."""
-    hosts: dict[AuditFinding, set[str]] = {}
-    for finding in findings:
-        hosts.setdefault(replace(finding, hosts=()), set()).update(finding.hosts)
-    merged = (replace(finding, hosts=tuple(sorted(host_names))) for finding, host_names in hosts.items())
+    merged = merge_hosts(findings)
     return tuple(
         sorted(merged, key=lambda finding: (-finding.severity, finding.check, finding.subject, finding.hosts))
     )
@@ -142,20 +120,25 @@ def _required_checks(check: str, host: str) -> set[tuple[str, str]]:
     return {(check, ""), (check, host), (SERVERS, host)}
 
 
-def _finding_keys(findings: Iterable[AuditFinding]) -> Iterable[tuple[str, str, str]]:
+def _finding_keys(findings: Iterable[Finding]) -> Iterable[tuple[str, str, str]]:
     return ((finding.check, finding.subject, host) for finding in findings for host in finding.hosts)
 
 
-def _exclude_known(findings: Iterable[AuditFinding], known_keys: set[tuple[str, str, str]]) -> Iterable[AuditFinding]:
+def _exclude_known(findings: Iterable[Finding], known_keys: set[tuple[str, str, str]]) -> Iterable[Finding]:
     """Yield each finding, reduced to the hosts for which it is not in ``known_keys``."""
     for finding in findings:
         if hosts := tuple(host for host in finding.hosts if (finding.check, finding.subject, host) not in known_keys):
             yield replace(finding, hosts=hosts)
 
 
-def _parse_finding(data: Mapping[str, Any]) -> AuditFinding:
+def _finding_json(finding: Finding) -> dict[str, Any]:
+    keys = ("check", "subject", "severity", "what", "evidence", "remedy", "hosts")
+    return {key: getattr(finding, key) for key in keys} | {"severity": finding.severity.word}
+
+
+def _parse_finding(data: Mapping[str, Any]) -> Finding:
     # Under its old name, each vulnerability of an earlier audit would be reported as gone.
     check = data["check"].replace("known holes", "known vulnerabilities")
-    return AuditFinding(
+    return Finding(
         **{**data, "check": check, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])}
     )

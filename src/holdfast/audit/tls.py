@@ -11,9 +11,10 @@ from pathlib import Path
 
 from cryptography import x509
 
-from holdfast.audit.result import AuditFinding, Check, Severity, Unknown
+from holdfast.audit.result import Check, Unknown, make_finding
 from holdfast.design.design import Design
 from holdfast.model.domains import visited
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.terms import EntryTerms
 
 NAME = "TLS"
@@ -127,18 +128,18 @@ def _fetch_certificate(endpoint: Endpoint, context: ssl.SSLContext) -> bytes:
         return secured.getpeercert(binary_form=True) or b""
 
 
-def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[AuditFinding, ...]:
+def judge_handshakes(handshakes: Iterable[Handshake], now: datetime) -> tuple[Finding, ...]:
     """Return the findings of all handshakes that succeeded."""
     return tuple(
         finding for handshake in handshakes if not handshake.error for finding in _judge_handshake(handshake, now)
     )
 
 
-def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[AuditFinding]:
+def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
     endpoint, hosts = f"{handshake.endpoint.name}:{handshake.endpoint.port}", (handshake.endpoint.host,)
     if handshake.expires and handshake.expires < now + EXPIRY_MARGIN:
         expired = handshake.expires < now
-        yield AuditFinding(
+        yield make_finding(
             NAME,
             f"end of the certificate of {endpoint}",
             Severity.HIGH if expired else Severity.MEDIUM,
@@ -148,7 +149,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[AuditFindi
             hosts,
         )
     elif handshake.refused:
-        yield AuditFinding(
+        yield make_finding(
             NAME,
             f"chain of {endpoint}",
             Severity.LOW if handshake.own else Severity.MEDIUM,
@@ -158,7 +159,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[AuditFindi
             hosts,
         )
     if handshake.old:
-        yield AuditFinding(
+        yield make_finding(
             NAME,
             f"versions of {endpoint}",
             Severity.MEDIUM,

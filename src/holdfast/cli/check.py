@@ -6,12 +6,13 @@ import typer
 
 from holdfast.cli.common import FileOption
 from holdfast.cli.terminal import Format, OutputOption, emit
-from holdfast.design.design import plain
 from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
 from holdfast.design.load import explain
+from holdfast.model.finding import Finding, Severity
 from holdfast.views.failures import failure_lines
-from holdfast.views.tables import explain_lines, findings_lines
+from holdfast.views.findings import findings_lines
+from holdfast.views.tables import explain_lines
 from holdfast.views.terminal import show
 from holdfast.workflows.check import collect_findings, summarize_file
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
@@ -35,7 +36,7 @@ def check(
         "cluster": spec.name,
         "digest": design.digest,
         "sources": list(spec.sources),
-        "findings": [plain(finding) for finding in all_findings],
+        "findings": [_finding_json(finding) for finding in all_findings],
     }
     if show_all:
         data["settings"] = as_json(rows)
@@ -53,3 +54,14 @@ def check(
         show(failure_lines(singles, doubles, remedy(spec)))
     emit(output, data, findings_lines(all_findings))
     summarize_file(file, design)
+
+
+def _finding_json(finding: Finding) -> dict[str, str]:
+    severity = "info" if finding.severity is Severity.LOW else "warning"
+    return {
+        "kind": "finding",
+        "what": finding.what,
+        "where": finding.where,
+        "remedy": finding.remedy,
+        "severity": severity,
+    }

@@ -2,10 +2,11 @@
 
 import typer
 
-from holdfast.audit.result import Audit, Severity
+from holdfast.audit.result import Audit
 from holdfast.cli.common import FileOption, ListsOption, WithoutOption
 from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.model.errors import Exit
+from holdfast.model.finding import Severity
 from holdfast.views.audit import audit_lines
 from holdfast.views.terminal import say
 from holdfast.workflows.audit import AUDIT_FILE, audit_cluster

@@ -5,11 +5,12 @@ from dataclasses import replace
 
 from holdfast.model.component import Context
 from holdfast.model.contract import Rules
+from holdfast.model.finding import Finding
 from holdfast.model.guarantees import Feature, Guarantees
 from holdfast.model.member import Member
 from holdfast.model.note import Note, Topic
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, Finding, Layer, Problem, Spec
+from holdfast.model.spec import Durability, Layer, Problem, Spec
 
 
 def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules: Rules) -> Rules:

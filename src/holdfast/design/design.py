@@ -17,6 +17,7 @@ from holdfast.design.layer_conflicts import unreachable_layers
 from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
 from holdfast.model.contract import Component
+from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
 from holdfast.model.member import Member
 from holdfast.model.parts import (
@@ -36,7 +37,7 @@ from holdfast.model.parts import (
     values_in,
 )
 from holdfast.model.rotation import new_value_name, old_value_name
-from holdfast.model.spec import Finding, Problem, Spec
+from holdfast.model.spec import Problem, Spec
 from holdfast.model.terms import Terms
 
 T = TypeVar("T")

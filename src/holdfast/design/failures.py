@@ -7,9 +7,10 @@ from typing import Any
 
 from holdfast.design.design import Design, make_design, problems
 from holdfast.model.contract import Component
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.grouping import group_by_key
 from holdfast.model.outage import NO_OUTAGE, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Host, Spec
+from holdfast.model.spec import Host, Spec
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -121,7 +122,7 @@ def failure_findings(design: Design) -> Iterator[Finding]:
     worst = group_by_key((max(outages, key=lambda outage: outage.impact), name) for name, outages in lasting.items())
     for outage, names in worst.items():
         # Unshared folders may be intentional; where they are not, another warning covers them.
-        severity = "info" if outage.impact is Impact.UPLOADS else "warning"
+        severity = Severity.LOW if outage.impact is Impact.UPLOADS else Severity.MEDIUM
         message = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
         yield Finding(message, ", ".join(names), "holdfast check --failures has the details", severity)
     slowest = max(

@@ -6,8 +6,9 @@ from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.design.plain_secrets import has_secret, is_secret
 from holdfast.model.contract import Component
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.grouping import group_by_key
-from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.spec import Layer, Spec
 from holdfast.model.ssh_keys import NEW_KEY_REMEDY, find_key_weakness
 
 # The time from the switch command until the other site accepts writes; see docs/measured.md.
@@ -146,7 +147,9 @@ def _check_floating_address(site: Spec) -> Iterator[Finding]:
         return
     if vip in (site.network[1], site.network[-2]):
         message = f"{vip} is often the router's address: if it is, taking it cuts the whole network off"
-        yield Finding(message, location, "take an unused address", "warning" if vip == site.network[1] else "info")
+        yield Finding(
+            message, location, "take an unused address", Severity.MEDIUM if vip == site.network[1] else Severity.LOW
+        )
     subnets = group_by_key((IPv4Network(f"{site.host(name).address}/24", strict=False), name) for name in edge.hosts)
     if len(subnets) > 1:
         message = (

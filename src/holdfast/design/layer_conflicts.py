@@ -8,8 +8,9 @@ from holdfast.design.bind import Declarations, Instances
 from holdfast.design.validation_messages import describe_path
 from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.member import Member
-from holdfast.model.spec import Finding, Layer, Problem, Spec
+from holdfast.model.spec import Layer, Problem, Spec
 
 
 def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
@@ -29,7 +30,10 @@ def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
     message = "the firewall lets only hosts of the cluster in: clients elsewhere reach nothing but SSH"
     return (
         Finding(
-            message, layer_names, "run the clients on hosts of the cluster (layers app and edge)", severity="info"
+            message,
+            layer_names,
+            "run the clients on hosts of the cluster (layers app and edge)",
+            severity=Severity.LOW,
         ),
     )
 

@@ -26,10 +26,11 @@ from holdfast.design.user_files import check_user_files, login_key_findings, sou
 from holdfast.design.validation_messages import describe_path
 from holdfast.model.contract import Component
 from holdfast.model.fields import quote_input
+from holdfast.model.finding import Finding
 from holdfast.model.parts import GIVEN, IMPORTED
 from holdfast.model.recipe import Recipe
 from holdfast.model.rotation import PHASE, Phase
-from holdfast.model.spec import Finding, Problem, Source, Spec
+from holdfast.model.spec import Problem, Source, Spec
 from holdfast.model.staging import stagings_in
 from holdfast.model.survivor import lost_hosts_in
 

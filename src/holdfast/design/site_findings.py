@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from itertools import permutations
 
 from holdfast.design.design import Design
-from holdfast.model.spec import Finding, Spec
+from holdfast.model.finding import Finding, Severity
+from holdfast.model.spec import Spec
 from holdfast.model.storage import repositories
 
 
@@ -19,7 +20,7 @@ def site_findings(design: Design) -> Iterator[Finding]:
     remedy = (
         "allow it between all public addresses" if spec.wireguard else "allow these in both directions, without NAT"
     )
-    yield Finding(f"they connect to each other at {format_cross_site_ports(design)}", "sites", remedy, "info")
+    yield Finding(f"they connect to each other at {format_cross_site_ports(design)}", "sites", remedy, Severity.LOW)
 
 
 def site_weaknesses(spec: Spec) -> Iterator[Finding]:
@@ -47,7 +48,9 @@ def _single_server_findings(site: Spec, name: str) -> Iterator[Finding]:
             f"one server cannot fail over. While {name} is in charge, {site.hosts[0].name} carries all load, "
             "each restart interrupts customers, and its death is the loss of a site"
         )
-        yield Finding(message, f"site {name}", "keep it in charge only briefly, or give it three servers", "info")
+        yield Finding(
+            message, f"site {name}", "keep it in charge only briefly, or give it three servers", Severity.LOW
+        )
 
 
 def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding]:
@@ -61,13 +64,13 @@ def _site_loss_findings(spec: Spec, first: str, second: str) -> Iterator[Finding
         f"if it is lost while in charge, nobody is served until you act.{loss_text}",
         f"site {first}",
         f"holdfast site switch {second} --lost {first}; the drill site-lost measures it",
-        "info",
+        Severity.LOW,
     )
     yield Finding(
         f"if it is lost as the standby, {first} goes on. But after a power cut {first} serves nothing until you act",
         f"site {second}",
         f"holdfast site switch {first} --lost {second}",
-        "info",
+        Severity.LOW,
     )
 
 

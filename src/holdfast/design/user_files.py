@@ -8,8 +8,9 @@ from pathlib import PurePath
 from holdfast.design.errors import SourceError
 from holdfast.model.contract import Component
 from holdfast.model.fields import quote_input
+from holdfast.model.finding import Finding
 from holdfast.model.folders import is_system_path
-from holdfast.model.spec import Finding, Problem, Source, Spec
+from holdfast.model.spec import Problem, Source, Spec
 
 ReadText = Callable[[str], str]
 

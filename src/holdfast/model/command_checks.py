@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Iterator
 
 from holdfast.model.fields import quote_input
-from holdfast.model.spec import Finding
+from holdfast.model.finding import Finding
 
 _QUOTED = r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\""""
 _WORD = re.compile(rf"(?:{_QUOTED}|\S)+")

@@ -10,6 +10,7 @@ from holdfast.model.backup import Copy, Inventory, StateCopy
 from holdfast.model.component import Context, Declaration, Drain, Neighbour
 from holdfast.model.diagnosis import Symptom
 from holdfast.model.fault import Fault, Milestone
+from holdfast.model.finding import Finding
 from holdfast.model.guarantees import Guarantees
 from holdfast.model.history import History
 from holdfast.model.logs import LogSearch
@@ -22,7 +23,7 @@ from holdfast.model.probes import Probe, Reading, Watch
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import PreparedReleasesQuery, RecoveryTarget, TargetSearch
 from holdfast.model.site_state import Term
-from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
+from holdfast.model.spec import Host, Layer, Options, Problem, Spec
 from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
 from holdfast.model.tree import Tree

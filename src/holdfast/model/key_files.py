@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
 
-from holdfast.model.spec import Finding, Layer
+from holdfast.model.finding import Finding
+from holdfast.model.spec import Layer
 
 
 @dataclass(frozen=True, slots=True)

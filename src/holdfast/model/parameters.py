@@ -5,7 +5,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from holdfast.model.spec import Finding, Layer
+from holdfast.model.finding import Finding
+from holdfast.model.spec import Layer
 
 Scalar = bool | int | float | str
 

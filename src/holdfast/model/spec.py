@@ -386,13 +386,3 @@ class Problem:
     message: str
     hint: str = ""
     on_key: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """A weakness of a valid design: what would be lost, where, and the cheapest remedy."""
-
-    what: str
-    where: str
-    remedy: str
-    severity: str = "warning"

@@ -7,6 +7,7 @@ from typing import Any
 
 from holdfast.design.cluster_status import with_warning
 from holdfast.design.design import Design
+from holdfast.model.finding import Finding
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
 from holdfast.model.probes import Reading, State
@@ -29,14 +30,6 @@ _RESULT_TEXTS = {
     "watchdog": "hung",
 }
 _DISK_FULL_REMEDY = "holdfast apply shows what fills the disk, and frees a reserve to give you time to clean up"
-
-
-@dataclass(frozen=True, slots=True)
-class Cause:
-    """A reason why a member is unhealthy (``what``), and its remedy; "" leaves the remedy to another source."""
-
-    what: str
-    remedy: str = ""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -128,7 +121,7 @@ def units_of(design: Design, member: Member) -> tuple[str, ...]:
     )
 
 
-def causes_of(design: Design, member: Member, observed: Data, evidence: Data) -> tuple[Cause, ...]:
+def causes_of(design: Design, member: Member, observed: Data, evidence: Data) -> tuple[Finding, ...]:
     """Return the causes of a member's problem that its own host shows, the most fundamental first."""
     folders = [part.path for part in design.parts[member] if isinstance(part, Directory)]
     folders += [path for name in units_of(design, member) for path in evidence["homes"].get(name, ())]
@@ -137,9 +130,9 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
     # Folders with the same free space are on the same disk.
     full = {problems["full"]: path for path, problems in reversed(problem_folders.items()) if "full" in problems}
     causes = [
-        *(Cause(f"the disk of {path} is full", _DISK_FULL_REMEDY) for path in full.values()),
+        *(Finding(f"the disk of {path} is full", remedy=_DISK_FULL_REMEDY) for path in full.values()),
         *(
-            Cause(f"the disk of {path} is read-only", "check that disk")
+            Finding(f"the disk of {path} is read-only", remedy="check that disk")
             for path in problem_folders
             if "read_only" in problem_folders[path]
         ),
@@ -152,7 +145,7 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
                 continue
             item, actual_owner, owner = problems["wrong_owner"]
             remedy = f"on {member.host}: chown -R {owner}: {item}; then {_APPLY}"
-            causes.append(Cause(f"{item} belongs to {actual_owner}, not to {owner}", remedy))
+            causes.append(Finding(f"{item} belongs to {actual_owner}, not to {owner}", remedy=remedy))
     causes += [
         cause
         for name in units_of(design, member)
@@ -161,23 +154,25 @@ def causes_of(design: Design, member: Member, observed: Data, evidence: Data) ->
     return tuple(dict.fromkeys(causes))
 
 
-def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[JournalLine, ...]) -> Cause | None:
+def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[JournalLine, ...]) -> Finding | None:
     """Return the reason why a unit is not running, or None if it runs or need not run."""
     state, pid = facts.get("ActiveState"), facts.get("MainPID")
     if facts.get("halted"):
-        return Cause(f"{name} is suspended: its process {pid} received SIGSTOP", f"on {host}: kill -CONT {pid}")
+        return Finding(
+            f"{name} is suspended: its process {pid} received SIGSTOP", remedy=f"on {host}: kill -CONT {pid}"
+        )
     restart_count = int(facts.get("NRestarts") or 0)
     if state == "activating" and restart_count:
-        return Cause(f"{name} keeps crashing: {restart_count} restarts so far")
+        return Finding(f"{name} keeps crashing: {restart_count} restarts so far")
     # A unit started by a timer or a path unit is expected to exit.
     on_demand = facts.get("Type") == "oneshot" or facts.get("UnitFileState") == "static"
     if state not in ("inactive", "failed") or (state == "inactive" and on_demand):
         return None
     # Masked permanently, or until the next boot ("masked-runtime").
     if facts.get("LoadState") == "masked" or facts.get("UnitFileState", "").startswith("masked"):
-        return Cause(f"{name} is masked, so nothing starts it", f"{_APPLY} unmasks and starts it")
+        return Finding(f"{name} is masked, so nothing starts it", remedy=f"{_APPLY} unmasks and starts it")
     if facts.get("LoadState") == "not-found":
-        return Cause(f"there is no {name} any more", _APPLY)
+        return Finding(f"there is no {name} any more", remedy=_APPLY)
     if state == "inactive":
         timestamp = facts.get("InactiveEnterTimestamp", "").removeprefix("@")
         since = f" at {datetime.fromtimestamp(float(timestamp)).astimezone():%H:%M:%S}" if timestamp else ""
@@ -188,9 +183,9 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], journal: tuple[Jo
             if timestamp
             else "is not started"
         )
-        return Cause(f"{name} {outcome}", f"{_APPLY} starts it")
+        return Finding(f"{name} {outcome}", remedy=f"{_APPLY} starts it")
     outcome = _RESULT_TEXTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
-    return Cause(f"{name} {outcome}")
+    return Finding(f"{name} {outcome}")
 
 
 def _journal_of(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
@@ -213,7 +208,7 @@ def _diagnostic_parts(design: Design, member: Member) -> list[Directory | File |
     return [part for part in design.parts[member] if isinstance(part, (Directory, File, Package, User))]
 
 
-def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterable[Cause]:
+def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterable[Finding]:
     """Yield the changes made to a member outside Holdfast since the last apply."""
     if not observed:
         return
@@ -226,19 +221,21 @@ def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterab
         if isinstance(part, File):
             written_sha256 = ledger["files"].get(part.path, {}).get("sha256")
             if written_sha256 and state["state"] == "absent":
-                yield Cause(f"{part.path} is missing", f"{_APPLY} writes it again")
+                yield Finding(f"{part.path} is missing", remedy=f"{_APPLY} writes it again")
             elif written_sha256 and state.get("sha256") != written_sha256:
-                yield Cause(f"{part.path} was changed by hand", f"holdfast diff shows how, {_APPLY} undoes it")
+                yield Finding(
+                    f"{part.path} was changed by hand", remedy=f"holdfast diff shows how, {_APPLY} undoes it"
+                )
             elif written_sha256 and state.get("why") != "content":
-                yield Cause(f"{part.path} is {state.get('why')}", _APPLY)
+                yield Finding(f"{part.path} is {state.get('why')}", remedy=_APPLY)
         elif applied:
             name = part.path if isinstance(part, Directory) else f"{type(part).__name__.lower()} {part.name}"
-            yield Cause(f"{name} is {state.get('why') or 'missing'}", _APPLY)
+            yield Finding(f"{name} is {state.get('why') or 'missing'}", remedy=_APPLY)
 
 
 def blocked_connections(
     design: Design, member: Member, closed: Iterable[BlockedConnection], readings: Mapping[Member, Reading]
-) -> tuple[Cause, ...]:
+) -> tuple[Finding, ...]:
     """Return causes for the blocked connections that a member depends on."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
     relevant = [
@@ -251,7 +248,8 @@ def blocked_connections(
         if not connection.refused or readings[owner].state is State.OK
     ]
     return tuple(
-        Cause(sentence, _format_firewall_remedy(relevant)) for sentence in describe_blocked_connections(relevant)
+        Finding(sentence, remedy=_format_firewall_remedy(relevant))
+        for sentence in describe_blocked_connections(relevant)
     )
 
 
@@ -289,7 +287,7 @@ def _format_list(items: Iterable[object]) -> str:
     return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
-def prepend_causes(reading: Reading, causes: tuple[Cause, ...], log_reason: str) -> Reading:
+def prepend_causes(reading: Reading, causes: tuple[Finding, ...], log_reason: str) -> Reading:
     """Return the reading with its causes first, and the observed symptom after them in brackets."""
     summary = "; ".join(cause.what for cause in causes[:_MAX_CAUSES])
     if log_reason and log_reason not in reading.reason and not reading.lasting:

@@ -97,8 +97,7 @@ def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     if newest.follows(read_stamp(folder)):
         raise RunError(
             f"{newest.by} changed the cluster at {newest.at} (holdfast {respell_command(newest.command)}), "
-            "and this folder does not "
-            "know of it: holdfast join brings it up to date"
+            "and this folder does not know of it: holdfast join brings it up to date"
         )
 
 

@@ -1,25 +1,20 @@
 """Render a security audit for the terminal, and as a report in Markdown or HTML."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 
 from rich.console import RenderableType
 
-from holdfast.audit.result import Audit, AuditFinding, Severity
+from holdfast.audit.result import Audit
 from holdfast.drills.record import Verdict
-from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.model.finding import Finding
+from holdfast.views.findings import finding_lines
+from holdfast.views.page import BLANK, Page, make_line
 from holdfast.views.report.document import banner, html_document, markdown_to_html
 from holdfast.views.report.markdown import bullets, escape_markdown, table
-from holdfast.views.symbols import REMARK, SEVERITIES, Look
+from holdfast.views.symbols import SEVERITIES, Look
 from holdfast.views.text import capitalize_first, clean, counted, format_list
 
-_WORST = SEVERITIES["error"]
-LOOKS = {
-    Severity.CRITICAL: _WORST,
-    Severity.HIGH: _WORST,
-    Severity.MEDIUM: SEVERITIES["warning"],
-    Severity.LOW: REMARK,
-}
 CLEAN, UNKNOWN = Look("●", "bold green"), Look("?", "magenta")
 # The HTML page reuses the symbols and colours of the drill report.
 _SEVERITY_VERDICTS = {
@@ -46,10 +41,12 @@ def headline(audit: Audit) -> str:
 
 def audit_lines(audit: Audit) -> RenderableType:
     """Render an audit for the terminal, with the most severe findings first."""
-    look = LOOKS[audit.findings[0].severity] if audit.findings else UNKNOWN if audit.unknown else CLEAN
+    look = SEVERITIES[audit.findings[0].severity] if audit.findings else UNKNOWN if audit.unknown else CLEAN
     new_findings = set(audit.new)
     lines = [make_line((f"{look.symbol} {audit.cluster}", look.style), f": {headline(audit)}"), BLANK]
-    lines += [line for finding in audit.findings for line in _finding_lines(finding, finding in new_findings)]
+    for finding in audit.findings:
+        label = f"{finding.severity.word} new" if finding in new_findings else finding.severity.word
+        lines += finding_lines(finding, label)
     for unknown in audit.unknown:
         prefix = f"{format_list(unknown.hosts)}: " if unknown.hosts else ""
         lines.append(make_line((UNKNOWN.symbol, UNKNOWN.style), f" {prefix}{clean(unknown.why)}", hang=2))
@@ -64,17 +61,6 @@ def audit_lines(audit: Audit) -> RenderableType:
         *(make_line((f"{check.name}: ", "dim"), (clean(check.looked_at), "dim")) for check in audit.checks),
     ]
     return Page(tuple(lines))
-
-
-def _finding_lines(finding: AuditFinding, is_new: bool) -> Iterator[Line]:
-    look = LOOKS[finding.severity]
-    mark = ("new ", "bold") if is_new else ""
-    hosts = (format_list(finding.hosts), "bold")
-    yield make_line(
-        (f"{look.symbol} {finding.severity.word} ", look.style), mark, hosts, f": {clean(finding.what)}", hang=2
-    )
-    yield make_line((clean(finding.evidence), "dim"), indent=2)
-    yield make_line((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)
 
 
 def _describe_changes(audit: Audit) -> str:
@@ -126,7 +112,7 @@ def _report_blocks(audit: Audit) -> list[str]:
     ]
 
 
-def _findings_table(findings: Iterable[AuditFinding]) -> str:
+def _findings_table(findings: Iterable[Finding]) -> str:
     rows = (
         (finding.severity.word, format_hosts(finding.hosts), finding.what, finding.evidence, finding.remedy)
         for finding in findings

@@ -6,10 +6,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
-from rich.text import Text
-
 from holdfast.audit import tls
-from holdfast.audit.result import Severity
 from holdfast.design import cluster_status
 from holdfast.drills.record import Verdict
 from holdfast.model import canary, ssh_keys
@@ -17,11 +14,15 @@ from holdfast.model.aliases import respell_command
 from holdfast.model.backup import Backups
 from holdfast.model.backup_status import OVERDUE_AFTER_S
 from holdfast.model.errors import KnownError
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.monitoring import MonitoringOptions
+from holdfast.model.probes import State
 from holdfast.runner.plan import Plan
 from holdfast.views.description.subject import Record, Subject
+from holdfast.views.findings import finding_lines
 from holdfast.views.page import BLANK, Line, Page, make_line
-from holdfast.views.text import clean, counted, format_list, unique
+from holdfast.views.symbols import SEVERITIES, STATES, Look
+from holdfast.views.text import counted, format_list, unique
 
 # Older test results no longer count as evidence.
 MAX_AGE = timedelta(days=30)
@@ -82,7 +83,7 @@ def _require(is_met: bool, reason: str) -> Outcome:
 
 
 def _check_design(facts: Facts) -> Outcome:
-    return _make_outcome(finding.what for finding in facts.subject.findings if finding.severity != "info")
+    return _make_outcome(finding.what for finding in facts.subject.findings if finding.severity != Severity.LOW)
 
 
 def _check_patching(facts: Facts) -> Outcome:
@@ -368,8 +369,13 @@ def _evaluate_item(item: Item, facts: Facts) -> Outcome:
         return Outcome(Result.UNKNOWN, f"an answer cannot be read: {error}")
 
 
-_STYLES = {Result.OK: "green", Result.MANUAL: "cyan", Result.UNKNOWN: "magenta", Result.OPEN: "bold red"}
-_INDENT = 9
+_LOOKS = {
+    Result.OK: STATES[State.OK],
+    Result.SKIPPED: Look("·", "dim"),
+    Result.MANUAL: SEVERITIES[Severity.LOW],
+    Result.UNKNOWN: STATES[State.UNKNOWN],
+    Result.OPEN: SEVERITIES[Severity.HIGH],
+}
 
 
 def checklist_lines(outcomes: Checklist) -> Page:
@@ -380,9 +386,6 @@ def checklist_lines(outcomes: Checklist) -> Page:
 
 
 def _item_lines(item: Item, outcome: Outcome) -> Iterator[Line]:
-    result = Text(outcome.result.ljust(_INDENT), _STYLES.get(outcome.result, "dim"))
-    yield make_line(result, (item.name, "bold"), f": {item.goal}", hang=_INDENT)
-    if outcome.reason:
-        yield make_line(clean(outcome.reason), indent=_INDENT)
-    if outcome.result in (Result.OPEN, Result.MANUAL):
-        yield make_line((f"→ {item.remedy}", "cyan"), indent=_INDENT, hang=2)
+    remedy = item.remedy if outcome.result in (Result.OPEN, Result.MANUAL) else ""
+    finding = Finding(item.goal, item.name, remedy, evidence=outcome.reason)
+    return finding_lines(finding, outcome.result, _LOOKS[outcome.result])

@@ -1,20 +1,24 @@
 """Render the result of a preflight for the terminal."""
 
-from collections.abc import Iterator
-
 from rich.console import RenderableType
 
 from holdfast.model.probes import State
-from holdfast.runner.preflight.findings import Obstacle, Preflight
-from holdfast.views.page import BLANK, Line, Page, make_line
+from holdfast.runner.preflight.findings import Preflight
+from holdfast.views.findings import finding_lines
+from holdfast.views.page import BLANK, Page, make_line
 from holdfast.views.symbols import SEVERITIES, STATES
-from holdfast.views.text import clean, counted, format_list, join_names
+from holdfast.views.text import counted, format_list, join_names
 
 
 def preflight_lines(preflight: Preflight) -> RenderableType:
     """Render each obstacle with its remedy, followed by a one-line summary."""
-    lines = [line for obstacle in preflight.obstacles for line in _obstacle_lines(obstacle)]
-    look = SEVERITIES["error" if preflight.refuses else "warning"] if preflight.obstacles else STATES[State.OK]
+    obstacles = preflight.obstacles
+    lines = [
+        line
+        for obstacle in obstacles
+        for line in finding_lines(obstacle, "refused" if obstacle.refuses else "warning")
+    ]
+    look = SEVERITIES[max(obstacle.severity for obstacle in obstacles)] if obstacles else STATES[State.OK]
     return Page(
         (
             *lines,
@@ -33,10 +37,3 @@ def summarize_preflight(preflight: Preflight) -> str:
         return "preflight: every host is set up already; holdfast status shows how they are"
     rest = f" ({format_list(preflight.set_up)}: set up already)" if preflight.set_up else ""
     return f"preflight{f' of {format_list(preflight.examined)}' if preflight.examined else ''}: {result}{rest}"
-
-
-def _obstacle_lines(obstacle: Obstacle) -> Iterator[Line]:
-    look, label = (SEVERITIES["error"], "refused") if obstacle.refuses else (SEVERITIES["warning"], "warning")
-    hosts = (format_list(obstacle.hosts), "bold")
-    yield make_line((f"{look.symbol} {label} ", look.style), hosts, f": {clean(obstacle.what)}", hang=2)
-    yield make_line((f"→ {clean(obstacle.remedy)}", "cyan"), indent=2, hang=2)

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from holdfast.design import cluster_status
+from holdfast.model.finding import Severity
 from holdfast.model.parts import Effect
 from holdfast.model.probes import State
 
@@ -41,8 +42,12 @@ ACTIONS: Mapping[str, str] = {"+": "green", "~": "yellow", "-": "red"}
 
 # Roles that only one member holds. An operator looks for these first.
 LEADING_ROLES = frozenset({"leader", "primary", "writer", "holder"})
-SEVERITIES: Mapping[str, Look] = {"error": Look("✖", "bold red"), "warning": Look("▲", "yellow")}
-REMARK = Look("·", "cyan")
+SEVERITIES: Mapping[Severity, Look] = {
+    Severity.CRITICAL: Look("✖", "bold red"),
+    Severity.HIGH: Look("✖", "bold red"),
+    Severity.MEDIUM: Look("▲", "yellow"),
+    Severity.LOW: Look("·", "cyan"),
+}
 
 
 def by_urgency(state: State) -> int:

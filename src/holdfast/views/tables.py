@@ -9,29 +9,9 @@ from rich.text import Text
 
 from holdfast.design.explain import Setting
 from holdfast.model.aliases import respell_command
-from holdfast.model.spec import Finding
 from holdfast.runner.runs import RunSummary
-from holdfast.views.page import BLANK, Line, Page, columns, heading_row, make_line
-from holdfast.views.symbols import REMARK, SEVERITIES
-from holdfast.views.text import clean, counted
-
-
-def findings_lines(findings: Iterable[Finding]) -> RenderableType:
-    """Return the weaknesses of a design, each with its consequence and the cheapest remedy."""
-    all_findings = tuple(findings)
-    if not all_findings:
-        return Page((make_line(("● no weakness found in this design", "green")),))
-    lines = [line for finding in all_findings for line in _finding(finding)]
-    return Page((*lines, BLANK, make_line((counted(len(all_findings), "finding"), "bold"))))
-
-
-def _finding(finding: Finding) -> tuple[Line, ...]:
-    look = SEVERITIES.get(finding.severity, REMARK)
-    where = (clean(finding.where), "bold")
-    first = make_line((look.symbol, look.style), " ", where, f": {clean(finding.what)}", hang=2)
-    return (
-        (first, make_line((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)) if finding.remedy else (first,)
-    )
+from holdfast.views.page import Page, columns, heading_row, make_line
+from holdfast.views.text import clean
 
 
 def history_lines(past: Iterable[RunSummary]) -> RenderableType:

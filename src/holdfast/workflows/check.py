@@ -11,8 +11,8 @@ from holdfast.design.errors import SourceError
 from holdfast.design.failures import failure_findings
 from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, tree_of, weaknesses
 from holdfast.design.site_findings import site_findings
+from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
-from holdfast.model.spec import Finding
 from holdfast.model.tree import Tree
 from holdfast.views.terminal import say
 from holdfast.views.text import counted

@@ -28,7 +28,7 @@ from holdfast.moving.uploads import examine
 from holdfast.moving.wordpress import LAYER, SOURCE, DumpRewriter, MoveOptions, OldSite, Origin
 from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
-from holdfast.views.tables import findings_lines
+from holdfast.views.findings import findings_lines
 from holdfast.views.terminal import say, show
 from holdfast.views.text import counted, format_list
 from holdfast.workflows.changes import apply_plan

@@ -29,7 +29,7 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
     result = asyncio.run(examine_servers(cluster))
     # The plan lists these itself, and --take-over may allow them.
     result = replace(
-        result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check is not Check.TAKEOVER)
+        result, obstacles=tuple(obstacle for obstacle in result.obstacles if obstacle.check != Check.TAKEOVER)
     )
     stderr_console.print(preflight_lines(result), soft_wrap=True, markup=False)
     if result.refuses:

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from holdfast.components.app.spec import AppOptions, port_of
 from holdfast.model.command_checks import command_findings, script_findings
 from holdfast.model.fields import duration_seconds, quote_input
-from holdfast.model.spec import Finding, Layer
+from holdfast.model.finding import Finding
+from holdfast.model.spec import Layer
 
 # Each entry: a pattern for the option, a pattern for its command, the harm, and the remedy.
 _MISTAKES = (

@@ -10,7 +10,8 @@ from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
 from holdfast.components.app.written import PAGE_CACHE, written_folders
 from holdfast.model import htaccess
 from holdfast.model.fields import quote_input
-from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.finding import Finding
+from holdfast.model.spec import Layer, Spec
 from holdfast.model.tree import Tree
 
 # Files at the top of a site, or named like a copy of it. Others further down are downloads, or belong to a plugin.

@@ -9,7 +9,8 @@ from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.spec import AppOptions
 from holdfast.components.app.weaknesses import LOCAL_SESSIONS, is_for_development, session_remedy
 from holdfast.model.fields import quote_input
-from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.finding import Finding
+from holdfast.model.spec import Layer, Spec
 from holdfast.model.tree import Tree
 
 _LOGIN_KEY = re.compile(

@@ -8,9 +8,10 @@ from holdfast.components.app.command_check import command_weaknesses
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches
 from holdfast.model.component import Context
 from holdfast.model.fields import quote_input
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.folders import is_system_path
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Layer, ShardedOptions, Spec
+from holdfast.model.spec import Layer, ShardedOptions, Spec
 from holdfast.model.storage import BackupOptions
 
 LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their login or cart"
@@ -132,7 +133,7 @@ def _check_environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
             message, f"{prefix}.secrets", f"remove it, and run holdfast secret set {name} --app {layer.name}"
         )
     if options.mail == "catch":
-        yield Finding("its mail never leaves the host", f"{prefix}.mail", "remove it to go live", "info")
+        yield Finding("its mail never leaves the host", f"{prefix}.mail", "remove it to go live", Severity.LOW)
     if spec.of_kind("database") and options.database != NO_DATABASE:
         for option, names in (("environment", options.environment), ("secrets", options.secrets)):
             if overridden := ", ".join(name for name in _DATABASE_LOGIN if name in names):

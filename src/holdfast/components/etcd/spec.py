@@ -3,9 +3,10 @@
 from collections.abc import Iterable, Iterator
 
 from holdfast.model.component import Context
+from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Layer, Problem, Spec
+from holdfast.model.spec import Layer, Problem, Spec
 from holdfast.model.storage import exposed_hosts
 
 _SMALL_CLUSTER_SIZE, _LARGE_CLUSTER_SIZE = 3, 5

@@ -3,8 +3,9 @@
 from collections.abc import Iterator, Mapping
 
 from holdfast.components.galera.parameters import format_value, normalize_name
+from holdfast.model.finding import Finding
 from holdfast.model.parameters import Risk, Scalar, above, below, find_risky_parameters, one_of, other_than
-from holdfast.model.spec import Finding, Layer
+from holdfast.model.spec import Layer
 
 _ON, _OFF, _SET = one_of("on"), one_of("off"), other_than("", "off")
 _MB = 2**20

@@ -9,9 +9,10 @@ from holdfast.components.galera.parameter_risks import parameter_risks
 from holdfast.components.galera.parameters import normalize_name, validate_parameter
 from holdfast.model.component import Context
 from holdfast.model.fields import size_schema, size_validator
+from holdfast.model.finding import Finding
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.parameters import ParameterProblem, Scalar
-from holdfast.model.spec import Finding, Layer, Options, Problem, Spec
+from holdfast.model.spec import Layer, Options, Problem, Spec
 
 # Time from the loss of the writer's host until the next writer accepts writes.
 FAILOVER_S = 8.0

@@ -5,10 +5,11 @@ from collections.abc import Iterator
 from pydantic import Field
 
 from holdfast.model.component import Context
+from holdfast.model.finding import Finding
 from holdfast.model.folders import SharedFolderOptions, application_uid, applications_using
 from holdfast.model.note import Note, Topic
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Layer, Problem, Spec
+from holdfast.model.spec import Layer, Problem, Spec
 
 # A quorum is two of three, so only one side of a network partition accepts writes.
 COPIES = 3

@@ -6,8 +6,9 @@ from typing import Annotated
 from pydantic import Field, PlainValidator
 
 from holdfast.model.fields import size_schema, size_validator
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.note import Note, Topic
-from holdfast.model.spec import Finding, Layer, ShardedOptions, SiteOptions, Spec
+from holdfast.model.spec import Layer, ShardedOptions, SiteOptions, Spec
 
 _MEGABYTES = {"mb": 1, "gb": 1024}
 
@@ -43,7 +44,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     share = f"1/{host_count} of the keys" if host_count > 1 else "all keys"
     message = f"layer {layer.name} keeps no copies: losing or restarting a server loses {share}"
     remedy = "store only data there that the application can recreate"
-    data_loss = Finding(message, ", ".join(layer.hosts), remedy, severity="info")
+    data_loss = Finding(message, ", ".join(layer.hosts), remedy, severity=Severity.LOW)
     options = {other.name: other.options for other in spec.layers.values()}
     users = [
         name

@@ -5,7 +5,8 @@ from datetime import datetime
 
 from holdfast.components.nginx.spec import NginxOptions, certificate_names
 from holdfast.model import key_files
-from holdfast.model.spec import Finding, Layer, Problem, Spec
+from holdfast.model.finding import Finding
+from holdfast.model.spec import Layer, Problem, Spec
 
 
 def files(layer: Layer) -> Mapping[str, str]:

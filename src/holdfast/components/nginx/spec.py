@@ -10,10 +10,11 @@ from holdfast.model.command_checks import script_findings
 from holdfast.model.component import Context
 from holdfast.model.domains import covers, is_wildcard
 from holdfast.model.fields import Domain, Network, UrlPath
+from holdfast.model.finding import Finding
 from holdfast.model.floating_address import find_vip_error
 from holdfast.model.note import Note, Topic
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
+from holdfast.model.spec import EntryOptions, Layer, Problem, Spec
 
 # Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
 BALANCER_S = 15.0

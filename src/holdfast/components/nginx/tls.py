@@ -9,7 +9,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
 from holdfast.model.domains import covers
-from holdfast.model.spec import EntryOptions, Finding, Layer, Problem
+from holdfast.model.finding import Finding
+from holdfast.model.spec import EntryOptions, Layer, Problem
 
 # Long enough to get a new certificate.
 EXPIRY_WARNING = timedelta(days=30)

@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from holdfast.model import key_files, storage
-from holdfast.model.spec import Finding, Layer, Problem, Spec
+from holdfast.model.finding import Finding, Severity
+from holdfast.model.spec import Layer, Problem, Spec
 from holdfast.model.storage import BackupOptions, Repository, exposed_hosts, repositories
 
 # The most repositories that pgBackRest can number.
@@ -137,7 +138,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if places := " and ".join(repository.place for repository in all_repositories if repository.elsewhere):
         problem = f"who takes over a server with a database can delete the backups in {places}, too"
         remedy = "have it keep versions or snapshots (docs/how-to/backups.md); holdfast backup check tries it"
-        yield Finding(problem, option_path, remedy, severity="info")
+        yield Finding(problem, option_path, remedy, severity=Severity.LOW)
     elif hosts := [repository.host for repository in all_repositories]:
         zones = {spec.host(host).zone for host in hosts}
         if len(spec.hosts) == 1:
@@ -151,4 +152,4 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
             problem = f"all backups are in zone {zones.pop()}: one failure can take them together"
             yield Finding(problem, ", ".join(hosts), "name hosts of different zones under to")
         problem = "all backups are on servers of this cluster: a fire, or a thief with its keys, takes them with it"
-        yield Finding(problem, option_path, "add an object storage elsewhere: to: [{s3: …}]", severity="info")
+        yield Finding(problem, option_path, "add an object storage elsewhere: to: [{s3: …}]", severity=Severity.LOW)

@@ -4,8 +4,9 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.components.postgres import extensions
 from holdfast.components.postgres.parameter_checks import catalogue, format_value, numeric_value
+from holdfast.model.finding import Finding
 from holdfast.model.parameters import Risk, Scalar, above, below, find_risky_parameters, one_of, other_than, outside
-from holdfast.model.spec import Finding, Layer
+from holdfast.model.spec import Layer
 
 _ON, _OFF = one_of("on"), one_of("off")
 _PER_SESSION = "remove it, and set it in the sessions that need it"

@@ -11,9 +11,10 @@ from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, check_e
 from holdfast.components.postgres.parameter_checks import check_parameter, format_value, numeric_value
 from holdfast.components.postgres.parameter_risks import parameter_risks
 from holdfast.model.component import Context
+from holdfast.model.finding import Finding
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.parameters import ParameterProblem, Scalar
-from holdfast.model.spec import Durability, Finding, Layer, Options, Problem, Spec
+from holdfast.model.spec import Durability, Layer, Options, Problem, Spec
 
 # From the death of the leader's host to the next leader's first commit: 22 to 26 s with the timings of defaults.py.
 HOST_DEATH_S = 26.0

@@ -9,10 +9,11 @@ from pydantic import Field
 
 from holdfast.model import key_files
 from holdfast.model.fields import Section, Server, matching
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.note import Note, Topic
 from holdfast.model.parts import Secret
-from holdfast.model.spec import Finding, Layer, Problem, Spec
+from holdfast.model.spec import Layer, Problem, Spec
 from holdfast.model.storage import Days, Word
 
 Mailbox = Annotated[str, matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as ops@example.org")]
@@ -154,7 +155,9 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         )
     elif layer.hosts and not options.heartbeat:
         message = "when all servers that send alerts are dead, nobody is told"
-        yield Finding(message, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info")
+        yield Finding(
+            message, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity=Severity.LOW
+        )
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:

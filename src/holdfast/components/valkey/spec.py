@@ -8,9 +8,10 @@ from pydantic import AfterValidator, Field, PlainValidator
 from holdfast.components.valkey.names import names_of
 from holdfast.model.component import Context
 from holdfast.model.fields import FieldError, size_schema, size_validator
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.note import Note, Topic
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
+from holdfast.model.spec import Layer, Options, Problem, SiteOptions, Spec
 
 SENTINELS = 3
 # From the primary's failure until another server accepts writes. Measured: 2.0 to 2.2 s.
@@ -133,7 +134,7 @@ def _redundancy_findings(spec: Spec, layer: Layer) -> Iterator[Finding]:
         description = (
             "with two cache hosts, a primary that is cut off goes on accepting writes, which are lost afterwards"
         )
-        yield Finding(description, ", ".join(data_hosts), "add a third cache host", severity="info")
+        yield Finding(description, ", ".join(data_hosts), "add a third cache host", severity=Severity.LOW)
 
 
 def _cache_outage(seconds: float, description: str, lost: str = "") -> Outage:

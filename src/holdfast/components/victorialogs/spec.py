@@ -6,8 +6,9 @@ from typing import Annotated
 from pydantic import Field, PlainValidator
 
 from holdfast.model.fields import size_schema, size_validator
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.note import Note, Topic
-from holdfast.model.spec import Finding, Layer, Options, Spec
+from holdfast.model.spec import Layer, Options, Spec
 from holdfast.model.storage import Days
 
 LINE_BYTES = 50
@@ -54,7 +55,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Yield findings about log lines that may be lost early: a single server, or too small a quota."""
     if len(servers(spec, layer)) == 1 and len(spec.hosts) > 1:
         description = f"all log lines are lost with host {layer.hosts[0]}"
-        yield Finding(description, f"layers.{layer.name}.hosts", "name two hosts", severity="info")
+        yield Finding(description, f"layers.{layer.name}.hosts", "name two hosts", severity=Severity.LOW)
     options = LogsOptions.of(layer)
     if layer.hosts and (lines := options.lines_a_day) < QUIET_LINES_A_DAY * len(spec.hosts):
         description = f"logs will be deleted before {options.keep}: {options.room} hold only {lines:,} lines a day"

@@ -4,10 +4,11 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface
 from itertools import combinations
 
+from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
 from holdfast.model.preflight import Card, Facts, Identity
 from holdfast.model.spec import Host, Spec
-from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
+from holdfast.runner.preflight.findings import Check, refusal, warning
 
 Identities = Mapping[str, Identity]
 TESTED_ARCHITECTURE = "amd64"
@@ -25,33 +26,27 @@ def outer_address(spec: Spec, host: Host) -> str:
     return host.public if spec.wireguard else host.address
 
 
-def check_clones(identities: Identities) -> Iterator[Obstacle]:
+def check_clones(identities: Identities) -> Iterator[Finding]:
     """Check for hosts that are the same machine, and for new hosts that are clones of another."""
     for (host, first), (other_host, second) in combinations(sorted(identities.items()), 2):
         if first.instance == second.instance:
             remedy = "correct their addresses in the cluster file: each host needs a server of its own"
-            yield Obstacle(
-                Check.IDENTITY, (host, other_host), "these are names for one machine", remedy, refuses=True
-            )
+            yield refusal(Check.IDENTITY, (host, other_host), "these are names for one machine", remedy)
         elif not (first.vault and second.vault):
             for field, name, remedy in _CLONE_FIELDS:
                 if getattr(first, field) and getattr(first, field) == getattr(second, field):
                     problem = f"they have the same {name}, as clones do"
-                    yield Obstacle(
-                        Check.IDENTITY, (host, other_host), problem, f"on all but one: {remedy}", refuses=False
-                    )
+                    yield warning(Check.IDENTITY, (host, other_host), problem, f"on all but one: {remedy}")
 
 
-def check_architectures(identities: Identities) -> Iterator[Obstacle]:
+def check_architectures(identities: Identities) -> Iterator[Finding]:
     """Check the CPU architectures: a release is built once for all hosts, and replicas copy files byte for byte."""
     hosts = group_by_key((identity.architecture, host) for host, identity in sorted(identities.items()))
     if len(hosts) > 1:
         problem = "their architectures differ: " + "; ".join(
             f"{architecture} on {', '.join(names)}" for architecture, names in hosts.items()
         )
-        yield Obstacle(
-            Check.ARCHITECTURE, tuple(identities), problem, "use servers of one architecture", refuses=True
-        )
+        yield refusal(Check.ARCHITECTURE, tuple(identities), problem, "use servers of one architecture")
         return
     for host, identity in identities.items():
         if identity.architecture != TESTED_ARCHITECTURE and not identity.vault:
@@ -61,7 +56,7 @@ def check_architectures(identities: Identities) -> Iterator[Obstacle]:
             )
 
 
-def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: Facts) -> Iterator[Obstacle]:
+def check_host_addresses(spec: Spec, host: Host, identities: Identities, facts: Facts) -> Iterator[Finding]:
     """Check that a host has its address, and that no other host has its public address."""
     identity = identities[host.name]
     if not spec.wireguard and not identity.card_of(host.address):
@@ -102,7 +97,7 @@ def find_interface_towards(identity: Identity, address: str) -> Card | None:
     )
 
 
-def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[Obstacle]:
+def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[Finding]:
     """Check that an edge host can take over the floating address."""
     entry = site.entry
     if (
@@ -119,7 +114,7 @@ def check_vip_interface(site: Spec, host: str, identity: Identity) -> Iterator[O
         yield (refusal if cannot_work else warning)(Check.VIP, host, problem, NO_ARP_REMEDY)
 
 
-def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Facts) -> Iterator[Obstacle]:
+def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Facts) -> Iterator[Finding]:
     """Check that the floating address of a cluster that is not running yet is unused."""
     vip, routed = site.entry.vip or "", site.entry.moved_by_provider
     if interface := identity.card_of(vip):
@@ -131,7 +126,7 @@ def check_vip_unused(site: Spec, host: str, identity: Identity, facts: Facts) ->
         yield refusal(Check.VIP, host, problem, "choose a free address for vip, outside the range of DHCP")
 
 
-def check_domains(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_domains(spec: Spec, host: str, facts: Facts) -> Iterator[Finding]:
     """Check that the resolved domains point to the cluster."""
     cluster_addresses = {
         *(site.entry.vip for site in spec.by_site),

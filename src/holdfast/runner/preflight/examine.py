@@ -12,6 +12,7 @@ from holdfast.design.design import Design
 from holdfast.design.layout import data_folders_of
 from holdfast.host import records
 from holdfast.model.domains import is_wildcard
+from holdfast.model.finding import Finding
 from holdfast.model.parts import Package
 from holdfast.model.preflight import Echo, Facts, Identity, Inspection, Reach, Target
 from holdfast.model.spec import Spec
@@ -20,7 +21,7 @@ from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Fleet, claimed_units_and_ports, run_on_hosts
 from holdfast.runner.onhost.reach import Prober
 from holdfast.runner.preflight import addresses, machine, network, system
-from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, merge_obstacles, refusal, warning
+from holdfast.runner.preflight.findings import Check, Preflight, merge_obstacles, refusal, warning
 from holdfast.wire.base import Wire, WireError
 
 T = TypeVar("T")
@@ -61,7 +62,7 @@ def build_inspection(design: Design, host: str) -> Inspection:
 
 def judge_hosts(
     design: Design, identities: Mapping[str, Identity], facts: Mapping[str, Facts], is_first_apply: bool
-) -> Iterator[Obstacle]:
+) -> Iterator[Finding]:
     """Yield the problems of new hosts, given their facts and the identities of all hosts. Pure."""
     yield from addresses.check_clones(identities)
     yield from addresses.check_architectures(identities)
@@ -85,7 +86,7 @@ class _Examination:
     design: Design
     fleet: Fleet
     spared: tuple[str, ...]
-    found: list[Obstacle] = field(default_factory=list)
+    found: list[Finding] = field(default_factory=list)
     token: str = field(default_factory=lambda: secrets.token_hex(8))
 
     async def run(self, vault: str, is_first_apply: bool) -> Preflight:
@@ -224,7 +225,7 @@ def judge_network(
     identities: Mapping[str, Identity],
     reaches: Mapping[str, Reach],
     public_echoes: Iterable[tuple[Target, Echo]],
-) -> Iterator[Obstacle]:
+) -> Iterator[Finding]:
     """Yield the problems of the paths between hosts, and from the operator's computer to them. Pure."""
     yield from network.check_blocked_paths(reaches)
     yield from network.check_mtu_black_holes(spec, reaches)

@@ -1,11 +1,11 @@
 """The findings of a preflight."""
 
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from enum import StrEnum, auto
 from typing import Any
 
-from holdfast.model.grouping import group_by_key
+from holdfast.model.finding import Finding, Severity, merge_hosts
 
 
 class Check(StrEnum):
@@ -36,38 +36,21 @@ class Check(StrEnum):
     UNCHECKED = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class Obstacle:
-    """A problem (``what``) on some hosts, with its remedy. ``refuses`` blocks an apply; otherwise it is a warning."""
-
-    check: Check
-    hosts: tuple[str, ...]
-    what: str
-    remedy: str
-    refuses: bool
+def refusal(check: Check, hosts: str | tuple[str, ...], problem: str, remedy: str) -> Finding:
+    """Return a finding that is certain to break the apply or the cluster. Never use it for a measured duration."""
+    return replace(warning(check, hosts, problem, remedy), severity=Severity.HIGH)
 
 
-def refusal(check: Check, host: str, problem: str, remedy: str) -> Obstacle:
-    """Return an obstacle that is certain to break the apply or the cluster. Never use it for a measured duration."""
-    return Obstacle(check, (host,), problem, remedy, refuses=True)
+def warning(check: Check, hosts: str | tuple[str, ...], problem: str, remedy: str) -> Finding:
+    """Return a finding on one host or several that may do harm, but may also be intentional."""
+    return Finding(problem, remedy=remedy, hosts=(hosts,) if isinstance(hosts, str) else hosts, check=check)
 
 
-def warning(check: Check, host: str, problem: str, remedy: str) -> Obstacle:
-    """Return an obstacle that may do harm, but may also be intentional."""
-    return Obstacle(check, (host,), problem, remedy, refuses=False)
-
-
-def merge_obstacles(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
-    """Merge equal obstacles of different hosts; sort refusals first, and causes before their effects."""
-    hosts_by_obstacle = group_by_key(
-        (replace(obstacle, hosts=()), host) for obstacle in obstacles for host in obstacle.hosts
-    )
-    combined = (replace(obstacle, hosts=tuple(sorted(set(hosts)))) for obstacle, hosts in hosts_by_obstacle.items())
-    return tuple(
-        sorted(
-            combined, key=lambda obstacle: (not obstacle.refuses, list(Check).index(obstacle.check), obstacle.hosts)
-        )
-    )
+def merge_obstacles(obstacles: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Merge equal findings of different hosts; sort refusals first, and causes before their effects."""
+    order: list[str] = list(Check)
+    merged = merge_hosts(obstacles)
+    return tuple(sorted(merged, key=lambda finding: (-finding.severity, order.index(finding.check), finding.hosts)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +59,7 @@ class Preflight:
 
     examined: tuple[str, ...]
     set_up: tuple[str, ...]
-    obstacles: tuple[Obstacle, ...]
+    obstacles: tuple[Finding, ...]
 
     @property
     def refuses(self) -> bool:
@@ -85,4 +68,6 @@ class Preflight:
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as stable JSON data (``schema_version`` 1)."""
-        return {"schema_version": 1} | asdict(self)
+        keys = ("check", "hosts", "what", "remedy", "refuses")
+        obstacles = [{key: getattr(obstacle, key) for key in keys} for obstacle in self.obstacles]
+        return {"schema_version": 1, "examined": self.examined, "set_up": self.set_up, "obstacles": obstacles}

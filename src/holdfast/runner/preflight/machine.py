@@ -3,11 +3,12 @@
 from collections.abc import Iterator, Mapping
 
 from holdfast.design.design import Design
+from holdfast.model.finding import Finding
 from holdfast.model.preflight import TEMPORARY, Alterations, Facts, Packages, Place
 from holdfast.model.spec import Spec
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN
-from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
+from holdfast.runner.preflight.findings import Check, refusal, warning
 from holdfast.runner.preflight.system import DEBIAN, SUITE
 
 MB, GB = 10**6, 10**9
@@ -64,7 +65,7 @@ _SYSTEMD_CONFIG_HINT = "/etc/systemd/system.conf and system.conf.d, and reboot"
 _EXPECTED_REMOVALS = {"systemd-timesyncd"}
 
 
-def check_machine(design: Design, host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_machine(design: Design, host: str, facts: Facts) -> Iterator[Finding]:
     """Yield all problems of a server that do not involve other hosts."""
     yield from check_privileges(host, facts)
     yield from check_memory(design.spec, host, facts)
@@ -88,7 +89,7 @@ def format_size(size_bytes: int) -> str:
     return f"{size_bytes / GB:.1f} GB" if size_bytes >= GB else f"{size_bytes // MB} MB"
 
 
-def check_privileges(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_privileges(host: str, facts: Facts) -> Iterator[Finding]:
     """Check that root has full privileges."""
     remedy = "use a virtual machine, or a privileged container with a network of its own"
     if facts.lacking:
@@ -99,7 +100,7 @@ def check_privileges(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.CONTAINER, host, problem, remedy)
 
 
-def check_memory(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_memory(spec: Spec, host: str, facts: Facts) -> Iterator[Finding]:
     """Check the amount of memory. A host without a database or an application may be small."""
     bytes_by_layer = {
         name: layer.options.memory_bytes(host) for name, layer in spec.layers.items() if host in layer.hosts
@@ -124,7 +125,7 @@ def check_memory(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.MEMORY, host, problem, "stop what takes it (ps aux --sort -rss | head), or give it more")
 
 
-def check_mount(host: str, place: Place) -> Iterator[Obstacle]:
+def check_mount(host: str, place: Place) -> Iterator[Finding]:
     """Check the file system and mount options of a path."""
     permanently = f"{place.mount}, and correct /etc/fstab"
     if place.read_only:
@@ -146,7 +147,7 @@ def check_mount(host: str, place: Place) -> Iterator[Obstacle]:
         yield warning(Check.MOUNT, host, problem, "put it on a disk")
 
 
-def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Obstacle]:
+def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Finding]:
     """Check that service users can access the system's files and folders."""
     for path, needed in REQUIRED_MODES.items():
         if (mode := modes.get(path, needed)) & needed != needed:
@@ -154,7 +155,7 @@ def check_permissions(host: str, modes: Mapping[str, int]) -> Iterator[Obstacle]
             yield refusal(Check.MOUNT, host, problem, f"chmod {mode | needed:o} {path}")
 
 
-def check_free_space(host: str, places: tuple[Place, ...]) -> Iterator[Obstacle]:
+def check_free_space(host: str, places: tuple[Place, ...]) -> Iterator[Finding]:
     """Check the free space and inodes of each file system against its most demanding path."""
     ordered = sorted(places, key=lambda place: (REQUIRED_FREE.get(place.path, _LARGE_MINIMUM), place.path))
     for place in {place.mount: place for place in ordered if not place.read_only}.values():
@@ -173,14 +174,14 @@ def check_free_space(host: str, places: tuple[Place, ...]) -> Iterator[Obstacle]
             )
 
 
-def check_flush_time(host: str, flush_s: float | None) -> Iterator[Obstacle]:
+def check_flush_time(host: str, flush_s: float | None) -> Iterator[Finding]:
     """Check how long a write takes to reach the disk."""
     if flush_s is not None and flush_s > FLUSH_WARN_S:
         problem = f"a flush to the disk of /var/lib takes {flush_s * 1000:.0f} ms, and every commit waits for one"
         yield warning(Check.FLUSH, host, problem, "use an SSD, or a volume with more IOPS")
 
 
-def check_time_servers(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_time_servers(host: str, facts: Facts) -> Iterator[Finding]:
     """Check the time servers. Without any, a server never becomes healthy unless something else sets its clock."""
     if unreachable := [name for name, responded in facts.time_servers.items() if not responded]:
         has_no_time = len(unreachable) == len(facts.time_servers) and not facts.synchronised and not facts.container
@@ -190,7 +191,7 @@ def check_time_servers(host: str, facts: Facts) -> Iterator[Obstacle]:
         )
 
 
-def check_dns_and_gateway(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_dns_and_gateway(host: str, facts: Facts) -> Iterator[Finding]:
     """Check DNS and the default route.
 
     A proxy may replace both, so `check_apt_sources` checks that packages are reachable.
@@ -203,7 +204,7 @@ def check_dns_and_gateway(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.ADDRESS, host, problem, "give it a gateway")
 
 
-def check_apt_sources(host: str, packages: Packages) -> Iterator[Obstacle]:
+def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
     """Check apt's sources. A failing source blocks an apply only if there is something to install."""
     remedy = "correct /etc/apt/sources.list, sources.list.d or apt's proxy, until apt-get update succeeds"
     has_debian = SUITE in packages.releases
@@ -224,7 +225,7 @@ def check_apt_sources(host: str, packages: Packages) -> Iterator[Obstacle]:
         yield warning(Check.PACKAGES, host, problem, f"keep those of {SUITE} only")
 
 
-def check_installation(host: str, packages: Packages) -> Iterator[Obstacle]:
+def check_installation(host: str, packages: Packages) -> Iterator[Finding]:
     """Check that the design's packages can be installed."""
     if packages.install_error and not packages.source_errors:
         remedy = "check the names in the cluster file, apt's sources, apt-mark showhold and /etc/apt/preferences.d"
@@ -241,7 +242,7 @@ def check_installation(host: str, packages: Packages) -> Iterator[Obstacle]:
         yield warning(Check.PACKAGES, host, problem, "dpkg --configure -a && apt-get --fix-broken install")
 
 
-def check_services(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_services(host: str, facts: Facts) -> Iterator[Finding]:
     """Check a server's other services, packet filters, pending reboot and sshd settings."""
     conflicting = sorted(CONFLICTING_SERVICES.keys() & set(facts.running))
     for unit in conflicting:
@@ -262,7 +263,7 @@ def check_services(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.LOGIN, host, problem, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
 
 
-def check_leftovers(host: str, facts: Facts) -> Iterator[Obstacle]:
+def check_leftovers(host: str, facts: Facts) -> Iterator[Finding]:
     """Check for masked units and old data left from an earlier use of the server."""
     if facts.masked:
         problem = f"somebody has masked {', '.join(facts.masked)}, which the cluster needs"
@@ -272,7 +273,7 @@ def check_leftovers(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.SERVICES, host, f"{folder} holds data of an earlier use", remedy)
 
 
-def check_alterations(host: str, altered: Alterations) -> Iterator[Obstacle]:
+def check_alterations(host: str, altered: Alterations) -> Iterator[Finding]:
     """Check for system modifications that the engines would inherit. They may be intentional, so they only warn."""
     for names, problem, remedy in (
         (altered.overrides, "units of the cluster are overridden by", "remove that, then: systemctl daemon-reload"),
@@ -299,7 +300,7 @@ def listening_ports_of(design: Design, host: str) -> frozenset[tuple[str, int]]:
     return frozenset((*udp, *(("tcp", port) for declaration in declared for port in declaration.listens)))
 
 
-def ports(host: str, facts: Facts, needed_ports: frozenset[tuple[str, int]]) -> Iterator[Obstacle]:
+def ports(host: str, facts: Facts, needed_ports: frozenset[tuple[str, int]]) -> Iterator[Finding]:
     """Check for other programs that occupy the ports and units that the design needs."""
     for unit, used_ports in facts.in_the_way.items():
         on_ports = f" on port {', '.join(used_ports)}" if used_ports else ""

@@ -4,11 +4,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from holdfast.design.design import Design
 from holdfast.model.component import TUNNEL_PACKET_BYTES
+from holdfast.model.finding import Finding
 from holdfast.model.grouping import group_by_key
 from holdfast.model.preflight import Echo, Identity, Reach, Route, Target
 from holdfast.model.spec import Spec
 from holdfast.runner.preflight.addresses import NO_ARP_REMEDY, outer_address
-from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
+from holdfast.runner.preflight.findings import Check, refusal, warning
 
 # Within a site every commit waits for a round trip; between sites only a switch does.
 ROUND_TRIP_WARN_S, BETWEEN_SITES_WARN_S = 0.01, 0.2
@@ -64,7 +65,7 @@ def format_ports(targets: Iterable[Target]) -> str:
     return " and ".join(f"{protocol} {', '.join(numbers)}" for protocol, numbers in ports.items())
 
 
-def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
     """Check for paths that got no reply. Sources with the same failure are reported together."""
     failed = group_by_key(
         ((source, target.host, target.address, echo.error, target.protocol == "vrrp"), target)
@@ -90,7 +91,7 @@ def check_blocked_paths(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
             yield refusal(Check.VRRP, str(host), problem, remedy)
 
 
-def check_seen_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Obstacle]:
+def check_seen_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Finding]:
     """Check for replies from the wrong host, and for packets that arrive with an unexpected source address."""
     expected_address = outer_address(spec, spec.host(source))
     for target, echo in reach.echoes:
@@ -108,7 +109,7 @@ def check_seen_addresses(spec: Spec, source: str, reach: Reach) -> Iterator[Obst
             yield refusal(Check.ADDRESS, source, problem, remedy)
 
 
-def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Finding]:
     """Check for paths that deliver small packets but silently drop full-size ones."""
     holes = [(source, route) for source, route in _list_routes(reaches) if route.passes_bytes < route.mtu]
     for (host, mtu), host_holes in group_by_key(
@@ -129,7 +130,7 @@ def check_mtu_black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[
         yield (refusal if certain else warning)(Check.MTU, host, problem, remedy)
 
 
-def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Finding]:
     """Check how many packets were lost between each pair of hosts."""
     for (host, peer), routes in _group_routes_by_pair(reaches).items():
         if (lost := sum(route.lost for route in routes)) >= LOST_WARN:
@@ -137,10 +138,10 @@ def check_packet_loss(reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
                 f"packets get lost: {lost} of {sum(route.sent for route in routes)} tries between {host} and {peer}"
             )
             remedy = "look at cables, load and rate limits: loss causes needless failovers"
-            yield Obstacle(Check.LOSS, (host, peer), problem, remedy, refuses=False)
+            yield warning(Check.LOSS, (host, peer), problem, remedy)
 
 
-def check_latency(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
+def check_latency(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Finding]:
     """Check the round-trip time between each pair of hosts, using the faster measurement."""
     for pair, routes in _group_routes_by_pair(reaches).items():
         round_trip_s = min(route.round_trip_s for route in routes)
@@ -148,10 +149,10 @@ def check_latency(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle
         if len({spec.host(name).site for name in pair}) > 1:
             if round_trip_s > BETWEEN_SITES_WARN_S:
                 problem += ", so the standby will lag"
-                yield Obstacle(Check.DELAY, pair, problem, "choose sites that are nearer", refuses=False)
+                yield warning(Check.DELAY, pair, problem, "choose sites that are nearer")
         elif round_trip_s > ROUND_TRIP_WARN_S:
             remedy = "keep the hosts of a site in one region; distant ones make a second site"
-            yield Obstacle(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy, refuses=False)
+            yield warning(Check.DELAY, pair, f"{problem}, and commits wait for it", remedy)
 
 
 def _list_routes(reaches: Mapping[str, Reach]) -> list[tuple[str, Route]]:
@@ -162,7 +163,7 @@ def _group_routes_by_pair(reaches: Mapping[str, Reach]) -> dict[tuple[str, ...],
     return group_by_key((tuple(sorted((source, route.host))), route) for source, route in _list_routes(reaches))
 
 
-def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Obstacle]:
+def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Finding]:
     """Check that a site's interfaces share one MTU. TCP negotiates the smaller one, so a test would not show this."""
     interfaces = (
         (identities[host.name].card_of(host.address), host.name) for host in site.hosts if host.name in identities
@@ -173,12 +174,12 @@ def check_mtus(site: Spec, identities: Mapping[str, Identity]) -> Iterator[Obsta
             f"{mtu} on {', '.join(host_names)}" for mtu, host_names in hosts.items()
         )
         names = tuple(name for host_names in hosts.values() for name in host_names)
-        yield Obstacle(Check.MTU, names, problem, "give all the MTU of their network", refuses=False)
+        yield warning(Check.MTU, names, problem, "give all the MTU of their network")
 
 
 def check_public_ports(
     identities: Mapping[str, Identity], echoes: Iterable[tuple[Target, Echo]]
-) -> Iterator[Obstacle]:
+) -> Iterator[Finding]:
     """Check the public ports as seen from the operator's computer, which may be blocked on purpose."""
     for (host, address), results in group_by_key(
         ((target.host, target.address), (target, echo)) for target, echo in echoes
@@ -198,7 +199,7 @@ def check_public_ports(
 
 def check_vip_filtering(
     vip: str, reaches: Mapping[str, Reach], seen_sources: Mapping[str, Collection[str]]
-) -> Iterator[Obstacle]:
+) -> Iterator[Finding]:
     """Check that datagrams from the floating address arrived where ordinary ones did.
 
     ``reaches`` holds the results of the sending hosts, ``seen_sources`` the source addresses that each listener saw.
@@ -209,6 +210,4 @@ def check_vip_filtering(
     )
     if listening and not any(vip in seen_sources[host] for host in listening):
         problem = f"the network drops packets from the floating address {vip}, as clouds and IP filters do"
-        yield Obstacle(
-            Check.VIP, tuple(reaches), problem, f"allow it for each edge host, {NO_ARP_REMEDY}", refuses=True
-        )
+        yield refusal(Check.VIP, tuple(reaches), problem, f"allow it for each edge host, {NO_ARP_REMEDY}")

@@ -4,8 +4,9 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from holdfast.model.finding import Finding
 from holdfast.model.probes import Output
-from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
+from holdfast.runner.preflight.findings import Check, refusal, warning
 from holdfast.wire.base import Wire, WireError
 
 DEBIAN, SUITE = "13", "trixie"
@@ -61,7 +62,7 @@ async def explain_failure(host: str, wire: Wire) -> None:
         raise WireError(f"{host}: {obstacle.what}; {obstacle.remedy}")
 
 
-def check_usable(host: str, greeting: SystemInfo) -> Obstacle | None:
+def check_usable(host: str, greeting: SystemInfo) -> Finding | None:
     """Return the obstacle that prevents all further requests to a server, or None."""
     output, values = greeting.output, greeting.values
     if output.timed_out:
@@ -86,7 +87,7 @@ def check_usable(host: str, greeting: SystemInfo) -> Obstacle | None:
     return None
 
 
-def check_clock(host: str, greeting: SystemInfo) -> Iterator[Obstacle]:
+def check_clock(host: str, greeting: SystemInfo) -> Iterator[Finding]:
     """Compare a server's clock with this computer's, allowing for the duration of the request."""
     now_s = float(greeting.values["now"])
     ahead_s, behind_s = now_s - greeting.answered_s, greeting.asked_s - now_s

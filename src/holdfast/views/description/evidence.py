@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from holdfast.audit.result import Severity
 from holdfast.design.planning.units import format_estimate, format_rough_duration
 from holdfast.drills.record import Verdict
 from holdfast.model.aliases import respell_command
+from holdfast.model.finding import Severity
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.report import outcomes
 from holdfast.views.report.markdown import escape_markdown, table

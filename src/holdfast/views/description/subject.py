@@ -8,9 +8,10 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.design.failures import Cost, cost_of, double_failures, single_failures
 from holdfast.design.planning.proposal import Proposal
+from holdfast.model.finding import Finding
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.note import Topic
-from holdfast.model.spec import Finding, Layer, SiteOptions, Spec
+from holdfast.model.spec import Layer, SiteOptions, Spec
 from holdfast.model.storage import BackupOptions, Repository, repositories
 from holdfast.moving.plan import Move
 from holdfast.runner.runs import RunSummary
