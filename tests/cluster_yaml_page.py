@@ -15,7 +15,7 @@ _INTRODUCTION = """\
 
 One YAML 1.2 file describes a cluster. Unknown keys are errors, the order of keys and of hosts in a layer has no
 meaning, and `no`, `on` and `yes` are strings, not booleans. `holdfast check --explain` shows every setting of a file
-with its value, defaults included; `holdfast schema` prints the JSON Schema for editors. Durations are numbers of
+with its value, defaults included; `holdfast show schema` prints the JSON Schema for editors. Durations are numbers of
 seconds, or strings with a unit: `500ms`, `30s`, `2m`, `1h`.
 """
 _EVERY_LAYER = """\

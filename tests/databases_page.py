@@ -5,7 +5,7 @@ from pages import FRESH
 from sqlkit import ENGINES, guarantees_of
 
 INTRO = """\
-What each database engine guarantees, and what it cannot do. `holdfast check`, `describe` and `restore` take their
+What each database engine guarantees, and what it cannot do. `holdfast check`, `show design` and `restore` take their
 sentences from the same data. See also [which one to take](../explanation/which-database.md)."""
 
 

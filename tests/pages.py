@@ -25,6 +25,7 @@ from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import format_answer, interpret_answers, read_answers
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.faults.targets import words
+from holdfast.model.aliases import ALIASES
 from holdfast.model.component import Declaration
 from holdfast.model.contract import Component
 from holdfast.model.errors import Exit
@@ -42,10 +43,10 @@ EXIT_MEANINGS = {
     Exit.ERROR: "invalid input, or an operation failed: the message says what, where and why",
     Exit.USAGE: "the command line itself is wrong",
     Exit.DEGRADED: "the cluster is degraded or down, a host does not answer, "
-    "an audit found something, or `go-live` has an open item",
+    "an audit found something, or `check go-live` has an open item",
     Exit.UNSAFE: "safety is violated: two leaders, two holders of the address, an acknowledged write lost",
     Exit.UNKNOWN: "unknown: no host answers, or too little happened for a verdict",
-    Exit.DRIFT: "servers differ: from what Holdfast left there (`diff`), or from the file (`plan --exit-code`)",
+    Exit.DRIFT: "servers differ from what Holdfast left there (`check drift`), or from the file (`plan --exit-code`)",
     Exit.UNFIT: "Holdfast does not fit your answers (`init`), or the preflight has refused a server",
     Exit.LOCKED: "somebody else is changing the cluster; the message says who",
     Exit.INTERRUPTED: "interrupted by Ctrl-C",
@@ -88,7 +89,16 @@ def cli_page() -> str:
     sections = [_section(words, command) for words, command in sorted(verbs().items())]
     common = ["## Common options", "", "| option | meaning |", "|---|---|", *_common_rows()]
     head = ["# The command line", "", FRESH, "", *_verbs_tables(), _wrapped(text), ""]
-    return "\n".join([*head, *_exit_codes(), "", *common, "", *sections])
+    return "\n".join([*head, *_exit_codes(), "", *common, "", *sections, *_aliases(), ""])
+
+
+def _aliases() -> list[str]:
+    text = (
+        "The spellings of version 1.0 keep working, and so do three names that other tools use. "
+        "`logs -f` follows the logs unless `-` or a name that ends in `.yaml` or `.yml` comes next."
+    )
+    rows = [f"| `{alias}` | `{command}` |" for alias, command in ALIASES.items()]
+    return ["## Other spellings", "", _wrapped(text), "", "| you may write | for |", "|---|---|", *rows]
 
 
 def _wrapped(text: str) -> str:

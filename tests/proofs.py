@@ -244,7 +244,7 @@ def proof() -> Proof:
             Unsupported("clock-jump", "the clock of {hosts} jumps", ("E7",), "machines of a lab share one clock"),
             Unsupported("delay", "every frame is delayed", ("C8",), "this kernel has no network emulator"),
         ),
-        repeat="holdfast prove --fast --seed 42",
+        repeat="holdfast drill prove --fast --seed 42",
         topology_svg=topology_svg(make()),
         limits=(
             "Reads from replicas may be stale.",

@@ -63,7 +63,7 @@ Seeds take these files in turn.
 
 
 def reported_run(file: Path, output: str, commit: str) -> SoakRun:
-    """Return the run that `holdfast soak` has reported, on stdout and stderr. Raises ValueError unless it ended."""
+    """Return the run that `holdfast lab soak` reported on stdout and stderr. Raises ValueError unless it ended."""
     seeds = re.findall(r"^seed (\d+)$", output, re.MULTILINE)
     kinds = re.findall(rf"^ *\d+  ({'|'.join(Kind)})\b.* are there", output, re.MULTILINE)
     failed = "".join(re.findall(rf"\bstep \d+  ({'|'.join(Kind)})\b", output)[:1])

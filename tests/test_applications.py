@@ -279,7 +279,7 @@ def test_a_php_site_finds_its_uploads_in_its_release_and_runs_none_of_them() -> 
         f"BindPaths=-/run/app-folders/app/public+uploads.d:{seen}\n"
         in files["/etc/systemd/system/app.service"].content
     )
-    # Jobs, migrations and `holdfast run` see them, too.
+    # Jobs, migrations and `holdfast app run` see them, too.
     assert ':"$directory/public/uploads"' in files["/usr/local/lib/holdfast/app-run"].content
     server = files["/etc/app/apache.conf"].content
     assert '<Directory "$folder">\n    AllowOverride AuthConfig Limit ' in server

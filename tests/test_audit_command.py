@@ -1,4 +1,4 @@
-"""`holdfast audit` from the command line to its report, before servers that are as they should be, or not."""
+"""`holdfast check security` from the command to its report, before servers that are as they should be, or not."""
 
 import json
 import os

@@ -231,7 +231,7 @@ def test_missing_log_is_found(names: list[str], missing: int) -> None:
 def test_no_range_ends_before_it_begins() -> None:
     first, late = "000000010000000000000002", "000000010000000000000004"
     timestamp, info = {"start": 40.0, "stop": 45.0}, {"size": 1, "repository": {"delta": 1}}
-    made = {"label": "F", "type": "full", "timestamp": timestamp, Severity.LOW: info}
+    made = {"label": "F", "type": "full", "timestamp": timestamp, "info": info}
     made["archive"] = {"start": first, "stop": first}
     # The next piece of log arrives before the one between: for a moment that is a gap, right after the backup.
     missing = unrestorable_periods([made], {first: 43.0, late: 46.0})
@@ -273,7 +273,7 @@ def test_a_restore_test_stays_with_its_repository_when_numbers_change(
     config.write_text("[global]\nrepo1-host=10.0.0.3\n")
     tests = restore_test.test_next_repository("shop", [listing.Listing("shop", 1, 0, backups=[{}])], {})
     monkeypatch.setattr(listing, "read_restore_tests", lambda: {"shop": tests})
-    monkeypatch.setattr(listing, Severity.LOW, lambda *_: [])
+    monkeypatch.setattr(listing, "info", lambda *_: [])
     config.write_text("[global]\nrepo1-s3-bucket=new\nrepo2-host=10.0.0.3\n")
     assert [bool(listing.list_repository(config, "shop", number).proven) for number in (1, 2)] == [False, True]
 
@@ -291,7 +291,7 @@ def test_a_new_database_is_made_only_when_every_repository_says_that_it_has_no_b
             raise Failed("no answer")
         return [{"status": {"code": code, "message": "words"}}]
 
-    monkeypatch.setattr(restoring, Severity.LOW, info)
+    monkeypatch.setattr(restoring, "info", info)
     monkeypatch.setattr(restoring, "repositories", lambda _path: range(1, len(codes) + 1))
     monkeypatch.setattr(restoring, "stanza_of", lambda _data: "postgres")
     monkeypatch.setattr(restoring, "location_of", lambda number: f"place {number}")
@@ -315,13 +315,7 @@ def test_repositories_are_checked_one_after_the_other(monkeypatch: pytest.Monkey
         events.append("ended")
 
     backup = {"archive": {"start": "0"}, "timestamp": {"stop": 1}}
-    answers = {
-        "stanzas": ("shop",),
-        "repositories": (1, 2),
-        Severity.LOW: [],
-        "current_backups": [backup],
-        "leads": True,
-    }
+    answers = {"stanzas": ("shop",), "repositories": (1, 2), "info": [], "current_backups": [backup], "leads": True}
     for name, answer in (answers | {"segments": {}, "archived_until": 1}).items():
         monkeypatch.setattr(listing, name, lambda *_, answer=answer: answer)
     monkeypatch.setattr(listing, "pgbackrest", check)

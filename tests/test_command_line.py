@@ -313,9 +313,12 @@ def test_the_help_shows_flags_without_a_value(desk: Desk, verb: str) -> None:
 
 def test_the_list_of_verbs_loads_none_of_them() -> None:
     """Imports take longer than all else that such a command does."""
-    loaded = "import sys, holdfast.cli.version; print([each for each in sys.modules if each.startswith('holdfast')])"
+    loaded = (
+        "import sys, holdfast.cli.show_version; print([each for each in sys.modules if each.startswith('holdfast')])"
+    )
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
-    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "ownership", "version", "terminal", "verbs")}
-    assert {each for each in modules if house.layer(each) not in ("", "model")} == {PACKAGE, *light}
+    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "ownership", "show_version", "terminal", "verbs")}
+    light |= {PACKAGE, "holdfast.views", "holdfast.views.terminal"}
+    assert {each for each in modules if house.layer(each) not in ("", "model")} == light
     assert not modules & {"holdfast.model.spec", "holdfast.model.component"}

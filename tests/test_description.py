@@ -211,7 +211,7 @@ def test_uploads_without_a_folder_miss_the_goal_for_loss() -> None:
 def test_only_a_backup_outside_brings_all_servers_back() -> None:
     assert rows(document("usual"), "All servers are lost") == []
     assert row(document("usual"), "A fire.*")[1] == "Everything"
-    assert "holdfast replace a b c" in row(document("offsite"), "All servers are lost")[0]
+    assert "holdfast host replace a b c" in row(document("offsite"), "All servers are lost")[0]
     assert row(document("galera"), "A fire.*")[1] == "The database's last minute and the last hour of uploads"
     assert "the cluster file, the recovery key, and access to" in " ".join(document("galera").split())
 

@@ -164,10 +164,10 @@ ALONE = (
 @pytest.mark.parametrize(
     ("line", "what", "remedy"),
     [
-        (OWNER, "MariaDB on b may not use its own files", "holdfast exec b -- chown"),
-        (ARIA, "MariaDB on b may not use its own files", "holdfast exec b -- chown"),
-        (FULL, "the disk of b is full", "holdfast exec b -- du"),
-        (TAKEN, "another program on b has taken a port", "holdfast exec b -- ss"),
+        (OWNER, "MariaDB on b may not use its own files", "holdfast host exec b -- chown"),
+        (ARIA, "MariaDB on b may not use its own files", "holdfast host exec b -- chown"),
+        (FULL, "the disk of b is full", "holdfast host exec b -- du"),
+        (TAKEN, "another program on b has taken a port", "holdfast host exec b -- ss"),
         (EXPIRED, "the certificate of MariaDB on b has expired", "holdfast apply"),
         (ALONE, "MariaDB on b reached no other member", "firewall"),
         ("wait: waits for a, which does not answer", "MariaDB on b does not start without a", "bring a back"),

@@ -87,7 +87,7 @@ def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple
     return merge_obstacles(judge_hosts(shop(), identities, {"a": FIT, "b": replace(FIT, **facts), "c": FIT}, first))
 
 
-def verdicts(found: Iterable[Finding]) -> list[tuple[Check, bool]]:
+def verdicts(found: Iterable[Finding]) -> list[tuple[str, bool]]:
     return [(each.check, each.refuses) for each in merge_obstacles(found)]
 
 
@@ -166,7 +166,7 @@ def test_a_mistake_on_a_server_is_named_once(facts: dict[str, Any], check: Check
         (identity("b", mtu=1400), [(Check.MTU, False)]),
     ],
 )
-def test_a_server_that_is_not_what_the_file_says(b: Identity, expected: list[tuple[Check, bool]]) -> None:
+def test_a_server_that_is_not_what_the_file_says(b: Identity, expected: list[tuple[str, bool]]) -> None:
     assert verdicts(judged(b)) == expected
 
 
@@ -179,7 +179,7 @@ def test_a_server_that_is_not_what_the_file_says(b: Identity, expected: list[tup
     ],
 )
 def test_memory_is_held_against_what_the_file_gives_away(
-    tmp_path: Path, database: str, memory_bytes: int, expected: list[tuple[Check, bool]]
+    tmp_path: Path, database: str, memory_bytes: int, expected: list[tuple[str, bool]]
 ) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text(f"name: x\nhosts: {json.dumps(ADDRESSES)}\nlayers: {{database: {database}}}\n")
@@ -282,7 +282,7 @@ def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[F
         ({"round_trip_s": 5.0}, {(Check.DELAY, False)}),
     ],
 )
-def test_a_mistake_in_the_network(found: dict[str, Any], expected: set[tuple[Check, bool]]) -> None:
+def test_a_mistake_in_the_network(found: dict[str, Any], expected: set[tuple[str, bool]]) -> None:
     assert set(verdicts(on_the_network(reaches(**found)))) == expected
 
 
@@ -306,7 +306,7 @@ def test_a_network_that_drops_the_floating_address() -> None:
         ("10.77.0.12", Echo(error=NO_ANSWER), [(Check.REACH, False)]),
     ],
 )
-def test_a_public_address_from_outside(address: str, echo: Echo, expected: list[tuple[Check, bool]]) -> None:
+def test_a_public_address_from_outside(address: str, echo: Echo, expected: list[tuple[str, bool]]) -> None:
     assert (
         verdicts(network.check_public_ports({"b": identity("b")}, [(Target("b", address, "tcp", 443), echo)]))
         == expected

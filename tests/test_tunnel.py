@@ -1,4 +1,4 @@
-"""The URL that `holdfast tunnel` gives to programs on the operator's computer."""
+"""The URL that `holdfast app tunnel` gives to programs on the operator's computer."""
 
 from pathlib import Path
 

@@ -152,8 +152,8 @@ class DataCluster(ABC):
         self.measure(result, "status")
 
     def time_export(self, result: Result) -> None:
-        """Time `export`, and remove what it has written."""
-        self.measure(result, "export", "exported", "--app", "app")
+        """Time `app export`, and remove what it has written."""
+        self.measure(result, "app", "export", "exported", "--app", "app")
         shutil.rmtree(self.folder / "exported")
 
     def time_staging(self, result: Result) -> None:
@@ -194,14 +194,14 @@ class DataCluster(ABC):
         self.compare_with_copy(result)
 
     def time_replace(self, result: Result) -> None:
-        """Put an empty machine in the leader's place, and time `replace` until the cluster is healthy."""
+        """Put an empty machine in the leader's place, and time `host replace` until the cluster is healthy."""
         host = self._choose_victim()
         with self.observed(result, with_fault=True):
             self._cut_power(host)
             shutil.rmtree(machine_directory(self.lab.plan.name, host))
             self.lab.up(DISK_GB)
             key = self.inside(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
-            replace_s = took(lambda: self.holdfast("replace", host, "--host-key", key, "--yes"))
+            replace_s = took(lambda: self.holdfast("host", "replace", host, "--host-key", key, "--yes"))
             result.seconds = replace_s + took(self.wait_until_healthy)
         self.verify(host)
         self.compare_with_copy(result)

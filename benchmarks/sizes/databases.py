@@ -134,7 +134,7 @@ class DatabaseCluster(DataCluster):
         """Import the generated dump."""
         dump = self.folder / "old.sql"
         self.orders.write_dump(dump, self.engine.name)
-        self.measure(result, "import", dump.name, "--app", "app", "--yes")
+        self.measure(result, "app", "import", dump.name, "--app", "app", "--yes")
         dump.unlink()
         self.verify(self.leader())
         result.data = f"{int(self.sql(self.engine.size_query)) / 1e6:,.0f} MB in {len(self.orders.tables):,} tables"

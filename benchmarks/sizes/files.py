@@ -89,7 +89,7 @@ class FilesCluster(DataCluster):
         # With a backup layer in its file, an import ends with a backup. That is timed by itself.
         file = self.folder / "without-backup.yaml"
         file.write_text((self.folder / "cluster.yaml").read_text().replace(BACKUP_LAYER, ""))
-        self.measure(result, "import", "-f", file.name, "--files", "old", "--app", "app", "--replace", "--yes")
+        self.measure(result, "app", "import", "-f", file.name, "--files", "old", "--app", "app", "--replace", "--yes")
         result.plain_tool, result.plain_s = "rsync", took(self._rsync)
         self.verify(STEADY_HOST)
 

@@ -15,7 +15,7 @@ tests:
             exp_annotations:
               runbook: holdfast runbook hostdown
               what: host a does not answer; nobody could write to the database for about 2 s
-              remedy: "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST"
+              remedy: "check its power and network; if it is lost for good, set up a new server and run holdfast host replace HOST"
       - alertname: HostDiedLately
         eval_time: 120s
         exp_alerts:

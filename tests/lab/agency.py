@@ -1,4 +1,4 @@
-"""An old WordPress site, moved in with `holdfast move`: three machines, MariaDB, shared files, backups and mail.
+"""An old WordPress site, moved in with `holdfast app move`: three machines, MariaDB, shared files, backups and mail.
 
 The old site is `tests/data/agency`. Its table prefix is bk7_, and it has:
 

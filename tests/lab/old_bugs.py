@@ -38,7 +38,7 @@ class OldBug:
 
     @property
     def options(self) -> list[str]:
-        """Those of ``holdfast soak``."""
+        """Those of ``holdfast lab soak``."""
         only = (f"--only={kind}" for kind in sorted(set(self.steps)))
         return [f"--seed={self.seed}", f"--steps={len(self.steps)}", *only]
 
@@ -196,6 +196,6 @@ BUGS = (
         SoakFile(PLAIN, 3, PROGRAM, "galera"),
         seed=20,
         steps=(Kind.REPLACE_HOST,),
-        symptom=r"holdfast replace .*(already been bootstrapped|start etcd\.service:|journal lines of etcd@)",
+        symptom=r"holdfast host replace .*(already been bootstrapped|start etcd\.service:|journal lines of etcd@)",
     ),
 )

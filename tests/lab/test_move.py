@@ -1,4 +1,4 @@
-"""The agency's old site after `holdfast move`, and its way out and in again."""
+"""The agency's old site after `holdfast app move`, and its way out and in again."""
 
 import gzip
 import json

@@ -1,4 +1,4 @@
-"""`holdfast prove` on three machines that have every layer."""
+"""`holdfast drill prove` on three machines that have every layer."""
 
 import json
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """Clusters that are unsafe on purpose: a drill that finds nothing wrong with them would be worth nothing.
 
 Each has one safety taken out: the shared cluster, or one of its own where the data may not recover. On a cluster as
-it is, the same rules are kept by the same drills: that is what `holdfast prove --full` shows.
+it is, the same rules are kept by the same drills: that is what `holdfast drill prove --full` shows.
 """
 
 import json

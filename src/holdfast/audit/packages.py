@@ -14,7 +14,7 @@ VULNERABILITIES, UPDATES, THIRD_PARTY = "known vulnerabilities", "missing update
 DEBIAN = "Debian"
 # The lists of vulnerabilities change daily. Debian's own lists for apt are good for a week.
 MAX_LIST_AGE, MAX_APT_AGE = timedelta(days=2), timedelta(days=7)
-REMEDY = "holdfast patch installs security updates, host by host; with --all, the other updates too"
+REMEDY = "holdfast host patch installs security updates, host by host; with --all, the other updates too"
 
 
 def judge_packages(host: str, facts: Facts, lists: VulnerabilityLists) -> Iterator[Finding]:

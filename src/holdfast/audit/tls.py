@@ -165,7 +165,7 @@ def _judge_handshake(handshake: Handshake, now: datetime) -> Iterable[Finding]:
             Severity.MEDIUM,
             f"{endpoint} accepts deprecated versions of TLS",
             f"a handshake with {' and '.join(handshake.old)} succeeded",
-            "holdfast diff shows who changed the edge's settings; holdfast apply restores them",
+            "holdfast check drift shows who changed the edge's settings; holdfast apply restores them",
             hosts,
         )
 

@@ -43,7 +43,7 @@ def _find_causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
         yield Bottleneck(
             "this computer, which generates the load: the cluster can do more",
             (f"generating the load takes {step.asking:.0%} of a processor here",),
-            "start holdfast load from a faster computer",
+            "start holdfast drill load from a faster computer",
         )
     yield from _disk_bottlenecks(usages)
     # Check processors before waits: a lack of processor time also makes sessions wait for each other.

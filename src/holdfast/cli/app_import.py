@@ -34,5 +34,7 @@ def app_import(
     opens an application that is closed_until_import.
     """
     if not (dump or files or plan):
-        raise UsageError("nothing to import. Give a DUMP or --files FOLDER; holdfast import --plan shows the steps")
+        raise UsageError(
+            "nothing to import. Give a DUMP or --files FOLDER; holdfast app import --plan shows the steps"
+        )
     import_site(file, app, dump, files, into, replace=replace, plan=plan, yes=yes)

@@ -7,12 +7,7 @@ import typer
 
 from holdfast.cli.common import AppOption, FileOption
 from holdfast.model.errors import UsageError
-from holdfast.workflows.clusters import (
-    CLUSTER_FILE,
-    cluster_of,
-    open_design,
-    resolve_application,
-)
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
 from holdfast.workflows.tunnel import open_tunnel
 
 # The environment variables that give an application the URLs of its database and cache.
@@ -31,7 +26,7 @@ def app_tunnel(
     DATABASE_URL or CACHE_URL, and the tunnel closes when it exits.
     """
     if what not in URL_VARIABLES:
-        raise UsageError(f"{what!r} is neither database nor cache: holdfast tunnel database -- {what}")
+        raise UsageError(f"{what!r} is neither database nor cache: holdfast app tunnel database -- {what}")
     design = open_design(file)
     layer, cluster = resolve_application(file, design.spec, app), cluster_of(file, design)
     raise typer.Exit(asyncio.run(open_tunnel(cluster, design.serving(layer), URL_VARIABLES[what], command or [])))

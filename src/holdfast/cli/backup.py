@@ -17,11 +17,7 @@ from holdfast.runner.fleet import find_unlisted_backups
 from holdfast.views.backups import backups_lines
 from holdfast.views.terminal import print_error, say
 from holdfast.workflows.backup import resolve_source_folder, run_restore_tests, take_backups
-from holdfast.workflows.clusters import (
-    CLUSTER_FILE,
-    open_cluster,
-    without_standby,
-)
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster, without_standby
 
 
 def backup_list(

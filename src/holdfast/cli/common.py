@@ -27,11 +27,9 @@ SkipPreflightOption = Annotated[
     bool,
     typer.Option("--skip-preflight", help="Do not examine new servers: if a refusal is wrong, or time is short."),
 ]
-
 SeedOption = Annotated[
     int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the random choices of an earlier run.")
 ]
-
 FromOption = Annotated[
     str,
     typer.Option("--from", help="Use the off-site backups of the other site: its name, or a removed site's number."),

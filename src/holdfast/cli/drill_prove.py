@@ -13,13 +13,7 @@ from holdfast.views.report import matrix
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of
-from holdfast.workflows.drill_suite import (
-    choose_seed,
-    confirm_by_name,
-    exit_code,
-    find_scenario,
-    run_suite,
-)
+from holdfast.workflows.drill_suite import choose_seed, confirm_by_name, exit_code, find_scenario, run_suite
 
 
 def drill_prove(

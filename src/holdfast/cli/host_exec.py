@@ -11,10 +11,7 @@ from holdfast.drills.faults.targets import candidate_hosts
 from holdfast.model.errors import Exit
 from holdfast.views.terminal import on_interrupt, print_error
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
-from holdfast.workflows.remote_command import (
-    find_static_hosts,
-    run_on_each_host,
-)
+from holdfast.workflows.remote_command import find_static_hosts, run_on_each_host
 
 
 def host_exec(

@@ -9,10 +9,7 @@ from holdfast.cli.terminal import YesOption
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate
 from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
-from holdfast.workflows.replace import (
-    rebuild_member,
-    replace_hosts,
-)
+from holdfast.workflows.replace import rebuild_member, replace_hosts
 
 
 def host_replace(

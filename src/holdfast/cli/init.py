@@ -1,11 +1,9 @@
 """The ``init`` command: plan a first cluster file from the user's needs, and write a sample application."""
 
-import shutil
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from importlib.resources import files
 from pathlib import Path
 from typing import Annotated
 
@@ -13,42 +11,14 @@ import typer
 
 from holdfast.cli.common import FileOption
 from holdfast.cli.interview import interview
-from holdfast.design import planning
-from holdfast.design.errors import SpecError
-from holdfast.design.load import cluster_text
-from holdfast.design.planning import first_file as first
-from holdfast.design.planning.answers import Answers, SecondPlace
-from holdfast.design.planning.first_file import (
-    DEFAULT_ANSWERS,
-    MIN_SERVERS,
-    TOKEN_FILE,
-    Servers,
-    first_file,
-    lab_servers,
-    spec_of,
-)
-from holdfast.design.planning.prices import PRICES, PRICES_FILE, load_prices
-from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.reading import (
-    ANSWERS_FILE,
-    format_answers_file,
-    interpret_answers,
-    load_answers,
-    validate_answer,
-)
-from holdfast.design.planning.units import slugify
-from holdfast.model.errors import Exit, KnownError, UsageError
+from holdfast.design.planning.answers import Answers
+from holdfast.design.planning.first_file import Servers, lab_servers
+from holdfast.design.planning.prices import load_prices
+from holdfast.design.planning.reading import ANSWERS_FILE, interpret_answers, load_answers, validate_answer
+from holdfast.model.errors import Exit, UsageError
 from holdfast.model.fields import FieldError, check_address, check_network, quote_input
-from holdfast.views.proposal import proposal_lines
-from holdfast.views.terminal import say, show
-from holdfast.views.text import format_list
-from holdfast.workflows.clusters import CLUSTER_FILE, cluster_name, open_design
-from holdfast.workflows.untried import warn_of_untried
-
-WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
-SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
-SAMPLES["container"] = "Containerfile main.py"
-LARGEST_LAB = 6
+from holdfast.workflows.clusters import CLUSTER_FILE
+from holdfast.workflows.init import plan_first_file
 
 
 def init(
@@ -80,37 +50,7 @@ def init(
     needs, prices = _read_answers(file, answers, answer or ()), load_prices(file)
     if ask or (not (needs or given_servers or file.exists()) and sys.stdin.isatty()):
         needs = interview(dict(needs.given) if needs else {}, prices)
-    applied = (file.parent / ".holdfast/vault.json").exists()
-    is_user_file = file.exists() and (applied or not first.is_unedited(cluster_text(file)))
-    if (is_user_file and given_servers) or (file.exists() and not needs):
-        raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
-    if not needs:
-        _write_cluster_file(
-            file,
-            first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS)),
-            DEFAULT_ANSWERS,
-            given_servers,
-        )
-        return
-    _save_answers(file, needs)
-    if is_user_file:
-        proposal, text = assess(needs, prices, open_design(file)), ""
-    else:
-        if file.exists() and not given_servers:
-            given_servers = _previous_servers(file, needs)
-        with _spec_errors_as_usage():
-            proposal, text = propose(
-                needs, prices, slugify(needs.given.get("name", "")) or cluster_name(file), given_servers
-            )
-    show(proposal_lines(proposal))
-    say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
-    if text:
-        _write_cluster_file(file, text, needs, given_servers)
-    elif is_user_file:
-        say(f"{file} was edited or applied, so it stays as it is. This plan is for its hosts.")
-    else:
-        say(f"{file} stays as it is, from earlier answers." if file.exists() else "No cluster file is written.")
-    if proposal.refusals:
+    if not plan_first_file(file, needs, prices, given_servers):
         raise typer.Exit(Exit.UNFIT)
 
 
@@ -134,56 +74,6 @@ def _as_usage_error(prefix: str, hint: str = "") -> Iterator[None]:
         yield
     except FieldError as error:
         raise UsageError(f"{prefix} {error}; {error.hint or hint}".removesuffix("; ")) from None
-
-
-def _save_answers(file: Path, answers: Answers) -> None:
-    """Write answers and prices beside the cluster file. Unchanged answers are not rewritten, so comments survive."""
-    try:
-        saved = load_answers(file)
-    except SpecError:
-        saved = None
-    if saved != answers:
-        (file.parent / ANSWERS_FILE).write_text(format_answers_file(answers), encoding="utf-8")
-    if not (file.parent / PRICES_FILE).exists():
-        (file.parent / PRICES_FILE).write_text(PRICES)
-
-
-def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Servers | None) -> None:
-    with _spec_errors_as_usage():
-        spec = spec_of(text)
-    if spec.entry.announce and not (file.parent / TOKEN_FILE).exists():
-        raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
-    file.write_text(first.add_stamp(text), encoding="utf-8")
-    folders = {file.parent / name: app for name, app in first.app_folders(answers).items()}
-    say(f"{file} is written, for the code in {format_list([f'{path}/' for path in folders])}.")
-    for folder, app in folders.items():
-        if not folder.exists():
-            _write_sample(folder, app.software.sample, app.layout.root)
-    warn_of_untried(spec)
-    lab_commands = (
-        "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast describe"
-    )
-    if not servers and answers is not DEFAULT_ANSWERS:
-        say("Its addresses are a lab's. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
-    say(f"Next: holdfast check; {'holdfast plan' if servers else lab_commands}")
-
-
-def _write_sample(folder: Path, sample: str, root: str) -> None:
-    if sample == WORDPRESS.name:
-        shutil.copytree(WORDPRESS, folder)
-    for path in (folder / name for name in SAMPLES.get(sample, "").format(root=root).split()):
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
-
-
-@contextmanager
-def _spec_errors_as_usage() -> Iterator[None]:
-    """Turn a SpecError into a UsageError without line numbers: the user has never seen the generated file."""
-    try:
-        yield
-    except SpecError as error:
-        messages = "; ".join(problem.message for problem in error.problems)
-        raise UsageError(f"no cluster can be made of these servers: {messages}") from error
 
 
 def parse_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Servers | None:
@@ -226,18 +116,3 @@ def _with_network(servers: Servers | None, public: Sequence[str], subnet: str) -
     with _as_usage_error("--network"):
         public_addresses = dict(zip(names, map(_parse_address, public), strict=False))
         return servers and replace(servers, public=public_addresses, subnet=subnet and check_network(subnet))
-
-
-def _previous_servers(file: Path, answers: Answers) -> Servers | None:
-    """Return the servers that an earlier `init` was given, if any."""
-    spec = spec_of(cluster_text(file))
-    sites = [
-        {host.name: host.external_address if spec.wireguard else host.address for host in site.hosts}
-        for site in spec.by_site
-    ]
-    servers = Servers(sites[0], spec.by_site[0].entry.vip or "", sites[1] if spec.sites else {})
-    if servers.in_lab:
-        return None
-    public = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}
-    standby = servers.standby if answers.second_place is SecondPlace.STANDBY else {}
-    return replace(servers, standby=standby, public=public, subnet=str(spec.by_site[0].network))

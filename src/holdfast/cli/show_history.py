@@ -38,7 +38,7 @@ def show_history(
     elif selected := next((summary for summary in past if summary.id == run), None):
         _show_run(selected, output)
     else:
-        raise UsageError(f"there is no run {run}: holdfast history lists them")
+        raise UsageError(f"there is no run {run}: holdfast show history lists them")
 
 
 async def _pull_runs(cluster: Cluster) -> None:

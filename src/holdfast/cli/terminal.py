@@ -9,12 +9,7 @@ import typer
 from rich.console import RenderableType
 
 from holdfast.model.errors import Exit, KnownError
-from holdfast.views.terminal import (
-    print_error,
-    say,
-    show,
-    stderr_console,
-)
+from holdfast.views.terminal import print_error, say, show, stderr_console
 
 
 class Format(StrEnum):

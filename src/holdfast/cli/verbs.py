@@ -46,18 +46,20 @@ VERBS = {
     "check servers": Verb(
         LOOK,
         "Whether new servers and their network are fit for the cluster.",
-        ("holdfast preflight", "holdfast preflight -o json"),
+        ("holdfast check servers", "holdfast check servers -o json"),
     ),
-    "check drift": Verb(LOOK, "Where servers differ from what Holdfast left there (drift).", ("holdfast diff",)),
+    "check drift": Verb(
+        LOOK, "Where servers differ from what Holdfast left there (drift).", ("holdfast check drift",)
+    ),
     "check security": Verb(
         LOOK,
         "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",
-        ("holdfast audit", "holdfast audit --lists /media/usb/lists    # without the internet"),
+        ("holdfast check security", "holdfast check security --lists /media/usb/lists    # without the internet"),
     ),
     "check go-live": Verb(
         LOOK,
         "The checklist for going live: what is done, and what is still open.",
-        ("holdfast go-live", "holdfast go-live --skip operators    # you work alone"),
+        ("holdfast check go-live", "holdfast check go-live --skip operators    # you work alone"),
     ),
     "plan": Verb(
         LOOK,
@@ -101,28 +103,32 @@ VERBS = {
     "show design": Verb(
         FIRST,
         "Write the design document: goals, costs, failures, test results.",
-        ("holdfast describe cluster.html", "holdfast describe | less"),
+        ("holdfast show design cluster.html", "holdfast show design | less"),
     ),
     "show topology": Verb(
         LOOK,
         "Hosts, members and who talks to whom.",
-        ("holdfast topology", "holdfast topology --live --svg cluster.svg", "holdfast topology --svg - >cluster.svg"),
+        (
+            "holdfast show topology",
+            "holdfast show topology --live --svg cluster.svg",
+            "holdfast show topology --svg - >cluster.svg",
+        ),
     ),
     "show config": Verb(
         FIRST,
         "Write every configuration file of the design in plain form.",
-        ("holdfast render /tmp/files",),
+        ("holdfast show config /tmp/files",),
     ),
     "show history": Verb(
-        LOOK, "Who did what to the cluster, and when.", ("holdfast history", "holdfast history 3f9c2a")
+        LOOK, "Who did what to the cluster, and when.", ("holdfast show history", "holdfast show history 3f9c2a")
     ),
-    "show console": Verb(LOOK, "Open the web console.", ("holdfast console",)),
+    "show console": Verb(LOOK, "Open the web console.", ("holdfast show console",)),
     "show schema": Verb(
         FIRST,
         "The JSON Schema of cluster.yaml, for editors.",
-        ("holdfast schema >cluster.schema.json",),
+        ("holdfast show schema >cluster.schema.json",),
     ),
-    "show version": Verb(FIRST, "The version.", ("holdfast version", "holdfast --version")),
+    "show version": Verb(FIRST, "The version.", ("holdfast show version", "holdfast --version")),
     "alert": Verb(LOOK, "List the firing alerts, or send a test alert."),
     "alert list": Verb(
         LOOK,
@@ -167,51 +173,51 @@ VERBS = {
     "release": Verb(
         CHANGE,
         "Put a new release of the application live, host by host.",
-        ("holdfast release", "holdfast release news", "holdfast release rollback news"),
+        ("holdfast release", "holdfast release --app news", "holdfast release rollback --app news"),
     ),
     "release rollback": Verb(CHANGE, "Roll back to the previous release.", ("holdfast release rollback",)),
     "app": Verb(CHANGE, "Run commands in an application, restart it, or move its data in and out."),
     "app run": Verb(
         CHANGE,
         "Run a command with an application's files, environment and user.",
-        ("holdfast run -- python manage.py createsuperuser --noinput", "holdfast run --app shop -- env"),
+        ("holdfast app run -- python manage.py createsuperuser --noinput", "holdfast app run --app shop -- env"),
     ),
     "app restart": Verb(
         CHANGE,
         "Restart an application, or another layer, host by host.",
-        ("holdfast restart", "holdfast restart news", "holdfast restart cache"),
+        ("holdfast app restart", "holdfast app restart --app news", "holdfast app restart --layer cache"),
     ),
     "app tunnel": Verb(
         LOOK,
         "Connect a local program to an application's database or cache.",
         (
-            "holdfast tunnel database                  # prints an address for any tool",
-            """holdfast tunnel database -- sh -c 'psql "$DATABASE_URL" <dump.sql'""",
+            "holdfast app tunnel database                  # prints an address for any tool",
+            """holdfast app tunnel database -- sh -c 'psql "$DATABASE_URL" <dump.sql'""",
         ),
     ),
     "app import": Verb(
         CHANGE,
         "Import the database and uploads of an existing site.",
         (
-            "holdfast import --plan",
-            "holdfast import old.sql.gz",
-            "holdfast import --files wp-content/uploads",
-            "holdfast import old.sql.gz --files uploads.zip --into uploads --app blog --replace",
+            "holdfast app import --plan",
+            "holdfast app import old.sql.gz",
+            "holdfast app import --files wp-content/uploads",
+            "holdfast app import old.sql.gz --files uploads.zip --into uploads --app blog --replace",
         ),
     ),
     "app move": Verb(
         CHANGE,
         "Move a WordPress site in, from its folder and a dump.",
         (
-            "holdfast move old old.sql.gz              # into a lab",
-            "holdfast move old old.sql.gz 192.0.2.11 192.0.2.12 192.0.2.13 --vip 192.0.2.100",
-            "holdfast move old new.sql.gz --replace    # on the day, after a rehearsal",
+            "holdfast app move old old.sql.gz              # into a lab",
+            "holdfast app move old old.sql.gz 192.0.2.11 192.0.2.12 192.0.2.13 --vip 192.0.2.100",
+            "holdfast app move old new.sql.gz --replace    # on the day, after a rehearsal",
         ),
     ),
     "app export": Verb(
         LOOK,
         "Download an application's database and files, for any hoster.",
-        ("holdfast export out", "holdfast export out --app blog"),
+        ("holdfast app export out", "holdfast app export out --app blog"),
     ),
     "staging": Verb(CHANGE, "A copy with the real data, on which updates are tried."),
     "staging create": Verb(
@@ -238,30 +244,30 @@ VERBS = {
         CHANGE,
         "Run a command on a host, on all, or on the hosts with a role.",
         (
-            "holdfast exec leader -- df -h /var/lib",
-            "holdfast exec all -- uptime",
-            "holdfast exec database -- sh -c 'journalctl -p err | tail -3'",
+            "holdfast host exec leader -- df -h /var/lib",
+            "holdfast host exec all -- uptime",
+            "holdfast host exec database -- sh -c 'journalctl -p err | tail -3'",
         ),
     ),
     "host patch": Verb(
         CHANGE,
         "Install updates host by host, with restarts and reboots.",
         (
-            "holdfast patch --check",
-            "holdfast patch",
-            "holdfast patch --all",
-            "holdfast patch openssl libssl3t64",
-            "holdfast patch --rollback",
+            "holdfast host patch --check",
+            "holdfast host patch",
+            "holdfast host patch --all",
+            "holdfast host patch openssl libssl3t64",
+            "holdfast host patch --rollback",
         ),
     ),
     "host replace": Verb(
         CHANGE,
         "Replace a dead server, or rebuild one damaged member.",
         (
-            "holdfast replace b",
-            "holdfast replace b --host-key SHA256:… --yes",
-            "holdfast replace b --layer database    # only its copy of the database",
-            "holdfast replace a b c       # all are lost: databases come from their backups",
+            "holdfast host replace b",
+            "holdfast host replace b --host-key SHA256:… --yes",
+            "holdfast host replace b --layer database    # only its copy of the database",
+            "holdfast host replace a b c       # all are lost: databases come from their backups",
         ),
     ),
     "switchover": Verb(
@@ -298,9 +304,11 @@ VERBS = {
     "secret rotate": Verb(
         CHANGE,
         "Replace passwords, certificates and keys while the cluster serves.",
-        ("holdfast rotate", "holdfast rotate --keep-recovery-key -y    # in a CI job"),
+        ("holdfast secret rotate", "holdfast secret rotate --keep-recovery-key -y    # in a CI job"),
     ),
-    "secret recovery-key": Verb(CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast state key",)),
+    "secret recovery-key": Verb(
+        CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast secret recovery-key",)
+    ),
     "join": Verb(
         CHANGE,
         "Work on the cluster from this computer, or catch up with a colleague.",
@@ -334,11 +342,11 @@ VERBS = {
     "lab power": Verb(PROVE, "The power switch of each machine."),
     "lab power off": Verb(PROVE, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
     "lab power on": Verb(PROVE, "Switch machines on again.", ("sudo holdfast lab power on a b",)),
-    "lab demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast demo",)),
+    "lab demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast lab demo",)),
     "lab soak": Verb(
         PROVE,
         "Put a lab copy through years of operations and faults.",
-        ("sudo holdfast soak", "sudo holdfast soak --seed 7 --steps 5 --only restore --only power-cut"),
+        ("sudo holdfast lab soak", "sudo holdfast lab soak --seed 7 --steps 5 --only restore --only power-cut"),
     ),
     "drill": Verb(PROVE, "Put the cluster through failures or load, and count what clients lose."),
     "drill list": Verb(PROVE, "The drills this cluster allows.", ("holdfast drill list",)),
@@ -350,16 +358,20 @@ VERBS = {
     "drill prove": Verb(
         PROVE,
         "Run a suite of drills and write the report.",
-        ("holdfast prove", "holdfast prove --full", "holdfast prove --only leader-crash --only switchover"),
+        (
+            "holdfast drill prove",
+            "holdfast drill prove --full",
+            "holdfast drill prove --only leader-crash --only switchover",
+        ),
     ),
     "drill load": Verb(
         PROVE,
         "How many visitors the cluster can serve, and where the bottleneck is.",
         (
-            "holdfast load",
-            "holdfast load --failures",
-            "holdfast load --app news --page / --page /search?q=tea",
-            "holdfast load --rate 10 --for 120",
+            "holdfast drill load",
+            "holdfast drill load --failures",
+            "holdfast drill load --app news --page / --page /search?q=tea",
+            "holdfast drill load --rate 10 --for 120",
         ),
     ),
 }

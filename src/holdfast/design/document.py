@@ -309,7 +309,7 @@ class PatchEntry(Section):
         default="",
         examples=["Sun 03:00"],
         description="Days and time in UTC: Sun 03:00, Tue,Fri 04:30, or 03:00 for every day. By default only "
-        "`holdfast patch` installs updates.",
+        "`holdfast host patch` installs updates.",
     )
 
 

@@ -56,7 +56,6 @@ TRIED = "tried"
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 # A placeholder digest: which files belong to a release is only known once the whole cluster file is parsed.
 _UNREAD = "0" * 64
-# Marks a source that is a URL, not a path beside the cluster file.
 _URL_MARKER = "://"
 # Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
 _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"

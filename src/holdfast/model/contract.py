@@ -36,7 +36,7 @@ _DEFAULT_OUTAGE_RULE = outage_if_all_fail("it is away")
 class Rules:
     """Engine-specific rules and facts about a spec, for `holdfast check`.
 
-    - ``check``: errors. ``weaknesses``: findings in a valid spec. ``notes``: text for `holdfast describe`.
+    - ``check``: errors. ``weaknesses``: findings in a valid spec. ``notes``: text for `holdfast show design`.
     - ``outage``: the effect on customers when several members fail at once, by the engine's own failover rules.
     - ``files``: option → path of a small text file of the user, such as a certificate. ``examine``: validates the
       contents of those files, keyed by option. The contents are not part of the design.
@@ -120,7 +120,7 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class Releases:
-    """How a directory of the user becomes a release: `holdfast release`, `holdfast run`.
+    """How a directory of the user becomes a release: `holdfast release`, `holdfast app run`.
 
     - ``source``: the path of that directory, "" for none. ``recipe``: the build recipe, given a function that reads
       the directory's files; None if no build is needed.
@@ -198,7 +198,7 @@ class Drills:
 
 @dataclass(frozen=True, slots=True)
 class Diagnostics:
-    """An engine's help in explaining an outage or a slow cluster: `holdfast diagnose`, `holdfast load`.
+    """An engine's help in explaining an outage or a slow cluster: `holdfast diagnose`, `holdfast drill load`.
 
     ``symptoms``: the meaning of its journal lines. ``activity(context, seconds)``: samples the work of its sessions.
     ``migration_stall(database)``: if schema changes stop all writes, a probe whose reason reports for how long.

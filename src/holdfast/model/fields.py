@@ -31,7 +31,7 @@ _SIZE_PREFIXES = "kmgt"
 class Section(BaseModel):
     """Base of every mapping in the cluster file. Unknown keys are errors."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 
 class FieldError(ValueError):

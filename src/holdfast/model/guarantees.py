@@ -1,4 +1,4 @@
-"""What a database engine guarantees, and what it cannot do. `check`, `describe`, `restore` and the docs read this."""
+"""What a database engine guarantees, and what it cannot do. Checks, restores and the documentation read this."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

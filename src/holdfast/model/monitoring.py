@@ -24,7 +24,7 @@ class Page(Section):
     public: bool = Field(
         default=False,
         description="Whether it can be reached on port 8443 of the floating address, with its login. Otherwise only "
-        "`holdfast console` opens it, over SSH.",
+        "`holdfast show console` opens it, over SSH.",
     )
 
 

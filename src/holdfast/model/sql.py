@@ -96,7 +96,7 @@ class SqlTerms(Terms):
     - ``leader`` and ``replica``: the checks for each role.
     - ``account``: a database and owner that always exist, for clients other than the cluster file's applications.
       Each application has its own database and user. ``secrets``: the name prefix of the users' passwords.
-    - ``dialect``: the SQL for drills. ``dumps``: support for `holdfast import`; None if there is none.
+    - ``dialect``: the SQL for drills. ``dumps``: support for `holdfast app import`; None if there is none.
     - ``dump_command``: run by root on the leader's host with a database name; prints that database as SQL.
     - ``import_account``: run by root on a member's host. ``create NAME`` makes a temporary account, limited to the
       database of that name, with the password from stdin; ``drop NAME`` removes it, and a trial's database.

@@ -25,7 +25,7 @@ from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import raise_walk_error
 
-HEADING = "# Written by `holdfast move`."
+HEADING = "# Written by `holdfast app move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
 # The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
 LAYER, SOURCE, LIVE = "app", "site", "/opt/holdfast/app/current"

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from holdfast.model.templates import render
 
 # This line identifies a rewritten file.
-MARK = "// Written by `holdfast move`."
+MARK = "// Written by `holdfast app move`."
 # Constants that the cluster now sets, or that made sense only on the old server.
 _REPLACED = re.compile(
     r"DB_(NAME|USER|PASSWORD|HOST)|MYSQL_CLIENT_FLAGS|WP_(HOME|SITEURL|CONTENT_URL|TEMP_DIR)|COOKIE_DOMAIN"

@@ -97,7 +97,7 @@ def _describe_owner(owner: str) -> str:
     try:
         data = json.loads(owner)
         if "patching" in data:
-            return "locked: this host is being patched; run holdfast patch to follow its progress"
+            return "locked: this host is being patched; run holdfast host patch to follow its progress"
         operator, activity = (
             f"{data['user']} on {data['machine']}",
             f"'holdfast {respell_command(data['command'])}' since {data['since']}",

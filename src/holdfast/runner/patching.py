@@ -174,5 +174,5 @@ async def _reconnect(host: str, connect: Connect, report: Callable[[Event], None
             return await connect(host)
     raise RunError(
         f"{host} has not come back within {REBOOT_TIMEOUT_S:.0f} s, so the run stopped. Check its console: the "
-        "boot menu still has the previous kernel. Once it is up, continue with holdfast patch, or add --rollback"
+        "boot menu still has the previous kernel. Once it is up, continue with holdfast host patch, or add --rollback"
     )

@@ -224,7 +224,7 @@ def _find_drift_causes(design: Design, member: Member, observed: Data) -> Iterab
                 yield Finding(f"{part.path} is missing", remedy=f"{_APPLY} writes it again")
             elif written_sha256 and state.get("sha256") != written_sha256:
                 yield Finding(
-                    f"{part.path} was changed by hand", remedy=f"holdfast diff shows how, {_APPLY} undoes it"
+                    f"{part.path} was changed by hand", remedy=f"holdfast check drift shows how, {_APPLY} undoes it"
                 )
             elif written_sha256 and state.get("why") != "content":
                 yield Finding(f"{part.path} is {state.get('why')}", remedy=_APPLY)

@@ -183,7 +183,7 @@ def _check_last_run(
     if last is None:
         return Outcome(Result.OPEN, f"holdfast {spelling} has not run within {MAX_AGE.days} days")
     if last.run.result != "done":
-        return Outcome(Result.OPEN, f"holdfast {spelling} did not pass: see holdfast history {last.run.id}")
+        return Outcome(Result.OPEN, f"holdfast {spelling} did not pass: see holdfast show history {last.run.id}")
     # The digest covers only the file, which may not have been applied yet, and no passwords or webhooks.
     applied_since = any(
         record.run.verb == "apply" and record.run.begun > last.run.begun for record in _recent_records(facts)
@@ -292,7 +292,7 @@ ITEMS = (
     Item(
         "drills",
         "The cluster has survived a drill",
-        "Add `drills: {allowed: true}`, and run `holdfast prove` while there are no visitors yet.",
+        "Add `drills: {allowed: true}`, and run `holdfast drill prove` while there are no visitors yet.",
         "drills.md",
         _check_drills,
     ),
@@ -321,14 +321,14 @@ ITEMS = (
     Item(
         "audit",
         "The audit finds nothing serious",
-        "Run `holdfast audit`, and mend every finding above low.",
+        "Run `holdfast check security`, and mend every finding above low.",
         "audit.md",
         _check_audit,
     ),
     Item(
         "recovery-key",
         "You can do without this computer",
-        "Write down what `holdfast state key` prints. Keep a copy of `cluster.yaml` and the files that it names.",
+        "Write down what `holdfast secret recovery-key` prints. Copy `cluster.yaml` and the files that it names.",
         "people.md",
     ),
     Item(
@@ -340,7 +340,7 @@ ITEMS = (
     Item(
         "capacity",
         "The servers can carry your busiest hour",
-        "Compare it with what `holdfast load` measures, and leave room for a server that is down.",
+        "Compare it with what `holdfast drill load` measures, and leave room for a server that is down.",
         "load-tests.md",
     ),
     Item(

@@ -269,7 +269,7 @@ async def _route_with_wire_errors(address: Address) -> AsyncIterator[Route]:
         pin_hint = "pin its new key, then " if address.host_key else ""
         raise WireError(
             f"{address}: its SSH host key is not the one {expected}; "
-            f"if the machine was rebuilt or replaced on purpose: {pin_hint}holdfast replace {address.host}"
+            f"if the machine was rebuilt or replaced on purpose: {pin_hint}holdfast host replace {address.host}"
         ) from None
     except asyncssh.PermissionDenied:
         hint = f"; {_ONLY_LISTED_HINT}" if address.listed else ""

@@ -11,10 +11,7 @@ from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.operation import plan_backup, plan_restore_tests
 from holdfast.workflows.changes import show_and_perform
-from holdfast.workflows.clusters import (
-    site_in_charge,
-    without_standby,
-)
+from holdfast.workflows.clusters import site_in_charge, without_standby
 
 
 def resolve_source_folder(cluster: Cluster, source: str) -> str:

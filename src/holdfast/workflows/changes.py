@@ -28,14 +28,14 @@ def apply_plan(
 ) -> None:
     """Show a plan, confirm it and apply it. Raises UnreachableError if a host did not answer, or UnfitError.
 
-    ``command`` is the subcommand that requested the plan, and that resumes it after an interruption.
+    ``command`` is the stored name of the command that requested the plan, and that resumes it if interrupted.
     """
     spec = cluster.design.spec
     require_all_hosts(plan, "nothing was changed; --without leaves a host out")
     show(plan_lines(plan, diffs))
     warn_of_unreleased_source(cluster.file, spec)
     if spec.rotation:
-        say("a rotation is not finished, so old secrets may still be valid: run holdfast rotate to finish it")
+        say("a rotation is not finished, so old secrets may still be valid: run holdfast secret rotate to finish it")
     if not skip_preflight:
         require_fit(cluster, plan)
     refuse_takeovers(plan, take_over)
@@ -44,7 +44,7 @@ def apply_plan(
         perform(cluster, Operation(command, (plan,)), yes, take_over)
         say(f"done: cluster {spec.name} is at design {cluster.design.name}. Next: holdfast status")
         if is_first_apply:
-            say("Write the recovery key on paper (holdfast state key): another computer will need it")
+            say("Write the recovery key on paper (holdfast secret recovery-key): another computer will need it")
     elif plan.unfinished:
         perform(cluster, Operation(command, (plan,)), yes=True)
         say("the last command had not ended: the servers have the cluster's present state now")

@@ -12,7 +12,6 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.lab_copy import HEADING
 from holdfast.design.lab_exits import find_lab_exits
 from holdfast.design.load import load, read_small_text
-from holdfast.design.planning.units import slugify
 from holdfast.lab.owner import uses_public_addresses
 from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.errors import UsageError
@@ -203,8 +202,3 @@ def refuse_exits(file: Path, spec: Spec) -> None:
 def is_lab_copy(file: Path) -> bool:
     """Return whether ``holdfast lab copy`` wrote the cluster file."""
     return file.is_file() and file.read_text().startswith(HEADING)
-
-
-def cluster_name(file: Path) -> str:
-    """Derive a valid cluster name from the name of the file's folder."""
-    return slugify(file.resolve().parent.name) or "shop"

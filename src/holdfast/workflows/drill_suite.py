@@ -150,7 +150,7 @@ def _build_proof(
 ) -> Proof:
     design, promised = environment.design, environment.design.spec.promises
     where = "a lab of machines on one computer" if environment.hypervisor else "real servers"
-    repeat_command = f"holdfast prove --{suite.name} --seed {suite.seed} -f {suite.file}"
+    repeat_command = f"holdfast drill prove --{suite.name} --seed {suite.seed} -f {suite.file}"
     return Proof(
         cluster=design.spec.name,
         digest=design.digest,

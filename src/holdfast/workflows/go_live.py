@@ -12,12 +12,7 @@ from holdfast.runner.fleet import expected_backups
 from holdfast.views.description.subject import Subject
 from holdfast.views.go_live import Facts
 from holdfast.workflows.check import collect_findings
-from holdfast.workflows.clusters import (
-    authority_file,
-    is_lab,
-    stay_in_lab,
-    without_standby,
-)
+from holdfast.workflows.clusters import authority_file, is_lab, stay_in_lab, without_standby
 from holdfast.workflows.measurements import read_run_records
 
 

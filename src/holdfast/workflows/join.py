@@ -38,7 +38,9 @@ def join_cluster(file: Path, copy: Path | None) -> None:
                 say(warning)
             say(f"this folder knows the cluster as {state.stamp.by} left it at {state.stamp.at}. Next: holdfast plan")
             return
-    raise WrongKeyError(f"{problem}\nset {KEY_VARIABLE} to what holdfast state key prints for the last operator")
+    raise WrongKeyError(
+        f"{problem}\nset {KEY_VARIABLE} to what holdfast secret recovery-key prints for the last operator"
+    )
 
 
 def _pin_host_keys(file: Path, spec: Spec) -> None:

@@ -33,12 +33,13 @@ from holdfast.views.terminal import say, show
 from holdfast.views.text import counted, format_list
 from holdfast.workflows.changes import apply_plan
 from holdfast.workflows.check import collect_findings, summarize_file
-from holdfast.workflows.clusters import cluster_name, open_cluster, open_design
+from holdfast.workflows.clusters import open_cluster, open_design
 from holdfast.workflows.importing import DumpImport, is_closed, prepare_files, read_dump, run_import
+from holdfast.workflows.init import cluster_name
 
 PASSWORD_FILE = "mail.password"  # noqa: S105 (its name)
-AGAIN = "holdfast move again"
-_STAMP = "\n# `holdfast move` may rewrite this file until you edit it: "
+AGAIN = "holdfast app move again"
+_STAMP = "\n# `holdfast app move` may rewrite this file until you edit it: "
 _URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
 
 
@@ -57,7 +58,9 @@ def move_site(file: Path, folder: Path, dump: Path, wishes: MoveOptions, again: 
     show(findings_lines(collect_findings(file, design)))
     summarize_file(file, design)
     if _waits_for_lab(file, design):
-        say(f"Next: sudo holdfast lab up, and {AGAIN}. Or name your servers: holdfast move FOLDER DUMP ADDRESS...")
+        say(
+            f"Next: sudo holdfast lab up, and {AGAIN}. Or name your servers: holdfast app move FOLDER DUMP ADDRESS..."
+        )
         return
     cluster = open_cluster(file)
     apply_plan(cluster, asyncio.run(cluster.plan()), yes, diffs=False, command="move")

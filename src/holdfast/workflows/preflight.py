@@ -34,8 +34,8 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
     stderr_console.print(preflight_lines(result), soft_wrap=True, markup=False)
     if result.refuses:
         raise UnfitError(
-            "nothing was changed; mend what was refused, and see with holdfast preflight if that helped. "
-            "If a refusal is wrong, apply and replace take --skip-preflight"
+            "nothing was changed; mend what was refused, and see with holdfast check servers if that helped. "
+            "If a refusal is wrong, apply and host replace take --skip-preflight"
         )
 
 

@@ -31,9 +31,7 @@ from holdfast.views.changes import step_lines
 from holdfast.views.terminal import say, show
 from holdfast.wire.ssh import format_ssh_command
 from holdfast.workflows.changes import perform, show_and_confirm, show_and_perform
-from holdfast.workflows.clusters import (
-    address_of,
-)
+from holdfast.workflows.clusters import address_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from holdfast.views.terminal import confirm, on_interrupt, say, show
 from holdfast.workflows.changes import require_all_hosts
 from holdfast.workflows.clusters import authority_file, cluster_of, open_cluster
 
-RESUME_HINT = "run holdfast rotate again to continue; old secrets stay valid until it finishes"
+RESUME_HINT = "run holdfast secret rotate again to continue; old secrets stay valid until it finishes"
 
 
 def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: float) -> None:
@@ -45,7 +45,10 @@ def rotate_secrets(file: Path, keep_recovery_key: bool, yes: bool, timeout_s: fl
     if new_key:
         # This comes first: the old key must never decrypt a copy of the state that has the new secrets.
         cluster.vault.forget_recovery_key()
-        say("from phase 1 on, only this folder has the new recovery key: write it down then (holdfast state key)")
+        say(
+            "from phase 1 on, only this folder has the new recovery key: "
+            "write it down then (holdfast secret recovery-key)"
+        )
 
     def cluster_for(design: Design) -> Cluster:
         return replace(cluster_of(file, design, timeout_s), vault=cluster.vault)
@@ -88,5 +91,5 @@ def _describe_result(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]
         days, path = (LIFETIME - RENEW_BEFORE).days, authority_file(cluster.file)
         yield f"Browsers that trust the old CA work for up to {days} more days: replace it there with {path}"
     if not keep_recovery_key:
-        yield "Write the recovery key on paper (holdfast state key), and give it to colleagues and CI jobs"
+        yield "Write the recovery key on paper (holdfast secret recovery-key), and give it to colleagues and CI jobs"
     yield "Next, on the other operators' computers: holdfast join"

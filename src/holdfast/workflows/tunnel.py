@@ -9,10 +9,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.views.terminal import say, stdout_console
 from holdfast.wire.base import Wire
-from holdfast.workflows.clusters import (
-    authority_file,
-    keep_open,
-)
+from holdfast.workflows.clusters import authority_file, keep_open
 from holdfast.workflows.remote_command import connect_to_application
 
 

@@ -122,7 +122,7 @@ def build(context: Context) -> tuple[Part, ...]:
     web_unit_text = unit_file(context, unit(layer), options.command or ("" if options.image else php_command(layer)))
     return (
         *(Package(name, unit(layer), masked=True) for name in _packages(options)),
-        # For `holdfast import`.
+        # For `holdfast app import`.
         *((Package("rsync"),) if options.files else ()),
         *(_generated_secret(layer, name) for name in options.secrets),
         *(given(layer.name, name) for name in given_names(context)),

@@ -191,8 +191,8 @@ class AppOptions(SiteOptions):
     )
     closed_until_import: bool = Field(
         default=False,
-        description="Visitors get a 503 until `holdfast import` has brought its data, so that no stranger finishes "
-        "its installer. Its jobs rest until then.",
+        description="Visitors get a 503 until `holdfast app import` has brought its data, so that no stranger "
+        "finishes its installer. Its jobs rest until then.",
     )
     database_tls: bool = Field(
         default=True,

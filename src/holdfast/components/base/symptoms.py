@@ -40,12 +40,12 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"MemoryError|[Cc]annot allocate memory",
         "{unit} on {host} got no more memory",
-        "it may need more than its host has, or leak: holdfast console shows how its memory grew",
+        "it may need more than its host has, or leak: holdfast show console shows how its memory grew",
     ),
     Symptom(
         Rank.PROCESS,
         r"^Reload failed for (?P<unit>\S+)",
         "{unit} on {host} refuses its new configuration, and goes on with the former one",
-        "holdfast diff shows what was changed by hand; holdfast apply puts it right",
+        "holdfast check drift shows what was changed by hand; holdfast apply puts it right",
     ),
 )

@@ -7,13 +7,13 @@ SYMPTOMS = (
         Rank.MACHINE,
         r"slow fdatasync",
         "the disk of {host} is slow: writes take over a second",
-        "find who writes: holdfast exec {host} -- cat /proc/pressure/io; a failing disk is slow, too",
+        "find who writes: holdfast host exec {host} -- cat /proc/pressure/io; a failing disk is slow, too",
     ),
     Symptom(
         Rank.PROCESS,
         r"is damaged: put aside",
         "the store of the dcs on {host} was damaged; it gets a new copy from the others",
-        "its disk may be failing: holdfast exec {host} -- dmesg",
+        "its disk may be failing: holdfast host exec {host} -- dmesg",
     ),
     Symptom(Rank.FOLLOWS, r"is down: no quorum", "the dcs on {host} waits for a majority of its members"),
     Symptom(

@@ -40,7 +40,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         )
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
     argv = ("curl", "-sS", "--header", "Holdfast-Drift: 1", "--cacert", f"{TLS}/ca.crt", url)
-    rebuild = f"holdfast replace {context.host.name} --layer {context.layer.name}"
+    rebuild = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     read = partial(
         read_member,
         rebuild=rebuild,

@@ -8,21 +8,23 @@ SYMPTOMS = (
         Rank.MACHINE,
         r"No space left on device|[Ee]rror number 28\b|Disk is full writing",
         "the disk of {host} is full: MariaDB cannot save anything there",
-        "find what grows: holdfast exec {host} -- du -xh --max-depth=3 /var; it goes on by itself when there is room",
+        "find what grows: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
+        "it goes on by itself when there is room",
         unit=UNIT,
     ),
     Symptom(
         Rank.MACHINE,
         r"^its disk is full.*: restarting the server",
         "the disk of {host} is full: its MariaDB has left the cluster, so that the others can go on",
-        "find what grows: holdfast exec {host} -- du -xh --max-depth=3 /var; it joins by itself when there is room",
+        "find what grows: holdfast host exec {host} -- du -xh --max-depth=3 /var; "
+        "it joins by itself when there is room",
         unit=STATUS_UNIT,
     ),
     Symptom(
         Rank.MACHINE,
         r"^its disk has not flushed.*: restarting the server",
         "the disk of {host} hangs or crawls: its MariaDB has left the cluster, so that the others can go on",
-        "look at the disk: holdfast exec {host} -- dmesg; it joins by itself when the disk is back",
+        "look at the disk: holdfast host exec {host} -- dmesg; it joins by itself when the disk is back",
         unit=STATUS_UNIT,
     ),
     Symptom(
@@ -36,14 +38,14 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"must be writable|Errcode: 13\b",
         "MariaDB on {host} may not use its own files: they belong to somebody else",
-        f"holdfast exec {{host}} -- chown -R mysql:mysql {DATA}",
+        f"holdfast host exec {{host}} -- chown -R mysql:mysql {DATA}",
         unit=UNIT,
     ),
     Symptom(
         Rank.PROCESS,
         r"(?:Bind on TCP/IP port|bind: ).*Address already in use",
         "another program on {host} has taken a port of MariaDB",
-        "find it: holdfast exec {host} -- ss -tlnp; then stop it",
+        "find it: holdfast host exec {host} -- ss -tlnp; then stop it",
         unit=UNIT,
     ),
     Symptom(

@@ -52,7 +52,7 @@ def read_folder(output: Output, own: str) -> Reading:
         return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing, **space_warning})
     if last.get("differing"):
         reason = f"the copies of {last['differing']} files differ and none is known to be right: {last['example']}"
-        remedy = f"delete or restore them, then: holdfast exec {own} -- systemctl start {SCRUB_UNIT}"
+        remedy = f"delete or restore them, then: holdfast host exec {own} -- systemctl start {SCRUB_UNIT}"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
         return Reading(State.STARTING, reason=COMPARING, facts=facts, lasting=True)

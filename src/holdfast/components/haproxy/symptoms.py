@@ -7,7 +7,7 @@ SYMPTOMS = (
         Rank.MACHINE,
         r"^Server host_\S+/(?P<host>\S+) is DOWN, reason: Layer[47] timeout",
         "",
-        "check its power and network; if it is dead for good: holdfast replace {host}",
+        "check its power and network; if it is dead for good: holdfast host replace {host}",
         is_host=True,
     ),
     Symptom(

@@ -1,4 +1,4 @@
-"""Update packages one host at a time. The same program serves `holdfast patch` and the schedule."""
+"""Update packages one host at a time. The same program serves `holdfast host patch` and the schedule."""
 
 from holdfast.components.patcher.build import build, check, declare, look_after
 from holdfast.components.patcher.probes import probes

@@ -66,14 +66,14 @@ def _days_unpatched(open_updates: Mapping[str, Any], now_s: int) -> int:
 
 def _update_warnings(open_updates: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
     if (days := int(now_s - open_updates["fetched_s"]) // DAY_S) >= STALE_DAYS:
-        yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast patch --check says why"
+        yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast host patch --check says why"
     elif unknown := open_updates.get("unknown"):
         yield Code.PACKAGE_LISTS_STALE, f"{unknown}: apt-get update on that host says why"
     if open_updates["since_s"]:
         days = _days_unpatched(open_updates, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
         summary = f"security updates pending for {age}: {_abbreviate_names(sorted(open_updates['since_s']))}"
-        yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast patch installs them)"
+        yield Code.SECURITY_UPDATES_PENDING, f"{summary} (holdfast host patch installs them)"
     for kind, (code, description) in _VULNERABILITY_KINDS.items():
         if affected := {source: details for source, details in open_updates["holes"].items() if details[kind]}:
             names = [f"{name} in {source}" for source, details in affected.items() for name in details[kind]]

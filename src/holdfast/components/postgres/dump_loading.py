@@ -102,7 +102,9 @@ def count_rows(database: str, tables: Iterable[str]) -> SqlScript[Mapping[str, i
 def require_restricted(chunks: Iterable[bytes]) -> None:
     """Raise DumpError unless a dump starts by disabling psql's meta-commands."""
     if not _RESTRICTED.match(next(iter(chunks), b"")):
-        raise DumpError("nothing was exported: a pg_dump before 17.6 lets commands for psql in. Run holdfast patch")
+        raise DumpError(
+            "nothing was exported: a pg_dump before 17.6 lets commands for psql in. Run holdfast host patch"
+        )
 
 
 def dump_command(names: Names) -> tuple[str, ...]:

@@ -26,7 +26,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     names = own_names(context)
     script = render(__package__, "probe.sh.j2", names=names, drift=render_drift_query(context))
     argv = ("sh", "-c", script, "postgres-probe", api_url(context), names.data)
-    rebuild = f"holdfast replace {context.host.name} --layer {context.layer.name}"
+    rebuild = f"holdfast host replace {context.host.name} --layer {context.layer.name}"
     read = partial(read_postgres, patronictl=names.patronictl, rebuild=rebuild, is_alone=len(context.peers) == 1)
     return (Probe("postgres", argv, read, units=(names.unit, *((names.guard,) if context.peers[1:] else ()))),)
 

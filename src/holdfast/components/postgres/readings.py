@@ -18,7 +18,7 @@ _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "ru
 
 
 def read_postgres(
-    output: Output, patronictl: str = "patronictl", rebuild: str = "holdfast replace", is_alone: bool = False
+    output: Output, patronictl: str = "patronictl", rebuild: str = "holdfast host replace", is_alone: bool = False
 ) -> Reading:
     """Parse the probe's output, one JSON object per line: the member's status, the cluster's, then any details.
 
@@ -90,7 +90,7 @@ def _held_reading(answer: Mapping[str, Any]) -> Reading:
 def _remedy(status: Mapping[str, Any], details: Mapping[str, Any], patronictl: str, rebuild: str) -> str:
     """Return the remedy for a problem that is not caused by the machine's drift from the design."""
     if status.get("pause"):
-        return f"holdfast exec HOST -- {patronictl} resume, with any database host that is up"
+        return f"holdfast host exec HOST -- {patronictl} resume, with any database host that is up"
     if details.get("is_corrupt"):
         return f"{rebuild} copies it from a sound member; if there is none, holdfast restore"
     if status.get("pending_restart") or details.get("drift of unsafe"):

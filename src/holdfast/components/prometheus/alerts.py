@@ -31,7 +31,7 @@ DIED_RECENTLY = "HostDiedLately"
 # A host may be down for the first ten minutes of being patched.
 _PATCHED = 'holdfast_member_fact{fact="being patched"}'
 _BEING_PATCHED = f"(last_over_time({_PATCHED}[10m]) == 1 and min_over_time({_PATCHED}[10m]) == 0)"
-_PATCH_REMEDY = "holdfast patch; holdfast status names the packages"
+_PATCH_REMEDY = "holdfast host patch; holdfast status names the packages"
 # Warnings that do not raise the general alert, with the alert that each has instead.
 DEDICATED_ALERTS = {
     Code.DISK_NEARLY_FULL: "DiskNearlyFull",
@@ -50,7 +50,7 @@ HOST_ALERTS = (
         "host {{ $labels.host }} does not answer"
         '{{ with query "holdfast_interruption_seconds > 0" }}; nobody could write to the database for about '
         '{{ . | first | value | printf "%.0f" }} s{{ end }}',
-        "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST",
+        "check its power and network; if it is lost for good, set up a new server and run holdfast host replace HOST",
         for_s=5,
         urgent=True,
     ),

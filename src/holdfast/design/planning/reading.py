@@ -304,7 +304,9 @@ def _as_written(node: yamltext.Node) -> str:
 
 def format_answers_file(answers: Answers) -> str:
     """Return the text of the answers file: each answer in its original wording, below its question."""
-    lines = ["# Your answers to `holdfast init`. Change them and run it again. `holdfast describe` reads them, too."]
+    lines = [
+        "# Your answers to `holdfast init`. Change them and run it again. `holdfast show design` reads them, too."
+    ]
     for key, question in QUESTIONS.items():
         offered = ", ".join(map(str, question.menu)) or question.examples or "any text"
         lines += ["", *(f"# {line}" for line in wrap(f"{question.text} ({offered})", 114))]

@@ -52,7 +52,7 @@ def check_architectures(identities: Identities) -> Iterator[Finding]:
         if identity.architecture != TESTED_ARCHITECTURE and not identity.vault:
             problem = f"Holdfast has never been tried on {identity.architecture}"
             yield warning(
-                Check.ARCHITECTURE, host, problem, f"use {TESTED_ARCHITECTURE}, or run holdfast prove first"
+                Check.ARCHITECTURE, host, problem, f"use {TESTED_ARCHITECTURE}, or run holdfast drill prove first"
             )
 
 

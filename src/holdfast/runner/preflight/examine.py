@@ -203,7 +203,7 @@ class _Examination:
         )
         for host, reason in failures.items():
             problem = f"it could not be examined to the end: {reason}"
-            self.found.append(warning(Check.UNCHECKED, host, problem, "run holdfast preflight again"))
+            self.found.append(warning(Check.UNCHECKED, host, problem, "run holdfast check servers again"))
         return answers
 
 

@@ -218,7 +218,7 @@ def check_apt_sources(host: str, packages: Packages) -> Iterator[Finding]:
         problem = f"apt has no source for Debian {DEBIAN} ({SUITE})"
         yield warning(Check.PACKAGES, host, problem, f"add Debian's {SUITE} in /etc/apt/sources.list.d")
     if has_debian and f"{SUITE}-security" not in packages.releases and not packages.source_errors:
-        problem = "apt has no source for security updates, so holdfast patch would find none"
+        problem = "apt has no source for security updates, so holdfast host patch would find none"
         yield warning(Check.PACKAGES, host, problem, f"add {SUITE}-security in /etc/apt/sources.list.d")
     if other_suites := [name for name in packages.releases if name.partition("-")[0] != SUITE]:
         problem = f"apt has sources of another Debian: {', '.join(other_suites)}"
@@ -259,7 +259,7 @@ def check_services(host: str, facts: Facts) -> Iterator[Finding]:
     if facts.accepts_passwords:
         yield warning(Check.LOGIN, host, PASSWORD_LOGIN, KEYS_ONLY)
     if not facts.forwards_ports:
-        problem = "sshd forwards no ports, which holdfast console, tunnel and drill need"
+        problem = "sshd forwards no ports, which holdfast show console, tunnel and drill need"
         yield warning(Check.LOGIN, host, problem, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
 
 

@@ -66,7 +66,7 @@ def check_usable(host: str, greeting: SystemInfo) -> Finding | None:
     """Return the obstacle that prevents all further requests to a server, or None."""
     output, values = greeting.output, greeting.values
     if output.timed_out:
-        return warning(Check.UNCHECKED, host, "it is too busy to answer", "run holdfast preflight again")
+        return warning(Check.UNCHECKED, host, "it is too busy to answer", "run holdfast check servers again")
     if "now" not in values:
         message = (output.stderr or output.stdout).strip()[-200:]
         remedy = "log in as root, or install sudo and allow ssh.user all commands with NOPASSWD"

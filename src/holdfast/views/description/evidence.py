@@ -157,7 +157,11 @@ def _unmeasured_check(subject: Subject, test: str, promise: str, command: str) -
         record for record in subject.records if record.run.command == command and not record.results
     ):
         return Check(
-            test, promise, f"No result: see holdfast history {attempts[-1].run.id}", Verdict.UNKNOWN, attempts[-1]
+            test,
+            promise,
+            f"No result: see holdfast show history {attempts[-1].run.id}",
+            Verdict.UNKNOWN,
+            attempts[-1],
         )
     return Check(test, promise, f"{NEVER_TRIED}: holdfast {respell_command(command)}")
 
@@ -184,7 +188,7 @@ def _restore_checks(subject: Subject) -> Iterator[Check]:
         yield Check(
             "restore",
             promise,
-            f"holdfast {run.command} failed: see holdfast history {run.id}",
+            f"holdfast {run.command} failed: see holdfast show history {run.id}",
             Verdict.BROKEN,
             restores[-1],
         )

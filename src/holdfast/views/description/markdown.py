@@ -73,7 +73,7 @@ def _chapters(subject: Subject, picture: str) -> dict[str, Iterable[str]]:
         "Risks": _risks_chapter(subject),
         "Assumptions": _assumptions_chapter(subject),
         "When something is wrong": [table(("What you see", "What to do"), troubleshooting_rows(subject))],
-        "Appendix: programs": (_programs_table(subject.design), "`holdfast topology` draws them."),
+        "Appendix: programs": (_programs_table(subject.design), "`holdfast show topology` draws them."),
         "Appendix: connections": [_connections_table(subject.design)],
     }
 
@@ -137,7 +137,8 @@ def _security_points(subject: Subject) -> Iterator[str]:
     yield (
         f"Operators{escape_markdown(names)} log in over SSH as {escape_markdown(spec.ssh.user)}. "
         "All have full rights; there are no roles. "
-        "`holdfast history` shows who changed the cluster, but is not tamper-proof and does not show who read data."
+        "`holdfast show history` shows who changed the cluster, but is not tamper-proof "
+        "and does not show who read data."
     )
     if subject.databases:
         full_spec = subject.design.spec
@@ -145,7 +146,7 @@ def _security_points(subject: Subject) -> Iterator[str]:
         yield f"An intruder who becomes root on server {hosts} can read and change the database."
     yield (
         "Holdfast generates the cluster's passwords and keeps them out of the cluster file. The recovery key "
-        "(`holdfast state key`) unlocks them: keep it on paper, away from the servers."
+        "(`holdfast secret recovery-key`) unlocks them: keep it on paper, away from the servers."
     )
 
 
@@ -172,7 +173,7 @@ def _moving_chapter(subject: Subject) -> Iterator[str]:
         yield f"Move one application at a time. This is the plan for {escape_markdown(first)}."
     yield from move_plan(subject.main, first, subject.moves[first], answers)
     for name in others:
-        steps = f"{outages[name]} `holdfast import --plan --app {name}` lists the steps."
+        steps = f"{outages[name]} `holdfast app import --plan --app {name}` lists the steps."
         yield f"**Then {escape_markdown(name)}.** {steps if outages[name] else 'It has no data to import.'}"
 
 

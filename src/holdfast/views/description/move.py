@@ -25,7 +25,7 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
     if answers and estimate_load(answers).bucket_gb:
         yield (
             f"**First fill the bucket.** {describe_bucket_copy(answers)} Follow your software's manual: "
-            "a plain copy is not always enough, and `holdfast import` does not do it. "
+            "a plain copy is not always enough, and `holdfast app import` does not do it. "
             "Copy what is new once the old site is closed, and the other way if you go back."
         )
         if UPLOADS in parts:
@@ -44,7 +44,7 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
     yield (
         "**The way back.** Until DNS has changed, just reopen the old site: nothing is lost. After that, new data "
         f"exists only in the cluster. Close the site again, fetch {join_names(list(parts))} with "
-        f"`holdfast export FOLDER{_app_option(design, application)}`, "
+        f"`holdfast app export FOLDER{_app_option(design, application)}`, "
         "load that on the old server, and point DNS back. "
         "Try it during the rehearsal." + " An older database may refuse a newer dump." * (DATABASE in parts)
     )
@@ -155,8 +155,9 @@ def _move_steps(design: Design, application: str, contents: str) -> Iterator[str
     )
     yield (
         f"**One week before: rehearse.** Copy {contents} to your computer, and time that.{dump} Run "
-        f"`holdfast import{options}{into} --replace`{other_folders}. Test the new site with `mail: catch` and with "
-        "payments switched off, because it now holds real data. Holdfast times the import and uses it in this plan "
+        f"`holdfast app import{options}{into} --replace`{other_folders}. Test the new site with `mail: catch` "
+        "and with payments switched off, because it now holds real data. "
+        "Holdfast times the import and uses it in this plan "
         "from then on."
     )
     yield "**Two days before: prepare.** Lower the TTL of your DNS records to 5 minutes. Announce the outage."

@@ -1,4 +1,4 @@
-"""Draw the servers and their main programs: the picture of `holdfast topology`, reduced to fit a sheet of paper.
+"""Draw the servers and their main programs: the picture of `holdfast show topology`, reduced to fit a sheet of paper.
 
 The full picture has a column per host, so twenty hosts are six pages wide. Here the cards wrap, and identical
 servers share a card.

@@ -22,12 +22,12 @@ def maintenance_calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
         impact = "; a reboot interrupts the service" if subject.alone else ", one server at a time"
         yield f"{spec.patch_every} UTC", f"Install security updates{impact}", CLUSTER
     else:
-        yield "Weekly", "Install security updates: holdfast patch", YOU
+        yield "Weekly", "Install security updates: holdfast host patch", YOU
     yield "Weekly" if subject.alerts_somebody else "Daily", "Check the cluster's health: holdfast status", YOU
     if spec.sources:
         yield "Monthly", "Update the application and its libraries: holdfast release", YOU
-    yield "Quarterly", "Rehearse failures, in a lab or at a quiet hour: holdfast prove", YOU
-    yield "Quarterly", "Run a security check: holdfast audit", YOU
+    yield "Quarterly", "Rehearse failures, in a lab or at a quiet hour: holdfast drill prove", YOU
+    yield "Quarterly", "Run a security check: holdfast check security", YOU
     if spec.sites:
         yield "Twice a year", "Switch to the standby site and back: holdfast site switch", YOU
     yield "Yearly", "Compare traffic and disk use with the plan, and write this document again", YOU
@@ -43,7 +43,7 @@ def troubleshooting_rows(subject: Subject) -> Iterator[tuple[str, str]]:
         yield "There was an outage, and nobody knows why", "holdfast diagnose"
         yield "The application shows errors", "holdfast logs --level error --since 1h"
     if not subject.alone:
-        yield "A server does not come back", "Put an empty one at its address, then: holdfast replace NAME"
+        yield "A server does not come back", "Put an empty one at its address, then: holdfast host replace NAME"
     if spec.sources:
         yield "The latest release is broken", "holdfast release rollback"
     for layer in subject.databases if subject.backup else ():
@@ -62,6 +62,6 @@ def troubleshooting_rows(subject: Subject) -> Iterator[tuple[str, str]]:
     elif subject.offsite:
         hosts = " ".join(host.name for host in spec.hosts)
         lost = "The server is lost" if subject.alone else "All servers are lost"
-        yield lost, f"Read the chapter on backups, then: holdfast replace {hosts}"
-    yield "Somebody changed a server by hand", "holdfast diff shows the change, holdfast apply undoes it"
+        yield lost, f"Read the chapter on backups, then: holdfast host replace {hosts}"
+    yield "Somebody changed a server by hand", "holdfast check drift shows the change, holdfast apply undoes it"
     yield "Your own computer is lost", "On another one, with the recovery key: holdfast join"

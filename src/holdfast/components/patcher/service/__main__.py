@@ -57,7 +57,7 @@ def begin(order: Order) -> None:
 
 def _refuse_if_patching() -> None:
     if load_state(GivenOrder, "order"):
-        raise Failed("it is being patched already; holdfast patch follows that to its end")
+        raise Failed("it is being patched already; holdfast host patch follows that to its end")
 
 
 def follow(offset: int) -> None:

@@ -39,7 +39,7 @@ class MemberHealth:
     @property
     def complaint(self) -> str:
         """The member's name and its problem, as a message."""
-        hint = f" (to go on regardless, add --despite {self.application} to holdfast patch)"
+        hint = f" (to go on regardless, add --despite {self.application} to holdfast host patch)"
         return f"{self.name}: {self.reason or self.state}{hint if self.application else ''}"
 
     @property

@@ -46,7 +46,9 @@ REPORT_S = 30.0
 WINDOW_S = 4 * 3600.0
 # systemd enforces each service's own stop timeout, which for workers may be hours.
 STOP_S = 86400.0
-REMEDY_AFTER_CHANGES = "holdfast patch --rollback brings the former versions back; holdfast patch tries again"
+REMEDY_AFTER_CHANGES = (
+    "holdfast host patch --rollback brings the former versions back; holdfast host patch tries again"
+)
 REMEDY_WITHOUT_CHANGES = "No update was installed on this host"
 
 
@@ -142,7 +144,9 @@ def _begin_turn(facts: Facts, given_order: GivenOrder, previous_turn: Turn) -> T
         time.sleep(RECOVERY_S)
         view = _wait_for_gate(facts, order.timeout_s, objections)
     if order.scheduled and (rolled_back := view.rejected & versions):
-        raise Failed(f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast patch installs it again")
+        raise Failed(
+            f"{', '.join(sorted(rolled_back))} was rolled back, so only holdfast host patch installs it again"
+        )
     base = previous_turn if order.back or previous_turn.unfinished else Turn(order.run, time.time())
     standbys = previous_turn.standbys if previous_turn.unfinished else dict(view.standbys)
     ailing = previous_turn.ailing if previous_turn.unfinished else view.ailing

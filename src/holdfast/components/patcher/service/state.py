@@ -132,7 +132,7 @@ def _flush_and_unmark(name: str) -> None:
 
 
 def log_progress(text: str) -> None:
-    """Write a line to the journal, and to the log that `holdfast patch` follows."""
+    """Write a line to the journal, and to the log that `holdfast host patch` follows."""
     print(text, flush=True)
     with LOG.open("a") as file:
         file.write(f"{text}\n")

@@ -44,7 +44,7 @@
      },
      "annotations": {
       "what": "host {{ $labels.host }} does not answer{{ with query \"holdfast_interruption_seconds > 0\" }}; nobody could write to the database for about {{ . | first | value | printf \"%.0f\" }} s{{ end }}",
-      "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST",
+      "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast host replace HOST",
       "runbook": "holdfast runbook hostdown"
      }
     },
@@ -146,7 +146,7 @@
      },
      "annotations": {
       "what": "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
-      "remedy": "holdfast patch; holdfast status names the packages",
+      "remedy": "holdfast host patch; holdfast status names the packages",
       "runbook": "holdfast runbook securityupdatesoverdue"
      }
     },
@@ -160,7 +160,7 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
-      "remedy": "holdfast patch; holdfast status names the packages",
+      "remedy": "holdfast host patch; holdfast status names the packages",
       "runbook": "holdfast runbook vulnerabilityexploited"
      }
     },
@@ -174,7 +174,7 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
-      "remedy": "holdfast patch; holdfast status names the packages",
+      "remedy": "holdfast host patch; holdfast status names the packages",
       "runbook": "holdfast runbook vulnerabilityremote"
      }
     },

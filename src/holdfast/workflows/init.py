@@ -1,0 +1,146 @@
+"""Plan a first cluster file from the user's answers, and write it with a sample application."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from importlib.resources import files
+from pathlib import Path
+
+from holdfast.design import planning
+from holdfast.design.errors import SpecError
+from holdfast.design.load import cluster_text
+from holdfast.design.planning import first_file as first
+from holdfast.design.planning.answers import Answers, SecondPlace
+from holdfast.design.planning.first_file import (
+    DEFAULT_ANSWERS,
+    MIN_SERVERS,
+    TOKEN_FILE,
+    Servers,
+    first_file,
+    lab_servers,
+    spec_of,
+)
+from holdfast.design.planning.prices import PRICES, PRICES_FILE, Prices
+from holdfast.design.planning.propose import assess, propose
+from holdfast.design.planning.reading import ANSWERS_FILE, format_answers_file, load_answers
+from holdfast.design.planning.units import slugify
+from holdfast.model.errors import KnownError, UsageError
+from holdfast.views.proposal import proposal_lines
+from holdfast.views.terminal import say, show
+from holdfast.views.text import format_list
+from holdfast.workflows.clusters import open_design
+from holdfast.workflows.untried import warn_of_untried
+
+WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
+SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
+SAMPLES["container"] = "Containerfile main.py"
+LARGEST_LAB = 6
+
+
+def plan_first_file(file: Path, needs: Answers | None, prices: Prices, given_servers: Servers | None) -> bool:
+    """Show the proposal for the answers in ``needs``, and write the cluster file unless it was edited or applied.
+
+    Returns whether Holdfast fits. Raises KnownError if the file exists and there is nothing to plan for it.
+    """
+    applied = (file.parent / ".holdfast/vault.json").exists()
+    is_user_file = file.exists() and (applied or not first.is_unedited(cluster_text(file)))
+    if (is_user_file and given_servers) or (file.exists() and not needs):
+        raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
+    if not needs:
+        _write_cluster_file(
+            file,
+            first_file(cluster_name(file), given_servers or lab_servers(MIN_SERVERS)),
+            DEFAULT_ANSWERS,
+            given_servers,
+        )
+        return True
+    _save_answers(file, needs)
+    if is_user_file:
+        proposal, text = assess(needs, prices, open_design(file)), ""
+    else:
+        if file.exists() and not given_servers:
+            given_servers = _previous_servers(file, needs)
+        with _spec_errors_as_usage():
+            proposal, text = propose(
+                needs, prices, slugify(needs.given.get("name", "")) or cluster_name(file), given_servers
+            )
+    show(proposal_lines(proposal))
+    say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
+    if text:
+        _write_cluster_file(file, text, needs, given_servers)
+    elif is_user_file:
+        say(f"{file} was edited or applied, so it stays as it is. This plan is for its hosts.")
+    else:
+        say(f"{file} stays as it is, from earlier answers." if file.exists() else "No cluster file is written.")
+    return not proposal.refusals
+
+
+def _save_answers(file: Path, answers: Answers) -> None:
+    """Write answers and prices beside the cluster file. Unchanged answers are not rewritten, so comments survive."""
+    try:
+        saved = load_answers(file)
+    except SpecError:
+        saved = None
+    if saved != answers:
+        (file.parent / ANSWERS_FILE).write_text(format_answers_file(answers), encoding="utf-8")
+    if not (file.parent / PRICES_FILE).exists():
+        (file.parent / PRICES_FILE).write_text(PRICES)
+
+
+def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Servers | None) -> None:
+    with _spec_errors_as_usage():
+        spec = spec_of(text)
+    if spec.entry.announce and not (file.parent / TOKEN_FILE).exists():
+        raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
+    file.write_text(first.add_stamp(text), encoding="utf-8")
+    folders = {file.parent / name: app for name, app in first.app_folders(answers).items()}
+    say(f"{file} is written, for the code in {format_list([f'{path}/' for path in folders])}.")
+    for folder, app in folders.items():
+        if not folder.exists():
+            _write_sample(folder, app.software.sample, app.layout.root)
+    warn_of_untried(spec)
+    lab_commands = (
+        "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast show design"
+    )
+    if not servers and answers is not DEFAULT_ANSWERS:
+        say("Its addresses are a lab's. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
+    say(f"Next: holdfast check; {'holdfast plan' if servers else lab_commands}")
+
+
+def _write_sample(folder: Path, sample: str, root: str) -> None:
+    if sample == WORDPRESS.name:
+        shutil.copytree(WORDPRESS, folder)
+    for path in (folder / name for name in SAMPLES.get(sample, "").format(root=root).split()):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
+
+
+@contextmanager
+def _spec_errors_as_usage() -> Iterator[None]:
+    """Turn a SpecError into a UsageError without line numbers: the user has never seen the generated file."""
+    try:
+        yield
+    except SpecError as error:
+        messages = "; ".join(problem.message for problem in error.problems)
+        raise UsageError(f"no cluster can be made of these servers: {messages}") from error
+
+
+def _previous_servers(file: Path, answers: Answers) -> Servers | None:
+    """Return the servers that an earlier `init` was given, if any."""
+    spec = spec_of(cluster_text(file))
+    sites = [
+        {host.name: host.external_address if spec.wireguard else host.address for host in site.hosts}
+        for site in spec.by_site
+    ]
+    servers = Servers(sites[0], spec.by_site[0].entry.vip or "", sites[1] if spec.sites else {})
+    if servers.in_lab:
+        return None
+    public = {host.name: host.public for host in spec.hosts if host.public and not spec.wireguard}
+    standby = servers.standby if answers.second_place is SecondPlace.STANDBY else {}
+    return replace(servers, standby=standby, public=public, subnet=str(spec.by_site[0].network))
+
+
+def cluster_name(file: Path) -> str:
+    """Derive a valid cluster name from the name of the file's folder."""
+    return slugify(file.resolve().parent.name) or "shop"
