@@ -18,7 +18,9 @@ from rich.console import Console, RenderableType
 from effort import tries
 from holdfast.drills.record import CheckResult, DrillRecord, Proof, Verdict
 from holdfast.drills.record_json import as_json
-from holdfast.views.report import html, junit, markdown, matrix, summary
+from holdfast.views.report.html import html
+from holdfast.views.report.junit import junit
+from holdfast.views.report.markdown import markdown
 from holdfast.views.report.outcomes import (
     describe_loss,
     format_duration,
@@ -27,6 +29,7 @@ from holdfast.views.report.outcomes import (
     summarize_proof,
     worst_promises,
 )
+from holdfast.views.report.terminal import matrix, summary
 from proofs import EMPTY, PROOFS, failed_vip, kept, nasty, power_off, proof, split, vacuous
 
 

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.drills.record import LatencyPoint, Moment
-from holdfast.views.report import html
 from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, nice_step
+from holdfast.views.report.html import html
 from holdfast.views.report.latency import downsample, scale_for, time_slices
 from holdfast.views.report.style import css
 from holdfast.views.report.timeline import find_visible_gaps, place_notes

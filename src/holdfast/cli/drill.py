@@ -9,7 +9,7 @@ from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.design.design import plain
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.record_json import as_json
-from holdfast.views.report import summary
+from holdfast.views.report.terminal import summary
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of

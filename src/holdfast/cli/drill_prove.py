@@ -9,7 +9,7 @@ from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.record import worst
 from holdfast.drills.record_json import as_json
-from holdfast.views.report import matrix
+from holdfast.views.report.terminal import matrix
 from holdfast.views.terminal import say
 from holdfast.workflows.clusters import CLUSTER_FILE, open_design
 from holdfast.workflows.drill_environment import environment_of

@@ -31,6 +31,7 @@ _SIZE_PREFIXES = "kmgt"
 class Section(BaseModel):
     """Base of every mapping in the cluster file. Unknown keys are errors."""
 
+    # A validator is built on first use: a command needs only those of the engines in its cluster file.
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 

@@ -17,7 +17,7 @@ from holdfast.model.errors import KnownError
 from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
-from holdfast.model.parts import Effect
+from holdfast.model.parts import PICTURE, RUNBOOK, Effect
 from holdfast.model.probes import Output, Reading
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget
@@ -101,15 +101,14 @@ class Cluster:
 
     async def status(self, thorough: bool = False) -> Status:
         """Return the current status, with the root causes of problems; ``thorough``: see `with_root_causes`."""
+        # Rendering these pages is slow, and needless here: drift is found by the digests in the servers' ledgers.
+        values = replace(self, drawn=lambda: {PICTURE: "", RUNBOOK: ""})._values
         async with self.connected() as fleet:
             readings = await survey(self.design, fleet)
-            return judge(self.design, await with_root_causes(self.design, fleet, self._values, readings, thorough))
+            return judge(self.design, await with_root_causes(self.design, fleet, values, readings, thorough))
 
     async def pull_state(self, key: str) -> state.JoinResult:
-        """Fetch the newest state from the servers into the state folder, or from off-site storage if they have none.
-
-        Raises RunError, UnreachableError.
-        """
+        """Fetch the newest state from the servers, or else from off-site storage. Raises RunError."""
         copies, folder = self.design.state_copies(), self.vault.path.parent
         async with self.reachable() as fleet:
             try:

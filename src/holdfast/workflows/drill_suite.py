@@ -26,7 +26,10 @@ from holdfast.host import files
 from holdfast.model.errors import Exit, UsageError
 from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULT_FILES, Run
-from holdfast.views.report import html, junit, markdown, summary
+from holdfast.views.report.html import html
+from holdfast.views.report.junit import junit
+from holdfast.views.report.markdown import markdown
+from holdfast.views.report.terminal import summary
 from holdfast.views.svg import topology_svg
 from holdfast.views.terminal import read_answer, show
 from holdfast.workflows.drill_environment import engine_versions, experiment
