@@ -22,6 +22,7 @@ from holdfast.design.parse import parse
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, least_recently_tested
 from holdfast.model.backup import Backup, Backups, merge_inventories
+from holdfast.model.finding import Severity
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output, State
@@ -124,7 +125,7 @@ def test_check_reminds_that_the_store_elsewhere_has_to_keep_what_a_thief_deletes
     box = 'sftp: {server: "box:23", user: me, path: /b, key: k, known_hosts: h}'
     found = weaknesses(design(TEXT.replace("backup: {}", f"backup: {{to: [{{hosts: [c]}}, {{{box}}}]}}")).spec)
     (reminder,) = (each for each in found if "sftp:box:23" in each.what)
-    assert (reminder.severity, "snapshots" in reminder.remedy) == ("info", True)
+    assert (reminder.severity, "snapshots" in reminder.remedy) == (Severity.LOW, True)
 
 
 def made(kind: str, day: int, hour: int, minute: int) -> dict[str, Any]:

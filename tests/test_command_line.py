@@ -19,11 +19,11 @@ import pytest
 import house
 from clikit import Desk, a_shop
 from holdfast.cli.dispatch import PACKAGE, load_command
-from holdfast.cli.remote_command import stream_command
 from holdfast.cli.terminal import Format, emit
 from holdfast.cli.verbs import VERBS
 from holdfast.model.errors import Exit
 from holdfast.wire.local import LocalWire
+from holdfast.workflows.remote_command import stream_command
 
 CLI = (sys.executable, "-m", "holdfast")
 BROKEN = "name: Shop\nhosts: {a: 10.0.0.1}\nlayers:\n  database: {hosts: [b]}\n"
@@ -210,7 +210,7 @@ def test_ctrl_c_while_a_verb_is_loaded_is_one_sentence(desk: Desk) -> None:
 
 
 def test_a_command_runs_wherever_a_role_is(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.cli.remote_command.secrets.token_hex", lambda _: "mark")
+    monkeypatch.setattr("holdfast.workflows.remote_command.secrets.token_hex", lambda _: "mark")
     for name, (code, text) in {"a": (0, "one\n\ntwo\n"), "b": (4, "no end"), "c": (0, "")}.items():
         desk.machines[name].says = f"{text}\nmark{code}\n"
     code, printed, _ = desk.holdfast("exec", "all", "--", "df", "-h")
@@ -313,9 +313,12 @@ def test_the_help_shows_flags_without_a_value(desk: Desk, verb: str) -> None:
 
 def test_the_list_of_verbs_loads_none_of_them() -> None:
     """Imports take longer than all else that such a command does."""
-    loaded = "import sys, holdfast.cli.version; print([each for each in sys.modules if each.startswith('holdfast')])"
+    loaded = (
+        "import sys, holdfast.cli.show_version; print([each for each in sys.modules if each.startswith('holdfast')])"
+    )
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
-    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "ownership", "version", "terminal", "verbs")}
-    assert {each for each in modules if house.layer(each) not in ("", "model")} == {PACKAGE, *light}
+    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "ownership", "show_version", "terminal", "verbs")}
+    light |= {PACKAGE, "holdfast.views", "holdfast.views.terminal"}
+    assert {each for each in modules if house.layer(each) not in ("", "model")} == light
     assert not modules & {"holdfast.model.spec", "holdfast.model.component"}

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from clikit import Desk, a_shop
-from holdfast.cli.measurements import estimate_move
 from holdfast.design.design import weaknesses
 from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
@@ -17,7 +16,7 @@ from holdfast.design.planning.propose import assess
 from holdfast.design.planning.reading import read_answers
 from holdfast.design.site_findings import site_weaknesses
 from holdfast.model.errors import Exit
-from holdfast.model.spec import Finding
+from holdfast.model.finding import Finding
 from holdfast.runner.runs import RESULT_FILES, record_run
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from holdfast.views.description.markdown import render_description
@@ -26,6 +25,7 @@ from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.topology import format_spread
+from holdfast.workflows.measurements import estimate_move
 from test_failures import design
 
 pytestmark = pytest.mark.slow
@@ -211,7 +211,7 @@ def test_uploads_without_a_folder_miss_the_goal_for_loss() -> None:
 def test_only_a_backup_outside_brings_all_servers_back() -> None:
     assert rows(document("usual"), "All servers are lost") == []
     assert row(document("usual"), "A fire.*")[1] == "Everything"
-    assert "holdfast replace a b c" in row(document("offsite"), "All servers are lost")[0]
+    assert "holdfast host replace a b c" in row(document("offsite"), "All servers are lost")[0]
     assert row(document("galera"), "A fire.*")[1] == "The database's last minute and the last hour of uploads"
     assert "the cluster file, the recovery key, and access to" in " ".join(document("galera").split())
 

@@ -16,8 +16,8 @@ from holdfast.design.cluster_status import Status, judge
 from holdfast.model.backup import Backup, Backups
 from holdfast.model.canary import Canary, Verdict
 from holdfast.model.errors import Exit
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Finding
 from holdfast.model.warnings import Code
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import expected_backups
@@ -67,7 +67,7 @@ def status(reading: Reading) -> Status:
 def ready() -> Facts:
     past = (record("alert test"), record("mail test"), record("audit", CLEAN), record("prove", drill("kept")))
     return Facts(
-        Subject(designed(TEXT), (Finding("a remark", "", "", "info"),), records=past),
+        Subject(designed(TEXT), (Finding("a remark", "", "", Severity.LOW),), records=past),
         NOW,
         status=lambda: status(Reading(State.OK)),
         plan=lambda: Plan("shop", "", ()),
@@ -184,8 +184,8 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
     desk.down = {"c"}
     code, printed, _ = desk.holdfast("go-live", "--skip", "certificate", "--skip", "ransomware")
     assert code == Exit.DEGRADED
-    assert "unknown  applied: The servers match the cluster file\n         c does not answer\n" in printed
-    assert "unknown  backup:" in printed, "these servers answer nonsense"
+    assert "? unknown applied: The servers match the cluster file\n  c does not answer\n" in printed
+    assert "unknown backup:" in printed, "these servers answer nonsense"
     desk.down = set("abc")
     assert only(desk, "health", "applied", "backup", "restore", "ransomware") == (Exit.UNKNOWN, {"unknown"})
     assert only(desk, "patching", "dns") == (Exit.OK, {"ok", "manual"})
@@ -195,9 +195,9 @@ def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
 def test_a_test_alert_and_a_test_mail_are_remembered(desk: Desk) -> None:
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"})
     desk.monkeypatch.setattr(Cluster, "try_alerts", AsyncMock(return_value="a"))
-    desk.monkeypatch.setattr("holdfast.cli.mail._ask_relays", lambda *_: {"a": ""})
+    desk.monkeypatch.setattr("holdfast.cli.mail.ask_relays", lambda *_: {"a": ""})
     desk.holdfast("alert", "test")
     desk.holdfast("mail", "test", "me@example.org")
     assert only(desk, "alerts", "mail") == (Exit.OK, {"ok"})
-    desk.monkeypatch.setattr("holdfast.cli.go_live.is_lab", lambda _: True)
+    desk.monkeypatch.setattr("holdfast.workflows.go_live.is_lab", lambda _: True)
     assert only(desk, "alerts", "mail") == (Exit.DEGRADED, {"open"}), "those were other servers"

@@ -14,6 +14,7 @@ import pytest
 from fake_wire import FakeWire
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
+from holdfast.model.finding import Finding
 from holdfast.model.preflight import Card, Echo, Facts, Identity, Listener, Packages, Place, Reach, Route, Target
 from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
@@ -24,7 +25,7 @@ from holdfast.runner.onhost import sources
 from holdfast.runner.onhost.reach import NO_ANSWER, Prober
 from holdfast.runner.preflight import machine, network, system
 from holdfast.runner.preflight.examine import judge_hosts, judge_network
-from holdfast.runner.preflight.findings import Check, Obstacle, merge_obstacles
+from holdfast.runner.preflight.findings import Check, merge_obstacles
 from holdfast.runner.preflight.machine import GB, MB
 from holdfast.wire.local import LocalWire
 from house import ROOT
@@ -80,13 +81,13 @@ def apt(**other: Any) -> dict[str, Any]:
     return {"packages": replace(PACKAGES, **other)}
 
 
-def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple[Obstacle, ...]:
+def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple[Finding, ...]:
     """Judge three servers, of which b differs."""
     identities = {host: identity(host) for host in ADDRESSES} | {"b": b or identity("b")}
     return merge_obstacles(judge_hosts(shop(), identities, {"a": FIT, "b": replace(FIT, **facts), "c": FIT}, first))
 
 
-def verdicts(found: Iterable[Obstacle]) -> list[tuple[Check, bool]]:
+def verdicts(found: Iterable[Finding]) -> list[tuple[str, bool]]:
     return [(each.check, each.refuses) for each in merge_obstacles(found)]
 
 
@@ -165,7 +166,7 @@ def test_a_mistake_on_a_server_is_named_once(facts: dict[str, Any], check: Check
         (identity("b", mtu=1400), [(Check.MTU, False)]),
     ],
 )
-def test_a_server_that_is_not_what_the_file_says(b: Identity, expected: list[tuple[Check, bool]]) -> None:
+def test_a_server_that_is_not_what_the_file_says(b: Identity, expected: list[tuple[str, bool]]) -> None:
     assert verdicts(judged(b)) == expected
 
 
@@ -178,7 +179,7 @@ def test_a_server_that_is_not_what_the_file_says(b: Identity, expected: list[tup
     ],
 )
 def test_memory_is_held_against_what_the_file_gives_away(
-    tmp_path: Path, database: str, memory_bytes: int, expected: list[tuple[Check, bool]]
+    tmp_path: Path, database: str, memory_bytes: int, expected: list[tuple[str, bool]]
 ) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text(f"name: x\nhosts: {json.dumps(ADDRESSES)}\nlayers: {{database: {database}}}\n")
@@ -262,7 +263,7 @@ def reaches(broken: Echo | None = None, protocol: str = "", **route: Any) -> dic
     return {source: one(source) for source in ADDRESSES}
 
 
-def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[Obstacle, ...]:
+def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[Finding, ...]:
     return merge_obstacles(judge_network(spec or shop().spec, {}, found, ()))
 
 
@@ -281,7 +282,7 @@ def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[O
         ({"round_trip_s": 5.0}, {(Check.DELAY, False)}),
     ],
 )
-def test_a_mistake_in_the_network(found: dict[str, Any], expected: set[tuple[Check, bool]]) -> None:
+def test_a_mistake_in_the_network(found: dict[str, Any], expected: set[tuple[str, bool]]) -> None:
     assert set(verdicts(on_the_network(reaches(**found)))) == expected
 
 
@@ -305,7 +306,7 @@ def test_a_network_that_drops_the_floating_address() -> None:
         ("10.77.0.12", Echo(error=NO_ANSWER), [(Check.REACH, False)]),
     ],
 )
-def test_a_public_address_from_outside(address: str, echo: Echo, expected: list[tuple[Check, bool]]) -> None:
+def test_a_public_address_from_outside(address: str, echo: Echo, expected: list[tuple[str, bool]]) -> None:
     assert (
         verdicts(network.check_public_ports({"b": identity("b")}, [(Target("b", address, "tcp", 443), echo)]))
         == expected

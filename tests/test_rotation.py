@@ -9,7 +9,6 @@ import pytest
 from cryptography import x509
 
 from clikit import Desk, a_shop, released
-from holdfast.cli.common import open_design
 from holdfast.components.postgres.service import roles
 from holdfast.model.errors import Exit
 from holdfast.model.parts import File
@@ -19,6 +18,7 @@ from holdfast.runner.authority import now
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.manifest import content
 from holdfast.runner.vault import Vault
+from holdfast.workflows.clusters import open_design
 from test_state import KEY, another, recovery_key
 
 pytestmark = pytest.mark.slow
@@ -115,7 +115,7 @@ def test_a_colleague_finishes_an_interrupted_rotation_with_the_new_key_only(desk
     desk.monkeypatch.setattr(rotation, "_wait_until_healthy", ctrl_c_of_ann)
     stolen = recovery_key(desk)
     code, printed, said = desk.holdfast("rotate", "-y")
-    assert (code, "run holdfast rotate" in said) == (Exit.INTERRUPTED, True)
+    assert (code, "run holdfast secret rotate" in said) == (Exit.INTERRUPTED, True)
     assert "after a switchover: app, etcd, watcher\n" in printed
     key, bob = recovery_key(desk), another(desk)
     for tried, expected in ((stolen, Exit.ERROR), (key, Exit.OK)):

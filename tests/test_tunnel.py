@@ -1,10 +1,10 @@
-"""The URL that `holdfast tunnel` gives to programs on the operator's computer."""
+"""The URL that `holdfast app tunnel` gives to programs on the operator's computer."""
 
 from pathlib import Path
 
 import pytest
 
-from holdfast.cli.tunnel import local_url
+from holdfast.workflows.tunnel import local_url
 
 SECURE = "sslmode=verify-full&sslrootcert="
 

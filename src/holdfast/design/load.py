@@ -26,10 +26,11 @@ from holdfast.design.user_files import check_user_files, login_key_findings, sou
 from holdfast.design.validation_messages import describe_path
 from holdfast.model.contract import Component
 from holdfast.model.fields import quote_input
+from holdfast.model.finding import Finding
 from holdfast.model.parts import GIVEN, IMPORTED
 from holdfast.model.recipe import Recipe
 from holdfast.model.rotation import PHASE, Phase
-from holdfast.model.spec import Finding, Problem, Source, Spec
+from holdfast.model.spec import Problem, Source, Spec
 from holdfast.model.staging import stagings_in
 from holdfast.model.survivor import lost_hosts_in
 
@@ -55,7 +56,6 @@ TRIED = "tried"
 _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 # A placeholder digest: which files belong to a release is only known once the whole cluster file is parsed.
 _UNREAD = "0" * 64
-# Marks a source that is a URL, not a path beside the cluster file.
 _URL_MARKER = "://"
 # Backup copies that editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
 _BACKUP_COPY_PATTERN = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"

@@ -24,7 +24,7 @@ from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
 
-HEADING = "# Written by `holdfast move`."
+HEADING = "# Written by `holdfast app move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
 # The layer's name, its source folder beside the cluster file, and the path of its live release on servers.
 LAYER, SOURCE, LIVE = "app", "site", "/opt/holdfast/app/current"

@@ -6,21 +6,23 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
-from rich.text import Text
-
 from holdfast.audit import tls
-from holdfast.audit.result import Severity
 from holdfast.design import cluster_status
 from holdfast.drills.record import Verdict
 from holdfast.model import canary, ssh_keys
+from holdfast.model.aliases import respell_command
 from holdfast.model.backup import Backups
 from holdfast.model.backup_status import OVERDUE_AFTER_S
 from holdfast.model.errors import KnownError
+from holdfast.model.finding import Finding, Severity
 from holdfast.model.monitoring import MonitoringOptions
+from holdfast.model.probes import State
 from holdfast.runner.plan import Plan
 from holdfast.views.description.subject import Record, Subject
+from holdfast.views.findings import finding_lines
 from holdfast.views.page import BLANK, Line, Page, make_line
-from holdfast.views.text import clean, counted, format_list, unique
+from holdfast.views.symbols import SEVERITIES, STATES, Look
+from holdfast.views.text import counted, format_list, unique
 
 # Older test results no longer count as evidence.
 MAX_AGE = timedelta(days=30)
@@ -81,7 +83,7 @@ def _require(is_met: bool, reason: str) -> Outcome:
 
 
 def _check_design(facts: Facts) -> Outcome:
-    return _make_outcome(finding.what for finding in facts.subject.findings if finding.severity != "info")
+    return _make_outcome(finding.what for finding in facts.subject.findings if finding.severity != Severity.LOW)
 
 
 def _check_patching(facts: Facts) -> Outcome:
@@ -177,16 +179,17 @@ def _check_last_run(
 ) -> Outcome:
     """Judge the last run of a command. A later change to the cluster invalidates the run's result."""
     last = next((record for record in reversed(_recent_records(facts)) if record.run.command == command), None)
+    spelling = respell_command(command)
     if last is None:
-        return Outcome(Result.OPEN, f"holdfast {command} has not run within {MAX_AGE.days} days")
+        return Outcome(Result.OPEN, f"holdfast {spelling} has not run within {MAX_AGE.days} days")
     if last.run.result != "done":
-        return Outcome(Result.OPEN, f"holdfast {command} did not pass: see holdfast history {last.run.id}")
+        return Outcome(Result.OPEN, f"holdfast {spelling} did not pass: see holdfast show history {last.run.id}")
     # The digest covers only the file, which may not have been applied yet, and no passwords or webhooks.
     applied_since = any(
         record.run.verb == "apply" and record.run.begun > last.run.begun for record in _recent_records(facts)
     )
     if applied_since or last.run.digest != facts.subject.design.digest:
-        return Outcome(Result.OPEN, f"the cluster has changed since holdfast {command} ran on {last.day}")
+        return Outcome(Result.OPEN, f"the cluster has changed since holdfast {spelling} ran on {last.day}")
     return judge(last)
 
 
@@ -289,7 +292,7 @@ ITEMS = (
     Item(
         "drills",
         "The cluster has survived a drill",
-        "Add `drills: {allowed: true}`, and run `holdfast prove` while there are no visitors yet.",
+        "Add `drills: {allowed: true}`, and run `holdfast drill prove` while there are no visitors yet.",
         "drills.md",
         _check_drills,
     ),
@@ -318,14 +321,14 @@ ITEMS = (
     Item(
         "audit",
         "The audit finds nothing serious",
-        "Run `holdfast audit`, and mend every finding above low.",
+        "Run `holdfast check security`, and mend every finding above low.",
         "audit.md",
         _check_audit,
     ),
     Item(
         "recovery-key",
         "You can do without this computer",
-        "Write down what `holdfast state key` prints. Keep a copy of `cluster.yaml` and the files that it names.",
+        "Write down what `holdfast secret recovery-key` prints. Copy `cluster.yaml` and the files that it names.",
         "people.md",
     ),
     Item(
@@ -337,7 +340,7 @@ ITEMS = (
     Item(
         "capacity",
         "The servers can carry your busiest hour",
-        "Compare it with what `holdfast load` measures, and leave room for a server that is down.",
+        "Compare it with what `holdfast drill load` measures, and leave room for a server that is down.",
         "load-tests.md",
     ),
     Item(
@@ -366,8 +369,13 @@ def _evaluate_item(item: Item, facts: Facts) -> Outcome:
         return Outcome(Result.UNKNOWN, f"an answer cannot be read: {error}")
 
 
-_STYLES = {Result.OK: "green", Result.MANUAL: "cyan", Result.UNKNOWN: "magenta", Result.OPEN: "bold red"}
-_INDENT = 9
+_LOOKS = {
+    Result.OK: STATES[State.OK],
+    Result.SKIPPED: Look("·", "dim"),
+    Result.MANUAL: SEVERITIES[Severity.LOW],
+    Result.UNKNOWN: STATES[State.UNKNOWN],
+    Result.OPEN: SEVERITIES[Severity.HIGH],
+}
 
 
 def checklist_lines(outcomes: Checklist) -> Page:
@@ -378,9 +386,6 @@ def checklist_lines(outcomes: Checklist) -> Page:
 
 
 def _item_lines(item: Item, outcome: Outcome) -> Iterator[Line]:
-    result = Text(outcome.result.ljust(_INDENT), _STYLES.get(outcome.result, "dim"))
-    yield make_line(result, (item.name, "bold"), f": {item.goal}", hang=_INDENT)
-    if outcome.reason:
-        yield make_line(clean(outcome.reason), indent=_INDENT)
-    if outcome.result in (Result.OPEN, Result.MANUAL):
-        yield make_line((f"→ {item.remedy}", "cyan"), indent=_INDENT, hang=2)
+    remedy = item.remedy if outcome.result in (Result.OPEN, Result.MANUAL) else ""
+    finding = Finding(item.goal, item.name, remedy, evidence=outcome.reason)
+    return finding_lines(finding, outcome.result, _LOOKS[outcome.result])

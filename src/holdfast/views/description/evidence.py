@@ -4,9 +4,10 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from holdfast.audit.result import Severity
 from holdfast.design.planning.units import format_estimate, format_rough_duration
 from holdfast.drills.record import Verdict
+from holdfast.model.aliases import respell_command
+from holdfast.model.finding import Severity
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.report import outcomes
 from holdfast.views.report.markdown import escape_markdown, table
@@ -156,9 +157,13 @@ def _unmeasured_check(subject: Subject, test: str, promise: str, command: str) -
         record for record in subject.records if record.run.command == command and not record.results
     ):
         return Check(
-            test, promise, f"No result: see holdfast history {attempts[-1].run.id}", Verdict.UNKNOWN, attempts[-1]
+            test,
+            promise,
+            f"No result: see holdfast show history {attempts[-1].run.id}",
+            Verdict.UNKNOWN,
+            attempts[-1],
         )
-    return Check(test, promise, f"{NEVER_TRIED}: holdfast {command}")
+    return Check(test, promise, f"{NEVER_TRIED}: holdfast {respell_command(command)}")
 
 
 def _restore_checks(subject: Subject) -> Iterator[Check]:
@@ -183,7 +188,7 @@ def _restore_checks(subject: Subject) -> Iterator[Check]:
         yield Check(
             "restore",
             promise,
-            f"holdfast {run.command} failed: see holdfast history {run.id}",
+            f"holdfast {run.command} failed: see holdfast show history {run.id}",
             Verdict.BROKEN,
             restores[-1],
         )

@@ -1,0 +1,22 @@
+"""The ``app export`` command: download a site's database dump and files in portable formats."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import AppOption, FileOption
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+from holdfast.workflows.export import export_application
+
+
+def app_export(
+    folder: Annotated[Path, typer.Argument(help="A new folder for the dump and the files.")],
+    app: AppOption = "",
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Download an application's database as plain SQL and its files as a tar archive, while it runs.
+
+    Any hoster takes them, and so does `holdfast app import`. The folder appears only when both are complete.
+    """
+    export_application(open_cluster(file), app, folder)

@@ -1,0 +1,33 @@
+"""The ``app restart`` command: a rolling restart of one layer."""
+
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import FileOption, TimeoutOption, WithoutOption
+from holdfast.cli.terminal import YesOption
+from holdfast.model.errors import UsageError
+from holdfast.runner import gate
+from holdfast.runner.operation import Operation, Restart
+from holdfast.views.terminal import say
+from holdfast.workflows.changes import show_and_perform
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+
+
+def app_restart(
+    layer: Annotated[
+        str, typer.Option("--app", "--layer", help="The application, or any other layer, such as cache.")
+    ] = "app",
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+    timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
+    without: WithoutOption = None,
+) -> None:
+    """Restart an application or another layer, one member at a time, each when the previous one is healthy."""
+    design = open_design(file)
+    component = design.serving(layer)
+    if not component:
+        raise UsageError(f"{file} has no layer {layer}; it has {', '.join(design.spec.layers)}")
+    cluster = cluster_of(file, design, timeout_s, without)
+    show_and_perform(cluster, Operation(f"restart {layer}", (Restart(component),)), yes)
+    say("restarted. Next: holdfast status")

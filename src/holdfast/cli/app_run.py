@@ -1,0 +1,26 @@
+"""The ``app run`` command: run a command in an application's environment."""
+
+import asyncio
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import AppOption, FileOption
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
+from holdfast.workflows.remote_command import run_as_application
+
+
+def app_run(
+    command: Annotated[list[str], typer.Argument(help="The command and its arguments, after --.")],
+    app: AppOption = "",
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Run a command with an application's files, environment and user, on one of its hosts.
+
+    Its output and exit code are those of the command.
+    """
+    design = open_design(file)
+    cluster = cluster_of(file, design)
+    layer = resolve_application(file, design.spec, app)
+    exit_code = asyncio.run(run_as_application(cluster, design.serving(layer), tuple(command)))
+    raise typer.Exit(exit_code)

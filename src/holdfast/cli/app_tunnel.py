@@ -1,0 +1,32 @@
+"""The ``app tunnel`` command: connect local programs to an application's database or cache over SSH."""
+
+import asyncio
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import AppOption, FileOption
+from holdfast.model.errors import UsageError
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design, resolve_application
+from holdfast.workflows.tunnel import open_tunnel
+
+# The environment variables that give an application the URLs of its database and cache.
+URL_VARIABLES = {"database": "DATABASE_URL", "cache": "CACHE_URL"}
+
+
+def app_tunnel(
+    what: Annotated[str, typer.Argument(help="database or cache")] = "database",
+    command: Annotated[list[str] | None, typer.Argument(help="A program to run meanwhile, after --.")] = None,
+    app: AppOption = "",
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Open a tunnel to an application's database or cache. It always reaches the current leader.
+
+    Without a command the URL is printed, with its password, and works until Ctrl-C. A command finds it in
+    DATABASE_URL or CACHE_URL, and the tunnel closes when it exits.
+    """
+    if what not in URL_VARIABLES:
+        raise UsageError(f"{what!r} is neither database nor cache: holdfast app tunnel database -- {what}")
+    design = open_design(file)
+    layer, cluster = resolve_application(file, design.spec, app), cluster_of(file, design)
+    raise typer.Exit(asyncio.run(open_tunnel(cluster, design.serving(layer), URL_VARIABLES[what], command or [])))

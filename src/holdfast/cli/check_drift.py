@@ -1,0 +1,35 @@
+"""The ``check drift`` command: show drift."""
+
+import asyncio
+
+import typer
+
+from holdfast.cli.common import FileOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.model.errors import Exit
+from holdfast.runner.plan import Plan
+from holdfast.views.changes import plan_lines
+from holdfast.views.terminal import print_error
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+
+
+def check_drift(
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+    without: WithoutOption = None,
+) -> None:
+    """Show where servers differ from what Holdfast left there (drift). Exit code 6 when they do."""
+    full_plan = asyncio.run(open_cluster(file, without=without).plan())
+    drift = Plan(
+        full_plan.cluster,
+        full_plan.digest,
+        tuple(change for change in full_plan.changes if change.drift),
+        (),
+        full_plan.unreachable,
+    )
+    emit(output, drift.as_json(), plan_lines(drift, diffs=True))
+    if full_plan.unreachable:
+        print_error("\n".join(full_plan.unreachable.values()))
+    if drift.changes:
+        raise typer.Exit(Exit.DRIFT)
+    raise typer.Exit(Exit.DEGRADED if full_plan.unreachable else Exit.OK)

@@ -1,0 +1,43 @@
+"""The ``check go-live`` command: check whether a cluster is ready for visitors."""
+
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import FileOption
+from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.model.errors import Exit, UsageError
+from holdfast.views.go_live import ITEMS, Result, checklist_lines, evaluate_checklist
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+from holdfast.workflows.go_live import collect_facts
+
+
+def check_go_live(
+    skip: Annotated[
+        list[str] | None, typer.Option("--skip", help="An item that you choose to do without. May be repeated.")
+    ] = None,
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Check the cluster file and the running cluster against the checklist for going live. No server is changed.
+
+    Exit code 3 while an item is open, else 5 if one is unknown. Items marked manual are yours to check.
+    """
+    names = [item.name for item in ITEMS]
+    if unknown := [name for name in skip or () if name not in names]:
+        raise UsageError(f"--skip {unknown[0]}: no such item; known: {', '.join(names)}")
+    cluster = open_cluster(file)
+    say("checking the file, the servers and the backups")
+    outcomes = evaluate_checklist(collect_facts(cluster), skip or ())
+    items = [
+        {"name": item.name, "goal": item.goal, **outcome._asdict(), "remedy": item.remedy}
+        for item, outcome in outcomes
+    ]
+    emit(
+        output, {"schema_version": 1, "cluster": cluster.design.spec.name, "items": items}, checklist_lines(outcomes)
+    )
+    results = {outcome.result for _, outcome in outcomes}
+    if Result.OPEN in results:
+        raise typer.Exit(Exit.DEGRADED)
+    raise typer.Exit(Exit.UNKNOWN if Result.UNKNOWN in results else Exit.OK)

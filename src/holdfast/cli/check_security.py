@@ -1,0 +1,37 @@
+"""The ``check security`` command: check the security of a cluster."""
+
+import typer
+
+from holdfast.audit.result import Audit
+from holdfast.cli.common import FileOption, ListsOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.model.errors import Exit
+from holdfast.model.finding import Severity
+from holdfast.views.audit import audit_lines
+from holdfast.views.terminal import say
+from holdfast.workflows.audit import AUDIT_FILE, audit_cluster
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+
+
+def check_security(
+    file: FileOption = CLUSTER_FILE,
+    lists: ListsOption = None,
+    output: OutputOption = Format.TEXT,
+    without: WithoutOption = None,
+) -> None:
+    """Audit the cluster's security, and write the report: Markdown, one HTML page, JSON.
+
+    It tries every port from this computer and between the servers, and compares them with the design. It looks for
+    known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS settings.
+    Exit code 3 for findings above low, 5 if a check was inconclusive.
+    """
+    result, folder = audit_cluster(open_cluster(file, without=without), lists)
+    emit(output, result.as_json(), audit_lines(result))
+    say(f"the report: {folder}/report.html (also report.md, {AUDIT_FILE})")
+    raise typer.Exit(_exit_code(result))
+
+
+def _exit_code(result: Audit) -> Exit:
+    if any(finding.severity > Severity.LOW for finding in result.findings):
+        return Exit.DEGRADED
+    return Exit.UNKNOWN if result.unknown else Exit.OK

@@ -1,0 +1,24 @@
+"""The ``check servers`` command, which examines new servers. Plan and apply run the same checks."""
+
+import asyncio
+
+import typer
+
+from holdfast.cli.common import FileOption, WithoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.model.errors import Exit
+from holdfast.views.preflight import preflight_lines
+from holdfast.workflows.clusters import CLUSTER_FILE, open_cluster
+from holdfast.workflows.preflight import examine_servers
+
+
+def check_servers(
+    file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
+) -> None:
+    """Check that new servers and their network are fit for the cluster. It changes nothing.
+
+    plan and apply do the same for hosts that are not set up yet. Exit code 7 for a refusal; warnings do not count.
+    """
+    result = asyncio.run(examine_servers(open_cluster(file, without=without)))
+    emit(output, result.as_json(), preflight_lines(result))
+    raise typer.Exit(Exit.UNFIT if result.refuses else Exit.OK)

@@ -1,0 +1,48 @@
+"""The ``drill load`` command: measure how many visitors a cluster can serve."""
+
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import AppOption, FileOption
+from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
+from holdfast.model.errors import UsageError
+from holdfast.workflows.clusters import CLUSTER_FILE
+from holdfast.workflows.load import LoadOptions, run_load_test
+
+DEFAULT_DURATION_S = 60.0
+
+
+def drill_load(
+    file: FileOption = CLUSTER_FILE,
+    app: AppOption = "",
+    page: Annotated[
+        list[str] | None,
+        typer.Option("--page", help="A page that visitors read, such as /search?q=tea. May be repeated."),
+    ] = None,
+    within_s: Annotated[float, typer.Option("--within", min=0.05, help="Seconds an answer may take.")] = 0.5,
+    failures: Annotated[
+        bool, typer.Option("--failures", help="Repeat the measurement with each host down in turn.")
+    ] = False,
+    rate_per_s: Annotated[
+        float | None,
+        typer.Option("--rate", min=0.1, help="Hold this many requests a second instead, and count failures."),
+    ] = None,
+    for_s: Annotated[
+        float | None,
+        typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {DEFAULT_DURATION_S:g} unless given."),
+    ] = None,
+    output: OutputOption = Format.TEXT,
+    yes: YesOption = False,
+) -> None:
+    """Raise the number of visitors until they wait too long; say how many are served, and name the bottleneck.
+
+    It stops as soon as responses are too slow. With --rate it continues, even while a server dies or an apply runs.
+    Visitors of the sample shop also order.
+    """
+    if rate_per_s and failures:
+        raise UsageError("--rate and --failures cannot be combined: with --rate, cause the failure yourself")
+    if for_s and not rate_per_s:
+        raise UsageError("--for says how long a rate is held: give --rate, too")
+    options = LoadOptions(app, tuple(page or ()), within_s, failures, rate_per_s, for_s or DEFAULT_DURATION_S)
+    emit(output, *run_load_test(file, options, yes))

@@ -1,0 +1,43 @@
+"""The ``host exec`` command: run a command on servers selected by name, layer or current role."""
+
+import asyncio
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import FileOption
+from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.drills.faults.targets import candidate_hosts
+from holdfast.model.errors import Exit
+from holdfast.views.terminal import on_interrupt, print_error
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+from holdfast.workflows.remote_command import find_static_hosts, run_on_each_host
+
+
+def host_exec(
+    target: Annotated[
+        str, typer.Argument(help="A host, a layer, `all`, or a role such as leader, replica or vip_holder.")
+    ],
+    command: Annotated[list[str], typer.Argument(help="The command and its arguments, after --.")],
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Run a command as root on one host, on all, or on the hosts that have a role now.
+
+    Each line of its output begins with the name of the host. The exit code is the highest of all hosts'; a host that
+    does not answer counts as 3, and the others go on without it. Pipes and variables need a shell: sh -c '…'.
+    """
+    design = open_design(file)
+    cluster = cluster_of(file, design)
+    hosts = find_static_hosts(design, target) or candidate_hosts(target, design, asyncio.run(cluster.status()))
+    with on_interrupt("the command may still be running on some hosts"):
+        results = asyncio.run(run_on_each_host(cluster, hosts, command, live=output is Format.TEXT))
+    if output is Format.JSON:
+        data = [
+            {"host": result.host, "exit_code": result.exit_code, "output": list(result.output)} for result in results
+        ]
+        emit(output, {"schema_version": 1, "hosts": data}, "")
+    for result in results:
+        if result.why:
+            print_error(result.why)
+    raise typer.Exit(max(Exit.DEGRADED if result.exit_code is None else result.exit_code for result in results))

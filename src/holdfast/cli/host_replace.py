@@ -1,0 +1,47 @@
+"""The ``host replace`` command: replace dead servers with empty ones, or rebuild one member's data."""
+
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import FileOption, SkipPreflightOption, TakeOverOption, TimeoutOption
+from holdfast.cli.terminal import YesOption
+from holdfast.model.errors import UsageError
+from holdfast.runner import gate
+from holdfast.workflows.clusters import CLUSTER_FILE, cluster_of, open_design
+from holdfast.workflows.replace import rebuild_member, replace_hosts
+
+
+def host_replace(
+    hosts: Annotated[list[str], typer.Argument(help="The hosts that have new machines at the same addresses.")],
+    host_key: Annotated[
+        list[str] | None,
+        typer.Option("--host-key", help="Fingerprint of a new machine's SSH host key: SHA256:…; one for each host."),
+    ] = None,
+    layer: Annotated[
+        str, typer.Option("--layer", help="Keep the server, and rebuild only its copy of this layer's data.")
+    ] = "",
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
+    take_over: TakeOverOption = False,
+    skip_preflight: SkipPreflightOption = False,
+) -> None:
+    """Replace dead servers with new, empty ones. Run it again if it was interrupted.
+
+    It refuses if that would cost a quorum, or the only copy of some data. When all HOSTS are
+    named, none of the old ones is left: the databases come from their backups.
+
+    With --layer, one host copies a database or the shared files again from the other hosts.
+    """
+    design = open_design(file)
+    host_names = [host.name for host in design.spec.hosts]
+    if unknown := [host for host in hosts if host not in host_names]:
+        raise UsageError(f"no host {unknown[0]} in {file}; known: {', '.join(host_names)}")
+    if layer:
+        if len(hosts) > 1 or host_key:
+            raise UsageError("--layer rebuilds one member on its present server: name one host, and no --host-key")
+        rebuild_member(cluster_of(file, design, timeout_s), layer, hosts[0], yes)
+        return
+    cluster = cluster_of(file, design, timeout_s)
+    replace_hosts(cluster, hosts, host_key or [], yes=yes, take_over=take_over, skip_preflight=skip_preflight)

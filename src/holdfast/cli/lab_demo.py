@@ -1,0 +1,63 @@
+"""The ``lab demo`` command: show a failover on a lab cluster."""
+
+import os
+import shlex
+import sys
+from pathlib import Path
+
+import typer
+
+from holdfast.cli.common import FileOption, TimeoutOption
+from holdfast.cli.terminal import Format, OutputOption, emit
+from holdfast.design.design import Design
+from holdfast.lab.computer import require_lab
+from holdfast.model.errors import Exit
+from holdfast.runner import gate
+from holdfast.views.report.story import describe_demo
+from holdfast.views.terminal import say
+from holdfast.workflows.clusters import CLUSTER_FILE, authority_file, open_design
+from holdfast.workflows.demo import run_demo, write_example
+
+
+def lab_demo(
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
+) -> None:
+    """Make the lab, apply the cluster, cut the leader's power while clients shop, and count what they lost.
+
+    In an empty folder it first writes the example: a cluster file and a small shop.
+    """
+    if file.name == CLUSTER_FILE.name and file.parent.is_dir() and not any(file.parent.iterdir()):
+        require_lab()
+        write_example(file.parent)
+    design = open_design(file)
+    result = run_demo(file, design, timeout_s)
+    emit(output, result.as_json(), "\n" + "\n".join(describe_demo(result)) + "\n")
+    for line in _closing_lines(file, design):
+        say(line)
+    raise typer.Exit(Exit.OK if result.kept else Exit.UNKNOWN if result.kept is None else Exit.UNSAFE)
+
+
+def _closing_lines(file: Path, design: Design) -> tuple[str, ...]:
+    file_option = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
+    # sudo searches only the system's folders for programs.
+    is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")
+    program = "holdfast" if is_installed else shlex.quote(sys.argv[0])
+    as_root = f"sudo {program}" if "SUDO_UID" in os.environ else program
+    suggestions = {
+        f"{program} status{file_option} --watch": "the whole cluster on one page",
+        f"{program} drill list{file_option}": "the disasters it can be put through",
+        f"{as_root} drill prove{file_option}": "a dozen of them, with a report to show",
+        f"{program} switchover{file_option}": "move the database leader in a planned way",
+        f"{as_root} lab power off NAME{file_option}": "your own power cut; then: power on",
+        f"{program} show topology{file_option} --svg FILE": "a picture of it",
+        f"{as_root} lab down{file_option}": "remove the machines",
+    }
+    width = max(map(len, suggestions))
+    return (
+        f"Everything is left running. The shop: https://{design.spec.entry.vip}/",
+        f"  (its certificate is signed by this cluster's own CA: {authority_file(file)})",
+        "Next:",
+        *(f"  {command:<{width}}   {purpose}" for command, purpose in suggestions.items()),
+    )

@@ -1,0 +1,63 @@
+"""The ``show design`` command: write the design document of a cluster."""
+
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import FileOption
+from holdfast.design.load import weaknesses
+from holdfast.design.planning.prices import load_prices
+from holdfast.design.planning.propose import assess
+from holdfast.design.planning.reading import load_answers
+from holdfast.model.errors import UsageError
+from holdfast.views.description.markdown import render_description
+from holdfast.views.description.page import render_description_html
+from holdfast.views.description.pictures import draw_pictures
+from holdfast.views.description.subject import Subject
+from holdfast.views.terminal import say
+from holdfast.workflows.check import source_findings
+from holdfast.workflows.clusters import CLUSTER_FILE, open_design
+from holdfast.workflows.measurements import estimate_move, read_run_records
+
+HTML, MARKDOWN = ".html", ".md"
+
+
+def show_design(
+    out: Annotated[Path | None, typer.Argument(help="A .html or .md file; by default standard output.")] = None,
+    answers: Annotated[
+        Path | None, typer.Option("--answers", help="An answers file to use instead of the one that init saved.")
+    ] = None,
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Write the design document: a summary for decision makers, then details for operators.
+
+    It is derived from the cluster file, your answers and the latest test results. Write it again after each change.
+    """
+    if out and out.suffix not in (HTML, MARKDOWN):
+        raise UsageError(f"{out}: give a name that ends in {HTML} or {MARKDOWN}")
+    subject = _load_subject(file, answers)
+    day = f"{datetime.now(UTC):%Y-%m-%d}"
+    if not out:
+        typer.echo(render_description(subject, day), nl=False)
+        return
+    diagrams = draw_pictures(subject, out.stem)
+    text = render_description(subject, day, diagrams)
+    if out.suffix == HTML:
+        out.write_text(render_description_html(subject.spec.name, text, diagrams), encoding="utf-8")
+    else:
+        out.write_text(text, encoding="utf-8")
+        for diagram in diagrams:
+            out.with_name(diagram.file).write_text(diagram.svg, encoding="utf-8")
+    say(f"written: {out}")
+
+
+def _load_subject(file: Path, answers_file: Path | None) -> Subject:
+    design, answers, past = open_design(file), load_answers(file, answers_file), tuple(read_run_records(file))
+    apps = design.spec.of_kind("app")
+    proposal = assess(answers, load_prices(file), design) if answers and apps else None
+    # The answers do not break the data size down by application.
+    moves = {app.name: estimate_move(app.name, past, answers if len(apps) == 1 else None) for app in apps}
+    findings = (*weaknesses(file, design.spec), *source_findings(file, design))
+    return Subject(design, findings, proposal, past, moves)

@@ -1,0 +1,152 @@
+"""Change a running cluster. Every change, local or on a server, is shown and confirmed first."""
+
+import asyncio
+from pathlib import Path
+
+from holdfast.design.load import recipe_of, release_of, tree_of
+from holdfast.model.aliases import respell_command
+from holdfast.model.recipe import split_release_name
+from holdfast.model.spec import Source, Spec
+from holdfast.runner.cluster import Cluster, refuse_takeovers
+from holdfast.runner.errors import RunError, UnreachableError
+from holdfast.runner.operation import Operation
+from holdfast.runner.plan import Plan
+from holdfast.runner.releases import Releases
+from holdfast.views.changes import plan_lines, removal_lines, step_lines
+from holdfast.views.terminal import confirm, on_interrupt, say, show
+from holdfast.workflows.preflight import require_fit
+
+
+def apply_plan(
+    cluster: Cluster,
+    plan: Plan,
+    yes: bool,
+    diffs: bool,
+    take_over: bool = False,
+    command: str = "apply",
+    skip_preflight: bool = False,
+) -> None:
+    """Show a plan, confirm it and apply it. Raises UnreachableError if a host did not answer, or UnfitError.
+
+    ``command`` is the stored name of the command that requested the plan, and that resumes it if interrupted.
+    """
+    spec = cluster.design.spec
+    require_all_hosts(plan, "nothing was changed; --without leaves a host out")
+    show(plan_lines(plan, diffs))
+    warn_of_unreleased_source(cluster.file, spec)
+    if spec.rotation:
+        say("a rotation is not finished, so old secrets may still be valid: run holdfast secret rotate to finish it")
+    if not skip_preflight:
+        require_fit(cluster, plan)
+    refuse_takeovers(plan, take_over)
+    if not plan.empty:
+        is_first_apply = cluster.vault.is_new
+        perform(cluster, Operation(command, (plan,)), yes, take_over)
+        say(f"done: cluster {spec.name} is at design {cluster.design.name}. Next: holdfast status")
+        if is_first_apply:
+            say("Write the recovery key on paper (holdfast secret recovery-key): another computer will need it")
+    elif plan.unfinished:
+        perform(cluster, Operation(command, (plan,)), yes=True)
+        say("the last command had not ended: the servers have the cluster's present state now")
+    # An apply also finishes a rollback that was interrupted.
+    for layer in spec.sources:
+        Releases.beside(cluster.file).end_rollback(layer)
+
+
+def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:
+    """Confirm and carry out an operation that has already been shown."""
+    _confirm(cluster, yes)
+    build_missing(cluster)
+    with on_interrupt(f"run holdfast {respell_command(operation.command)} again to continue, or see holdfast status"):
+        asyncio.run(cluster.carry_out(operation, lambda: _store_first_release(cluster), take_over))
+
+
+def show_and_perform(cluster: Cluster, operation: Operation, yes: bool) -> None:
+    """Show every step of an operation, confirm it and carry it out."""
+    show_and_confirm(cluster, operation, yes)
+    perform(cluster, operation, yes=True)
+
+
+def show_and_confirm(cluster: Cluster, operation: Operation, yes: bool) -> None:
+    """Show every step of an operation and ask for confirmation."""
+    for step in operation.steps:
+        show(step_lines(step))
+    _confirm(cluster, yes)
+
+
+def _confirm(cluster: Cluster, yes: bool) -> None:
+    confirm(f"Make these changes to cluster {cluster.design.spec.name}?", yes)
+
+
+def require_all_hosts(plan: Plan, consequence: str) -> None:
+    """Raise UnreachableError if a host did not answer, because the plan then lacks that host's changes."""
+    if plan.unreachable:
+        raise UnreachableError("\n".join([*plan.unreachable.values(), consequence]))
+
+
+def _store_first_release(cluster: Cluster) -> None:
+    """Store and pin the source directory as the first release of each layer that has no release yet."""
+    releases = Releases.beside(cluster.file)
+    new_sources = [source for source in cluster.design.spec.sources.values() if not releases.line(source.name)]
+    for source in new_sources:
+        store(cluster.file, cluster.design.spec, source)
+    releases.pin({source.name: source.digest for source in new_sources})
+
+
+def warn_of_unreleased_source(file: Path, spec: Spec) -> None:
+    """Print a notice for each source directory that differs from the live release."""
+    releases = Releases.beside(file)
+    for source in spec.sources.values():
+        if releases.line(source.name) and release_of(file, spec, source) != source.digest:
+            verb = f"holdfast release{release_argument(spec, source.name)}"
+            say(f"{source.path} is not the live release ({source.digest[:12]}): {verb} puts it live")
+
+
+def release_argument(spec: Spec, layer: str) -> str:
+    """Return the --app option for ``holdfast release``, with a leading space; "" if there is one application."""
+    return f" --app {layer}" if len(spec.sources) > 1 else ""
+
+
+def store(file: Path, spec: Spec, source: Source) -> None:
+    """Store a source directory as the planned release. Raises RunError if it has changed since the plan.
+
+    A built release must exist already: its digest is not that of its source files.
+    """
+    _require_unchanged_source(file, spec, source)
+    source_part, recipe = split_release_name(source.digest)[0], recipe_of(file, spec, source)
+    if recipe and source_part in recipe.made(source.digest):
+        Releases.beside(file).packed(source_part)
+    else:
+        Releases.beside(file).keep(source_part, lambda: tree_of(file, spec, source))
+
+
+def _require_unchanged_source(file: Path, spec: Spec, source: Source) -> None:
+    if release_of(file, spec, source) != source.digest:
+        raise RunError(f"{source.path} has changed since the plan was shown; nothing was done: please try again")
+
+
+def build_missing(cluster: Cluster) -> None:
+    """Build on a server the release artifacts that the design needs and that are missing. Raises RunError."""
+    file, spec, releases = cluster.file, cluster.design.spec, Releases.beside(cluster.file)
+    for source in spec.sources.values():
+        missing = releases.missing(source.digest)
+        recipe = recipe_of(file, spec, source) if missing else None
+        if recipe and not set(missing).isdisjoint(recipe.made(source.digest)):
+            _require_unchanged_source(file, spec, source)
+            say(f"building {source.path}: {recipe.what}")
+            asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
+
+
+def remove_from_servers(cluster: Cluster, yes: bool) -> None:
+    """Take a cluster off its servers after confirmation, and keep its data. Raises UnreachableError, RunError."""
+    file, design = cluster.file, cluster.design
+    plan = asyncio.run(cluster.plan())
+    require_all_hosts(plan, "nothing was removed; --without leaves a host out")
+    if plan.moves:
+        raise RunError(f"{file} has other hosts than the cluster: apply it or undo the edit; nothing was removed")
+    show(removal_lines(design, cluster.without))
+    confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
+    with on_interrupt("run holdfast remove again to continue, or holdfast apply to start the cluster again"):
+        asyncio.run(cluster.remove())
+    say(f"done: cluster {design.spec.name} is off its servers")
+    say(f"Keep {cluster.vault.path.parent}: it has the passwords of the data and the key of the backups")

@@ -1,0 +1,106 @@
+"""The environment in which drills run: the lab of a cluster file, or real servers that allow drills."""
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from holdfast.design.design import Design
+from holdfast.drills.environment import Environment
+from holdfast.drills.faults.catalogue import faults_of
+from holdfast.drills.priority import raised_priority
+from holdfast.lab.hypervisor import LabHypervisor
+from holdfast.lab.lab import Lab, lab_obstacle
+from holdfast.model.fault import HYPERVISOR
+from holdfast.runner import authority
+from holdfast.runner.errors import RunError
+from holdfast.runner.lock import measurement_lock
+from holdfast.runner.runs import Run, record_run
+from holdfast.runner.vault import Vault
+from holdfast.views.progress import Progress
+from holdfast.views.terminal import on_interrupt
+from holdfast.wire.base import Wire
+from holdfast.wire.local import LocalWire
+from holdfast.wire.ssh import connect
+from holdfast.workflows.clusters import address_of, authority_file, is_lab, stay_in_lab
+from holdfast.workflows.drill_maintenance import maintenance_of
+from holdfast.workflows.lab import lab_of
+
+# A frozen machine answers no keepalives, and its connection must outlive the freeze.
+KEEPALIVE_TIMEOUT_S = 150.0
+
+
+def find_lab(file: Path, design: Design) -> Lab | None:
+    """Return the lab that runs the machines of a cluster file, or None if they are real servers."""
+    if lab_obstacle() is not None:
+        return None
+    lab = lab_of(file, design)
+    return lab if any(machine.power != "absent" for machine in lab.status()) else None
+
+
+def environment_of(file: Path, design: Design) -> Environment:
+    """Return the drill environment of a cluster.
+
+    Raises RunError if the spec does not allow drills, VaultError, and the errors of `stay_in_lab`.
+    """
+    stay_in_lab(file, design.spec)
+    lab = find_lab(file, design)
+    if lab is None and not design.spec.drills_allowed and is_lab(file):
+        raise RunError(lab_obstacle() or "the lab has no machines: holdfast lab up")
+    if lab is None and not design.spec.drills_allowed:
+        raise RunError(
+            f"{file}: these are real servers, and the file does not allow drills on them; "
+            "allow it with `drills: {allowed: true}`, or try it in a lab first: holdfast lab copy"
+        )
+    vault, progress = Vault.beside(file), Progress(sys.stderr)
+    ca = authority_file(file)
+
+    async def open_wire(place: str) -> Wire:
+        if place == HYPERVISOR:
+            return LocalWire()
+        return await connect(replace(address_of(file, design.spec, place), keepalive_timeout_s=KEEPALIVE_TIMEOUT_S))
+
+    return Environment(
+        design=design,
+        faults={fault.name: fault for fault in faults_of(design)},
+        connect=open_wire,
+        hypervisor=LabHypervisor(lab.plan) if lab else None,
+        values=vault.values_for(design, authority.now()),
+        hidden=vault.hidden(),
+        ca=ca,
+        say=progress.say,
+        live=progress.live,
+        maintenance=maintenance_of(file, design),
+        stop_s=design.spec.drills_stop_s,
+    )
+
+
+@contextmanager
+def experiment(file: Path, verb: str, digest: str, interrupt_message: str) -> Iterator[Run]:
+    """Record a drill or load test as a run, with exclusive use of the cluster and raised priority on this computer.
+
+    ``interrupt_message`` is printed on Ctrl-C. Raises LockedError.
+    """
+    with (
+        measurement_lock(file, verb),
+        on_interrupt(interrupt_message),
+        record_run(file, verb, digest) as run,
+        raised_priority(),
+    ):
+        yield run
+
+
+async def engine_versions(environment: Environment) -> dict[str, str]:
+    """Return the installed version of every Debian package in the design, collected from all hosts."""
+    packages = environment.design.packages()
+    versions: dict[str, str] = {}
+    for host in environment.design.spec.hosts:
+        wire = await environment.connect(host.name)
+        try:
+            result = await wire.run(("dpkg-query", "-W", "-f", "${Package} ${Version}\\n", *packages))
+        finally:
+            await wire.close()
+        # Packages missing on this host only cause errors on stderr; another host may have them.
+        versions |= dict(line.split(" ", 1) for line in result.stdout.splitlines() if line.partition(" ")[2])
+    return dict(sorted(versions.items()))

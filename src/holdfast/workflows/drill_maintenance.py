@@ -1,0 +1,199 @@
+"""Maintenance that an operator may perform during a drill: a switchover, a release, a bad release, an apply.
+
+The pinned release never changes. A drill's versions are separate designs, so the next apply restores the live
+version however the drill ends.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from holdfast.design.cluster_status import UNREACHABLE
+from holdfast.design.design import Design, make_design
+from holdfast.design.load import source_digest, source_files
+from holdfast.drills.faults.targets import is_additional_layer, offering
+from holdfast.drills.maintenance import ChangeCallback, Maintenance
+from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SITE_FAILOVER, SITE_SWITCH, SWITCHOVER
+from holdfast.model.event import Event
+from holdfast.model.member import Member
+from holdfast.model.parts import Effect, File
+from holdfast.model.recipe import release_name, split_release_name
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import GateError, RunError
+from holdfast.runner.gate import RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S
+from holdfast.runner.operation import switchover_of
+from holdfast.runner.plan import Plan
+from holdfast.runner.releases import Releases
+from holdfast.runner.site_switch import find_site_in_charge, find_term_keepers, plan_site_switch
+from holdfast.workflows.clusters import cluster_of
+
+# The bad release can never start, so a longer wait is pointless.
+BAD_RELEASE_TIMEOUT_S = 15.0
+MARKER_FILE = "holdfast-drill.txt"
+GOOD_RELEASE_TEXT = "Made by a drill: the live version and this note.\n"
+BAD_RELEASE_TEXT = "Made by a drill: a build that was cut off. The application is not in it.\n"
+# A comment in systemd unit files.
+DRIFT_COMMENT = b"# changed by a drill\n"
+
+
+def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
+    """Return the maintenance actions that this cluster supports during a drill, by name."""
+    application = _Application(file, design)
+    actions: dict[str, Maintenance] = {}
+    if sql_members := tuple(
+        member for member in offering(design, "sql") if not is_additional_layer(design, member.component)
+    ):
+        actions[SWITCHOVER] = Maintenance(
+            lambda under_way: _switch_over(_with_start_callback(cluster_of(file, design), under_way), sql_members)
+        )
+    if design.spec.sources:
+        actions[RELEASE] = Maintenance(application.release, application.repair)
+        actions[BAD_RELEASE] = Maintenance(application.release_badly, application.repair)
+    if application.files():
+        actions[APPLY] = Maintenance(application.apply, application.repair)
+    if design.spec.sites:
+        for name in (SITE_SWITCH, SITE_FAILOVER):
+            trip = _RoundTrip(cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), lost=name == SITE_FAILOVER)
+            actions[name] = Maintenance(trip.there, trip.back)
+    return actions
+
+
+@dataclass(slots=True)
+class _RoundTrip:
+    """A switch to the other site, and a planned switch back. ``home`` is the site originally in charge."""
+
+    cluster: Cluster
+    lost: bool
+    home: str = ""
+
+    async def there(self, under_way: ChangeCallback) -> None:
+        """Switch as ``holdfast site switch`` does, including its wait for unreachable hosts. Raises RunError."""
+        design = self.cluster.design
+        readings = await self.cluster.observe(find_term_keepers(design))
+        self.home = find_site_in_charge(readings)
+        other = next(site.name for site in design.spec.sites if site.name != self.home)
+        silent = frozenset(member.host for member, reading in readings.items() if reading.facts == UNREACHABLE)
+        cluster = _with_start_callback(replace(self.cluster, without=silent), under_way)
+        await cluster.carry_out(plan_site_switch(design, other, self.lost, readings))
+
+    async def back(self) -> None:
+        """Put the original site back in charge. Raises RunError if the switch fails."""
+        design = self.cluster.design
+        readings = await self.cluster.observe(find_term_keepers(design))
+        if self.home not in ("", find_site_in_charge(readings)):
+            await self.cluster.carry_out(plan_site_switch(design, self.home, False, readings))
+
+
+@dataclass(frozen=True, slots=True)
+class _Application:
+    """Maintenance actions on the application of a cluster."""
+
+    file: Path
+    design: Design
+
+    async def release(self, under_way: ChangeCallback) -> str:
+        """Release the live version plus a marker file: the same application with a new digest."""
+        await self._must_be_in_force()
+        await self._bring(self._version(self._noted), RESTART_TIMEOUT_S, "release", under_way)
+        return "the same application, released once more"
+
+    async def release_badly(self, under_way: ChangeCallback) -> str:
+        """Release a version without the application in it. Raises RunError when it is not refused."""
+        await self._must_be_in_force()
+        try:
+            await self._bring(self._version(_write_truncated_build), BAD_RELEASE_TIMEOUT_S, "release", under_way)
+        except GateError as error:
+            await self._bring(self.design, RESTART_TIMEOUT_S, "rollback")
+            return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
+        raise RunError("a version without the application became healthy: its health check proves nothing")
+
+    async def apply(self, under_way: ChangeCallback) -> str:
+        """Change a file of the application on every host by hand, then apply the same design."""
+        await self._must_be_in_force()
+        connect = cluster_of(self.file, self.design).connect
+        for host, path in self.files().items():
+            wire = await connect(host)
+            try:
+                result = await wire.run(("tee", "--append", path), DRIFT_COMMENT)
+            finally:
+                await wire.close()
+            if result.exit_code:
+                raise RunError(f"{host}: {path} could not be changed: {result.stderr.strip()}")
+        await self._bring(self.design, RESTART_TIMEOUT_S, "apply", under_way)
+        return f"a changed file on {', '.join(self.files())} was repaired"
+
+    async def repair(self) -> None:
+        """Apply the original design again and drop the drill's releases. Raises RunError."""
+        await self._bring(self.design, RESTART_TIMEOUT_S, "apply")
+        Releases.beside(self.file).drop_others()
+
+    def files(self) -> dict[str, str]:
+        """Map each application host to a unit file whose change restarts the application."""
+        return {
+            member.host: part.path
+            for member in offering(self.design, "http")
+            for part in self.design.parts[member]
+            if isinstance(part, File)
+            and part.effect is Effect.RESTART
+            and part.path == f"/etc/systemd/system/{part.unit}"
+        }
+
+    async def _must_be_in_force(self) -> None:
+        plan = await self._plan(self.design, RESTART_TIMEOUT_S)
+        if not plan.empty:
+            raise RunError("there are other changes to make first: holdfast apply")
+
+    async def _plan(self, design: Design, gate_timeout_s: float) -> Plan:
+        plan = await cluster_of(self.file, design, gate_timeout_s).plan()
+        if plan.unreachable:
+            raise RunError("; ".join(plan.unreachable.values()))
+        return plan
+
+    async def _bring(
+        self, design: Design, gate_timeout_s: float, verb: str, under_way: ChangeCallback = lambda: None
+    ) -> None:
+        plan = await self._plan(design, gate_timeout_s)
+        if not plan.empty:
+            await _with_start_callback(cluster_of(self.file, design, gate_timeout_s), under_way).apply(plan, verb)
+
+    def _version(self, populate: Callable[[str, Path], None]) -> Design:
+        """Return the design with each source replaced by the files that ``populate`` writes into a folder."""
+        spec = self.design.spec
+        sources = {
+            name: replace(source, digest=self._kept(source.digest, populate)) for name, source in spec.sources.items()
+        }
+        return make_design(replace(spec, sources=sources))
+
+    def _kept(self, digest: str, populate: Callable[[str, Path], None]) -> str:
+        with TemporaryDirectory() as name:
+            folder = Path(name)
+            populate(digest, folder)
+            new_digest = source_digest(folder)
+            Releases.beside(self.file).keep(new_digest, lambda: source_files(folder))
+        return release_name(new_digest, split_release_name(digest)[1])
+
+    def _noted(self, digest: str, folder: Path) -> None:
+        Releases.beside(self.file).unpack(digest, folder)
+        (folder / MARKER_FILE).write_text(GOOD_RELEASE_TEXT)
+
+
+def _with_start_callback(cluster: Cluster, under_way: ChangeCallback) -> Cluster:
+    """Return a copy of the cluster that calls ``under_way`` on every event, to signal that the change has begun."""
+
+    def tell(event: Event) -> None:
+        under_way()
+        cluster.tell(event)
+
+    return replace(cluster, tell=tell)
+
+
+async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
+    design = cluster.design
+    site = find_site_in_charge(await cluster.observe(find_term_keepers(design))) if design.spec.sites else ""
+    site_members = design.at(site).of(members[0].component)
+    await cluster.carry_out(switchover_of(design, members[0].component, "", await cluster.observe(site_members)))
+
+
+def _write_truncated_build(_digest: str, folder: Path) -> None:
+    (folder / MARKER_FILE).write_text(BAD_RELEASE_TEXT)
