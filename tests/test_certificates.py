@@ -9,8 +9,7 @@ from typing import Any
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives import serialization
 
 from holdfast.components.pki.build import CERTIFICATES
 from holdfast.components.pki.service import renew
@@ -87,29 +86,6 @@ def test_a_host_cannot_make_another_authority(tmp_path: Path) -> None:
     for second, names in ((new_issuer(issuer, OTHER, now()), WANTED), (new_issuer(issuer, WANTED, now()), OTHER)):
         leaf = issue(second, names, now())
         assert not accepts(tmp_path, root, leaf.certificate + second.certificate + issuer.certificate)
-
-
-def first_version(root: CertifiedKey) -> CertifiedKey:
-    """The same authority as the first version made it: it could sign certificates, but no issuers."""
-    key = serialization.load_pem_private_key(root.key.encode(), None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey)
-    name = loaded(root.certificate).subject
-    built = authority._builder(name, name, key.public_key(), now(), authority.AUTHORITY_LIFETIME)
-    signed = built.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-    signed = signed.add_extension(authority._key_usage(authority=True), critical=True)
-    return CertifiedKey(authority._certificate_pem(signed.sign(key, hashes.SHA256())), root.key)
-
-
-def test_old_and_new_authority_accept_each_others_certificates(tmp_path: Path) -> None:
-    old = first_version(new_authority("toy", now()))
-    new = renew_authority(old, now())
-    assert new.certificate != old.certificate
-    before, after = issue(old, WANTED, now()).certificate, issue(new, WANTED, now()).certificate
-    assert [accepts(tmp_path, root, leaf) for root in (old, new) for leaf in (before, after)] == [True] * 4
-    issuer = new_issuer(new, WANTED, now())
-    chain = issue(issuer, WANTED, now()).certificate + issuer.certificate
-    # Why an apply brings certificates that the authority signed itself: nobody knows the new one yet.
-    assert [accepts(tmp_path, root, chain) for root in (old, new)] == [False, True]
 
 
 def test_what_people_import_is_good_for_the_names_in_use_only(tmp_path: Path) -> None:

@@ -2,21 +2,16 @@
 
 import json
 import re
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
-from holdfast.model.component import Context
-from holdfast.model.contract import Component
-from holdfast.model.parts import Certificate, Effect, File, Part, value, values_in
-from holdfast.runner.authority import CertifiedKey, now
-from holdfast.runner.vault import Vault
-from test_certificates import accepts
+from holdfast.model.parts import Certificate, File, values_in
+from holdfast.runner.errors import RunError
+from holdfast.runner.vault import Vault, VaultError
 from test_converge import Lab
-from toys import STORE, TOYS
 
 # Three servers with databases, one with an application only, and one that keeps backups; every kind of layer.
 TEXT = """\
@@ -109,70 +104,22 @@ def test_a_host_reaches_the_backups_of_its_own_databases_only(design: Design) ->
     assert let_in("c") == {"a=postgres", "b=postgres", "c=postgres", "e=postgres"}
 
 
-# A cluster of an earlier version, in which one authority was good for everything
-
-
-def _parts(context: Context) -> tuple[Part, ...]:
-    host = context.host
-    own = Certificate(f"pki/sql/{host.name}", host.name, (host.name,), (host.address,), "sql")
-    trust = File("/etc/store.trust", value("pki/ca/sql.crt"), unit="store.service", effect=Effect.RESTART)
-    return (*STORE.build(context), own, trust)
-
-
-NEW: dict[str, Component] = TOYS | {"store": replace(STORE, build=_parts)}
-
-
-def earlier(lab: Lab) -> None:
-    """Set the toy cluster up, and take from its vault what earlier versions did not have."""
+def test_a_vault_with_one_authority_for_all_purposes_is_refused(tmp_path: Path) -> None:
+    lab = Lab(tmp_path)
     lab.roles(a="standby", b="standby", c="standby")
     lab.apply()
     path = Vault.beside(lab.file).path
-    kept = {name: text for name, text in json.loads(path.read_text()).items() if name != "pki/apart"}
-    path.write_text(json.dumps(kept))
-    lab.toys = NEW
+    values = json.loads(path.read_text())
+    del values["pki/apart"]
+    path.write_text(json.dumps(values))
+    with pytest.raises(VaultError, match="no longer supported"):
+        lab.plan()
 
 
-def certificates(text: str) -> int:
-    return text.count("BEGIN CERTIFICATE")
-
-
-def test_servers_of_both_versions_understand_each_other_until_the_last_is_changed(tmp_path: Path) -> None:
+def test_a_server_that_was_applied_without_a_version_is_refused(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
-    earlier(lab)
-    vault, design = Vault.beside(lab.file), make_design(lab.cluster().design.spec, NEW)
-    values = vault.values_for(design, now())
-    former, old, new = (CertifiedKey(values[f"{name}.crt"], "") for name in ("pki/ca", "pki/ca", "pki/ca/sql"))
-    shown = {name: values[f"pki/{name}.pem"].partition("-----BEGIN CERTIFICATE")[1:] for name in ("a", "sql/a")}
-    chains = {name: "".join(parts) for name, parts in shown.items()}
-    assert [accepts(tmp_path, trusted, chains["sql/a"]) for trusted in (old, new)] == [True, True]
-    assert accepts(tmp_path, new, chains["a"])
-    vault.part()
-    apart = vault.values_for(design, now())
-    only = CertifiedKey(apart["pki/ca/sql.crt"], "")
-    assert [accepts(tmp_path, only, chains[name]) for name in ("sql/a", "a")] == [True, False]
-    assert former.certificate == apart["pki/ca.crt"]
-
-
-def test_the_apply_that_changes_the_last_server_ends_the_old_trust(tmp_path: Path) -> None:
-    lab = Lab(tmp_path)
-    earlier(lab)
-    lab.told.clear()
+    lab.roles(a="standby", b="standby", c="standby")
     lab.apply()
-    assert {certificates(machine.files["/etc/store.trust"]) for machine in lab.machines.values()} == {1}
-    # One after the other, and a second time: no member ever meets one that it does not know.
-    order = [text for text in lab.told if text.startswith("changing store")]
-    assert order == ["changing store@a", "changing store@b", "changing store@c"] * 2
-    assert lab.plan().empty
-
-
-def test_an_apply_that_was_cut_off_in_between_is_finished_by_the_next(tmp_path: Path) -> None:
-    lab = Lab(tmp_path)
-    earlier(lab)
-    lab.machines["c"].fails_at = "file:/etc/store.trust"
-    with pytest.raises(Exception, match="cannot be done"):
-        lab.apply()
-    assert certificates(lab.machines["b"].files["/etc/store.trust"]) == 2
-    lab.machines["c"].fails_at = ""
-    lab.apply()
-    assert {certificates(machine.files["/etc/store.trust"]) for machine in lab.machines.values()} == {1}
-    assert lab.plan().empty
+    del lab.machines["b"].ledger["version"]
+    with pytest.raises(RunError, match=r"b was last applied by Holdfast 0\.1\.0"):
+        lab.plan()

@@ -1,12 +1,9 @@
 """No backup stops in silence, no stranger has one deleted, and nothing unimportant blocks an update."""
 
 import json
-import os
 import stat
 from dataclasses import replace
 from pathlib import Path
-
-import pytest
 
 from holdfast.components.galera.migrations import read_stall
 from holdfast.components.galera.service.catalog import Entry, lacks_binlog
@@ -15,11 +12,9 @@ from holdfast.components.galera.service.state import RecoveryTarget
 from holdfast.components.patcher.service.apt import failed_third_party_sources, old_kernels
 from holdfast.components.pgbackrest.service.wal import limit_archive
 from holdfast.components.restic.readings import read_files
-from holdfast.components.restic.service import retention, streams
 from holdfast.components.restic.service.backups import counts
-from holdfast.components.restic.service.repository import Listing, Snapshot
+from holdfast.components.restic.service.repository import Snapshot
 from holdfast.components.restic.service.retention import find_expired
-from holdfast.components.restic.service.settings import Repository, ResticSettings
 from holdfast.model.backup_schedule import DAY_S, HOUR_S
 from holdfast.model.probes import Output
 from holdfast.model.warnings import Code
@@ -61,46 +56,6 @@ def test_a_backup_with_far_fewer_files_is_named() -> None:
     answer = {"now": NOW, "note": {"newest": {"b": NOW}, "counts": seen}, "checks": {}}
     warning = read_files(Output(0, json.dumps(answer), ""), saves=True).warnings[Code.BACKUP_SHRUNK]
     assert "has 0 files, one of this week had 500" in warning
-
-
-def test_only_the_streams_beside_the_files_that_were_there_first_count(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A web host can add one there at any time."""
-    place = Repository("b", "/files")
-    full = made("old", DAY_S, application="", of="galera", what="full")
-    beside = [full]
-    monkeypatch.setattr(streams, "LEGACY_IDS_FILE", tmp_path / "ids.json")
-    monkeypatch.setattr(streams, "read_settings", lambda: ResticSettings("a", 7, (place,), {}))
-    monkeypatch.setattr(streams, "list_repositories", lambda _: [Listing(place, beside)])
-
-    def counted(*stored: Snapshot) -> list[str]:
-        return [each.id for each in streams.list_legacy_streams(Listing(place, stored)).snapshots]
-
-    key, lock = tmp_path / "key", tmp_path / "lock"
-    monkeypatch.setattr(streams, "STORE_KEY", key)
-    monkeypatch.setattr(streams, "LOCK", lock)
-    key.touch()
-    lock.touch()
-    assert counted() == [], "a new host has no earlier version"
-    os.utime(lock, (0, 0))
-    assert counted() == ["files:old"]
-    beside.append(replace(full, id="forged"))
-    assert counted() == counted(replace(full, id="new")) == ["files:old"]
-    beside.remove(full)
-    assert counted(replace(full, id="new")) == []
-
-
-@pytest.mark.parametrize(("age_s", "expected"), [(KEEP_S - 1, []), (KEEP_S, ["old"])])
-def test_those_streams_stay_until_the_store_covers_the_retention(
-    monkeypatch: pytest.MonkeyPatch, age_s: float, expected: list[str]
-) -> None:
-    place, full = Repository("b", "/files"), made("new", age_s, application="", of="galera", what="full")
-    monkeypatch.setattr(
-        retention, "read_settings", lambda: ResticSettings("a", 7, (), {}, (replace(place, is_store=True),))
-    )
-    monkeypatch.setattr(retention, "snapshots", lambda _: [full])
-    assert retention.superseded_streams(place, [replace(full, id="old"), made("files", 0)], NOW - KEEP_S) == expected
 
 
 def test_an_archive_is_closed_and_opened_with_all_its_folders(tmp_path: Path) -> None:

@@ -100,13 +100,6 @@ def test_a_removal_that_has_cleared_a_site_can_only_be_finished() -> None:
         assert any(site_obstacles(cut, other, frozenset()))
 
 
-def test_the_layout_of_an_earlier_version_allows_the_unchanged_file_only() -> None:
-    data = layout_of(design("az")).as_json()
-    del data["standby"]
-    assert not any(site_obstacles(layout_from_json(data), design("az"), frozenset()))
-    assert "earlier version" in next(site_obstacles(layout_from_json(data), design("a", ""), frozenset()))
-
-
 def test_the_second_site_keeps_its_tunnel_addresses_and_its_gtid_domain_alone() -> None:
     rest = "name: x\nwireguard: true\nlayers: {database: {engine: galera}}\n"
     both = spec_of(f"{rest}{SITES}\nhosts: {{a: 198.51.100.1, z: {{public: 203.0.113.1, site: south}}}}")

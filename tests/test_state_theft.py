@@ -32,15 +32,6 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return desk
 
 
-@pytest.fixture(params=["bound", "unbound"])
-def either(desk: Desk, request: pytest.FixtureRequest) -> Desk:
-    """That cluster as this version has sealed it, and as earlier ones did."""
-    if request.param == "unbound":
-        for machine in desk.machines.values():
-            machine.kept = unbound_state(desk)
-    return desk
-
-
 def plain_key() -> str:
     return os.environ[KEY].replace("-", "")
 
@@ -50,7 +41,7 @@ def suffix() -> str:
 
 
 def unbound(data: bytes) -> str:
-    """Seal as earlier versions did: without a name."""
+    """Seal as Holdfast 0.1.0 did: without a name."""
     nonce, cipher = os.urandom(12), AESGCM(sha256(f"holdfast state {plain_key()}".encode()).digest())
     return base64.b64encode(nonce + cipher.encrypt(nonce, data, None)).decode()
 
@@ -83,12 +74,12 @@ def joined(desk: Desk) -> tuple[Desk, str]:
     return bob, said
 
 
-def test_the_vault_is_not_delivered_as_a_release(either: Desk) -> None:
-    thief = stolen(either)
+def test_the_vault_is_not_delivered_as_a_release(desk: Desk) -> None:
+    thief = stolen(desk)
     thief.kept = dict.fromkeys(thief.kept, thief.kept["current"])
-    bob, said = joined(either)
+    bob, said = joined(desk)
     # The thief puts its ledger back, and has lost the live release.
-    thief.ledger["state"], thief.live = either.machines["b"].ledger["state"], "elsewhere"
+    thief.ledger["state"], thief.live = desk.machines["b"].ledger["state"], "elsewhere"
     delivered: list[bytes] = []
 
     def state_of(part: Data) -> Data:
@@ -101,54 +92,61 @@ def test_the_vault_is_not_delivered_as_a_release(either: Desk) -> None:
     bob.monkeypatch.setattr(thief, "_state", state_of)
     bob.monkeypatch.setattr(thief, "_unpack", unpack)
     assert bob.holdfast("apply", "-y")[0] == Exit.OK
-    assert delivered == [archives(either)[f"{either.line()[-1]}.tar.gz"]]
+    assert delivered == [archives(desk)[f"{desk.line()[-1]}.tar.gz"]]
     assert "a claims a newer state than it has" in said
 
 
-def test_the_vault_is_no_release_when_no_other_server_answers(either: Desk) -> None:
-    thief = stolen(either, alone=True)
+def test_the_vault_is_no_release_when_no_other_server_answers(desk: Desk) -> None:
+    thief = stolen(desk, alone=True)
     thief.kept = dict.fromkeys(thief.kept, thief.kept["current"])
-    bob, said = joined(either)
+    bob, said = joined(desk)
     assert (archives(bob), said.count("was left out")) == ({}, 2)
 
 
 @pytest.mark.parametrize("what", ["current", "a release"])
-def test_a_name_from_a_server_is_no_path(either: Desk, what: str) -> None:
-    thief = stolen(either, alone=True)
+def test_a_name_from_a_server_is_no_path(desk: Desk, what: str) -> None:
+    thief = stolen(desk, alone=True)
     data = next(data for name, data in thief.kept.items() if (name == "current") == (what == "current"))
-    for up in ("../../..", str(either.folder.with_name("bob"))):
+    for up in ("../../..", str(desk.folder.with_name("bob"))):
         thief.kept |= {f"{up}/examples/shop/assets.tar.gz{end}": data for end in ("", suffix())}
-    bob, _ = joined(either)
+    bob, _ = joined(desk)
     assert not list(bob.folder.rglob("assets*"))
-    assert archives(bob) == archives(either)
+    assert archives(bob) == archives(desk)
 
 
-def test_one_release_does_not_pass_for_another(either: Desk) -> None:
-    thief = stolen(either)
+def test_one_release_does_not_pass_for_another(desk: Desk) -> None:
+    thief = stolen(desk)
     one, other = thief.kept.keys() - {"current"}
     thief.kept |= {one: thief.kept[other], other: thief.kept[one], f"{'e' * 64}.tar.gz{suffix()}": thief.kept[one]}
-    assert archives(joined(either)[0]) == archives(either)
+    assert archives(joined(desk)[0]) == archives(desk)
 
 
-def test_a_release_does_not_pass_for_the_state(either: Desk, tmp_path: Path) -> None:
-    """A server that builds chooses what is in a release, and earlier versions sealed that for it."""
+def test_a_release_does_not_pass_for_the_state(desk: Desk, tmp_path: Path) -> None:
+    """A server that builds chooses what is in a release, and Holdfast 0.1.0 sealed that for it."""
     forged = {"vault.json": {"vault/recovery": "the thief's"}, "state.json": {"number": 1000}}
     for name, content in forged.items():
         (tmp_path / name).write_text(json.dumps(content))
-    stolen(either).kept["current"] = unbound(pack_to_bytes((name, tmp_path / name, 0o644) for name in forged))
-    bob, said = joined(either)
-    assert vault(bob) == vault(either)
+    stolen(desk).kept["current"] = unbound(pack_to_bytes((name, tmp_path / name, 0o644) for name in forged))
+    bob, said = joined(desk)
+    assert vault(bob) == vault(desk)
     assert "does not open the state on a" in said
 
 
-def test_an_older_state_is_not_brought_back_by_a_high_number(either: Desk) -> None:
-    before = dict(either.machines["a"].kept)
-    either.paint("newer")
-    assert either.holdfast("release", "-y")[0] == Exit.OK
-    assert not any(name.endswith(suffix()) for name in either.machines["b"].kept), "all is sealed anew"
-    stolen(either).kept = before
-    bob, _ = joined(either)
-    assert (bob.line(), archives(bob)) == (either.line(), archives(either))
+def test_an_older_state_is_not_brought_back_by_a_high_number(desk: Desk) -> None:
+    before = dict(desk.machines["a"].kept)
+    desk.paint("newer")
+    assert desk.holdfast("release", "-y")[0] == Exit.OK
+    stolen(desk).kept = before
+    bob, _ = joined(desk)
+    assert (bob.line(), archives(bob)) == (desk.line(), archives(desk))
+
+
+def test_a_state_that_0_1_0_sealed_is_refused(desk: Desk) -> None:
+    for machine in desk.machines.values():
+        machine.kept = unbound_state(desk)
+    code, _, stderr = another(desk).holdfast("join")
+    assert code == Exit.ERROR
+    assert "Holdfast 1.0.0 first" in " ".join(stderr.split())
 
 
 def test_an_unbound_vault_is_no_release_of_a_bound_state(desk: Desk) -> None:
@@ -158,13 +156,13 @@ def test_an_unbound_vault_is_no_release_of_a_bound_state(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("swapped", [False, True])
-def test_a_storage_is_trusted_no_more_than_a_server(either: Desk, swapped: bool) -> None:
-    stored = dict(either.machines["a"].kept)
+def test_a_storage_is_trusted_no_more_than_a_server(desk: Desk, swapped: bool) -> None:
+    stored = dict(desk.machines["a"].kept)
     if swapped:
         stored = dict.fromkeys([*stored, f"../../../assets.tar.gz{suffix()}"], stored["current"])
-    bob = with_storage(either, stored)
+    bob = with_storage(desk, stored)
     assert bob.holdfast("join")[0] == Exit.OK
-    assert (vault(bob), archives(bob)) == (vault(either), {} if swapped else archives(either))
+    assert (vault(bob), archives(bob)) == (vault(desk), {} if swapped else archives(desk))
     assert not list(bob.folder.rglob("assets*"))
 
 

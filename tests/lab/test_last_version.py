@@ -20,8 +20,6 @@ from lab.tills import LAYERS, POSTGRES, clients, losses, open_tills, stock
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
-# The last commit whose programs on servers did not stand on `host/`.
-BEFORE_THE_LIBRARY = "abc770fdd3b25f5f716d694e5046a87a93dbc76f"
 SHOP_DOMAIN = "shop.example.org"
 UPKEEP = "  backup: {}\n  metrics: {}\n  logs: {}\n"
 
@@ -38,14 +36,20 @@ def built_by(holdfast: Path, folder: Path, spec: str) -> Iterator[LabCluster]:
         run(folder, holdfast, "lab", "down")
 
 
+def install_last_release(folder: Path) -> Path:
+    """Install the last released version in a folder, and return its command."""
+    released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
+    version, commit = next(release for release in released if release[0] != __version__)
+    holdfast = from_commit(folder, commit)
+    assert run(folder, holdfast, "--version").split() == ["holdfast", version]
+    return holdfast
+
+
 @pytest.fixture
 def old(tmp_path: Path) -> Iterator[LabCluster]:
     """The example with backups, metrics and logs, built by the last version."""
-    released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
-    version, commit = next(each for each in released if each[0] != __version__)
     folder = tmp_path / "old"
-    holdfast = from_commit(folder, commit)
-    assert run(folder, holdfast, "--version").split() == ["holdfast", version]
+    holdfast = install_last_release(folder)
     spec = spec_of("former", "10.87.3").replace("layers:\n", f"layers:\n{UPKEEP}")
     with built_by(holdfast, folder, spec) as cluster:
         run(folder, holdfast, "backup", "run", "-y")
@@ -54,9 +58,9 @@ def old(tmp_path: Path) -> Iterator[LabCluster]:
 
 @pytest.fixture
 def old_with_everything(tmp_path: Path) -> Iterator[LabCluster]:
-    """Both databases, uploads, metrics, logs and a backup of each, all by `BEFORE_THE_LIBRARY`."""
+    """Both databases, uploads, metrics, logs and a backup of each, all by the last version."""
     folder = tmp_path / "old"
-    holdfast = from_commit(folder, BEFORE_THE_LIBRARY)
+    holdfast = install_last_release(folder)
     shutil.copytree(ROOT / "tests/data/till", folder / "till", ignore=IGNORED)
     layers = f"{LAYERS}{UPKEEP}  app: {{domains: [{SHOP_DOMAIN}], database: database, "
     spec = spec_of("earlier", "10.87.3").replace("database: {}", "database: {early_failover: true}")

@@ -109,16 +109,21 @@ def layout_from_json(data: Mapping[str, Any]) -> Layout:
     hosts = tuple(Host(**item) for item in data["hosts"])
     unsettled = frozenset(Member(**item) for item in data["unsettled"])
     placed = (places("layers"), places("members"), places("copies"), places("archives"))
-    transfers = tuple(Transfer(**item) for item in data.get("transfers", ()))
-    layout = Layout(hosts, *placed, unsettled, data.get("wireguard", False), transfers)
-    layout = replace(layout, survivor=data.get("survivor", ""))
-    if "standby" not in data:
-        # Earlier versions mixed up the archives of two sites.
-        return replace(layout, archives={}) if layout.sites else layout
-    site_fields = {key: data[key] for key in ("site_number", "standby", "removed_site")}
-    site_fields |= {key: data.get(key, 0) for key in ("standby_number", "last_folder")}
-    return replace(
-        layout, standby_archives=places("standby_archives"), outdated=tuple(data["outdated"]), **site_fields
+    return Layout(
+        hosts,
+        *placed,
+        unsettled,
+        wireguard=data["wireguard"],
+        transfers=tuple(Transfer(**item) for item in data["transfers"]),
+        site_number=data["site_number"],
+        standby=data["standby"],
+        standby_archives=places("standby_archives"),
+        removed_site=data["removed_site"],
+        outdated=tuple(data["outdated"]),
+        standby_number=data["standby_number"],
+        last_folder=data["last_folder"],
+        # Holdfast 1.0.0 did not write this key.
+        survivor=data.get("survivor", ""),
     )
 
 

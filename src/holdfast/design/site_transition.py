@@ -15,10 +15,7 @@ _UNFINISHED = "an earlier change of hosts is not finished. Apply the previous fi
 
 def site_obstacles(current: Layout, target: Design, without: frozenset[str]) -> Iterator[str]:
     """Yield the reasons why the current sites cannot become those of ``target``, each with a safe alternative."""
-    if current.sites and not current.standby:
-        if not same_places(current, layout_of(target)):
-            yield "an earlier version of Holdfast made the last apply. Apply the previous file once"
-    elif current.sites and not target.spec.sites:
+    if current.sites and not target.spec.sites:
         yield from _removal_obstacles(current, target, without)
     elif current.standby and not target.spec.sites:
         yield (

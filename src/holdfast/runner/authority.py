@@ -47,13 +47,12 @@ def new_successor_authority(authority: CertifiedKey, now: datetime) -> Certified
 
 
 def renew_authority(authority: CertifiedKey, now: datetime) -> CertifiedKey:
-    """Return the CA, signed again if it expires soon or cannot sign intermediate CAs yet.
+    """Return the CA, signed again if it expires soon.
 
     Key and name stay the same, so a client that trusts either version accepts whatever either one signed directly.
     """
     ca = _load_certificate(authority.certificate)
-    can_delegate = ca.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length != 0
-    if can_delegate and ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
+    if ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
         return authority
     return _self_signed_ca(ca.subject, _private_key(authority), now)
 

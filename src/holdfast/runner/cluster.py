@@ -49,7 +49,7 @@ from holdfast.runner.runs import Run, record_run
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import Reach, Transition, forget_layout, refuse_layout
 from holdfast.runner.vault import Vault
-from holdfast.runner.version import refuse_newer
+from holdfast.runner.version import OBSOLETE_VERSION, refuse_newer
 
 NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and apply"
 NO_ALERT_RECEIVER = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
@@ -282,16 +282,6 @@ class Cluster:
         keep_state = partial(self.keep_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._values, keep_state)
         self.vault.remember(await fetch_public_keys(self.design, ctx.fleet, self.vault.public_keys))
-        if not self.vault.is_apart:
-            await self._part(ctx, command)
-
-    async def _part(self, ctx: RunContext, command: str) -> None:
-        """Stop accepting the all-purpose certificates of earlier versions once every server has one per purpose."""
-        remaining = await self._plan_on(ctx.fleet)
-        if self.vault.is_apart:
-            ctx.say("every server has its new certificates: from now on each is valid for one purpose only")
-            await self.keep_state(ctx, command)
-            await converge.apply(replace(ctx, values=self._values()), remaining)
 
     async def keep_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
         """Save the vault, and update the servers' copies of the state."""
@@ -350,13 +340,6 @@ class Cluster:
             yield fleet
 
     async def _plan_on(self, fleet: Fleet) -> Plan:
-        plan = await self._compare(fleet)
-        if plan.empty and not self.vault.is_apart and not self.without and not plan.unreachable:
-            self.vault.part()
-            return await self._compare(fleet)
-        return plan
-
-    async def _compare(self, fleet: Fleet) -> Plan:
         self.vault.remember(await fetch_public_keys(self.design, fleet, self.vault.public_keys))
         host_states, unreachable = await look(self.design, fleet, self._values())
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
@@ -377,7 +360,10 @@ class Cluster:
 
     def _refuse_foreign(self, host_states: Mapping[str, HostState]) -> None:
         for host, host_state in host_states.items():
-            refuse_newer(host, host_state.ledger.get("version", ""))
+            applied_by = host_state.ledger.get("version", "")
+            refuse_newer(host, applied_by)
+            if host_state.ledger["design"] and not applied_by:
+                raise RunError(f"{host} was last applied by {OBSOLETE_VERSION}")
             if host_state.ledger["vault"] not in ("", self.vault.id):
                 raise RunError(
                     f"{host} was set up with other secrets than those in {self.vault.path} (new ones would lock "

@@ -1,24 +1,20 @@
 """The files of a sealed state: their names, and how they are sealed and opened.
 
 A server or storage that holds the files can rename, swap and replay them. So each is sealed together with its name,
-and the file ``current`` lists the SHA-256 of all others. Earlier versions did neither: their files are *unbound*.
+and the file ``current`` lists the SHA-256 of all others.
 """
 
 import io
 import json
 import os
 import tarfile
-import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
-from holdfast.runner.onhost.pieces import PIECE_NAME_PATTERN
-from holdfast.runner.vault import RECOVERY
 
 # The one file that names all others.
 CURRENT = "current"
@@ -47,11 +43,11 @@ class Stamp:
 
 @dataclass(frozen=True, slots=True)
 class Current:
-    """A verified ``current`` file. ``archive`` holds the small files; ``manifest`` is None if it is unbound."""
+    """A verified ``current`` file. ``archive`` holds the small files, and ``manifest`` the releases' checksums."""
 
     archive: bytes
     stamp: Stamp
-    manifest: Mapping[str, str] | None
+    manifest: Mapping[str, str]
 
 
 def seal(key: str, name: str, data: bytes) -> bytes:
@@ -64,10 +60,12 @@ def open_current(key: str, sealed: bytes) -> Current | None:
     """Open a ``current`` file; return None for a wrong key, or for any other file that was given that name."""
     if archive := unseal(key, CURRENT, sealed):
         return Current(archive, Stamp(**_read_json_member(archive, STAMP)), _read_json_member(archive, MANIFEST))
-    # An unbound file may be a release, into which a build server could have put a forged vault and stamp.
-    if (archive := unseal(key, "", sealed)) and _has_vault(key, archive):
-        return Current(archive, Stamp(**_read_json_member(archive, STAMP)), None)
     return None
+
+
+def is_obsolete(key: str, sealed: bytes) -> bool:
+    """Return whether Holdfast 0.1.0 sealed a file. It sealed without a name, so the content cannot be trusted."""
+    return unseal(key, "", sealed) is not None
 
 
 def sealed_name(key: str, checksum: str) -> str:
@@ -84,28 +82,6 @@ def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
     return archive if archive and sha256(archive).hexdigest() == checksum else None
 
 
-def unbound_names(key: str, names: Iterable[str]) -> dict[str, str]:
-    """Return those names that earlier versions gave to sealed releases, by digest."""
-    suffix = ".tar.gz." + sha256(f"holdfast names {_normalise_key(key)}".encode()).hexdigest()[:8]
-    names_by_digest = {name.removesuffix(suffix): name for name in names if name.endswith(suffix)}
-    return {digest: name for digest, name in names_by_digest.items() if PIECE_NAME_PATTERN.fullmatch(digest)}
-
-
-def open_unbound_release(key: str, sealed: bytes) -> bytes | None:
-    """Open an unbound release, whose identity cannot be verified; None for anything else, notably a ``current``."""
-    archive = unseal(key, "", sealed)
-    return archive if archive and not _has_vault(key, archive) else None
-
-
-def _has_vault(key: str, archive: bytes) -> bool:
-    """Return whether an archive holds the key that sealed it. Every ``current`` does; no server can forge that."""
-    try:
-        vault = _read_json_member(archive, VAULT)
-    except (tarfile.TarError, zlib.error, OSError, EOFError, ValueError, RecursionError):
-        return False
-    return isinstance(vault, dict) and _normalise_key(str(vault.get(RECOVERY))) == _normalise_key(key)
-
-
 def _read_json_member(archive: bytes, name: str) -> Any:
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         file = next((tar.extractfile(member) for member in tar if member.name == name and member.isfile()), None)
@@ -113,7 +89,7 @@ def _read_json_member(archive: bytes, name: str) -> Any:
 
 
 def unseal(key: str, name: str, sealed: bytes) -> bytes | None:
-    """Decrypt data sealed under ``name`` ("" if unbound); return None for a wrong key or name, or altered data."""
+    """Decrypt data sealed under ``name``; return None for a wrong key or name, or altered data."""
     if len(sealed) < _NONCE_BYTES + _TAG_BYTES:
         return None
     try:

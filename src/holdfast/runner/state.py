@@ -31,6 +31,7 @@ from holdfast.runner.releases import ROLLBACK_PREFIX, Releases, pack_to_bytes
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, get_operator_name
 from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, Current, Stamp
 from holdfast.runner.vault import make_private_folder
+from holdfast.runner.version import OBSOLETE_VERSION
 from holdfast.wire.base import Wire, WireError, single_chunk
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
@@ -64,6 +65,7 @@ class _Copy:
     """The sealed files on one server, in one storage or in one folder.
 
     ``current`` is None if the key does not decrypt it. ``claimed`` is the unverified stamp from a server's ledger.
+    ``is_obsolete``: Holdfast 0.1.0 sealed it.
     """
 
     place: str
@@ -71,6 +73,7 @@ class _Copy:
     read: Callable[[str], Awaitable[bytes]]
     current: Current | None
     claimed: Stamp
+    is_obsolete: bool
 
 
 def read_stamp(folder: Path) -> Stamp:
@@ -199,9 +202,15 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
         answer = await agent.ask(wire, "state", {"wanted": CURRENT})
         if not answer["data"]:
             return None
-        current = sealing.open_current(key, _decode_base64(answer["data"]))
-        names = frozenset(map(str, answer["names"]))
-        return _Copy(host, names, partial(_read_sealed_file, wire), current, _parse_claimed_stamp(answer["stamp"]))
+        sealed = _decode_base64(answer["data"])
+        return _Copy(
+            host,
+            frozenset(map(str, answer["names"])),
+            partial(_read_sealed_file, wire),
+            sealing.open_current(key, sealed),
+            _parse_claimed_stamp(answer["stamp"]),
+            sealing.is_obsolete(key, sealed),
+        )
 
     answers, failures = await run_on_hosts(fleet, fetch_copy)
     if copies := [copy for copy in answers.values() if copy]:
@@ -211,7 +220,7 @@ async def _fetch_server_copies(fleet: Fleet, key: str) -> list[_Copy]:
         raise RunError(
             "\n".join(("no reachable server has the cluster's state, but these may:", *host_errors.values()))
         )
-    raise NoStateError("no server has the cluster's state: it was never applied, or only by an older version")
+    raise NoStateError("no server has the cluster's state: it was never applied")
 
 
 async def _read_sealed_file(wire: Wire, name: str) -> bytes:
@@ -269,11 +278,14 @@ def _make_copy(place: str, files: Mapping[str, bytes], key: str) -> _Copy:
     async def read(name: str) -> bytes:
         return files[name]
 
-    return _Copy(place, frozenset(files), read, sealing.open_current(key, files[CURRENT]), Stamp())
+    current = sealing.open_current(key, files[CURRENT])
+    return _Copy(place, frozenset(files), read, current, Stamp(), sealing.is_obsolete(key, files[CURRENT]))
 
 
 def _select_newest(copies: Sequence[_Copy]) -> Current:
-    """Return the state with the highest sealed stamp. Raises WrongKeyError."""
+    """Return the state with the highest sealed stamp. Raises WrongKeyError, or RunError for a state of 0.1.0."""
+    if all(copy.is_obsolete for copy in copies):
+        raise RunError(f"the cluster's state was written by {OBSOLETE_VERSION}")
     opened = [copy.current for copy in copies if copy.current]
     newest = max(opened, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
     # A server that missed a rotation still has a state for the former key. A minority cannot lock operators out.
@@ -330,14 +342,6 @@ def _find_missing_releases(
 ) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
     """Map the digest of each release that is missing or differs locally to a function that fetches its archive."""
     local_digests = releases.there()
-    if current.manifest is None:
-        holders = [copy for copy in copies if copy.current == current]
-        names = sealing.unbound_names(key, (name for copy in holders for name in copy.names))
-        return {
-            digest: partial(_fetch_majority_release, holders, key, name)
-            for digest, name in names.items()
-            if digest not in local_digests
-        }
     return {
         digest: partial(_fetch_verified_release, copies, key, checksum)
         for digest, checksum in current.manifest.items()
@@ -357,12 +361,6 @@ async def _fetch_verified_release(copies: Sequence[_Copy], key: str, checksum: s
     if reasons:
         raise RunError("\n".join(("no server delivered a release; run this again:", *reasons)))
     return None
-
-
-async def _fetch_majority_release(holders: Sequence[_Copy], key: str, name: str) -> bytes | None:
-    """Return the unbound release that a majority of copies has under ``name``; there is no other way to verify it."""
-    archives = [sealing.open_unbound_release(key, await copy.read(name)) for copy in holders if name in copy.names]
-    return next((archive for archive in archives if 2 * archives.count(archive) > len(holders)), None)
 
 
 @contextmanager

@@ -41,6 +41,7 @@ from holdfast.runner.authority import (
     new_successor_authority,
     renew_authority,
 )
+from holdfast.runner.version import OBSOLETE_VERSION
 
 FOLDER = ".holdfast"
 # Relative to that folder; exists while there is a lab.
@@ -48,7 +49,7 @@ LAB_KEY_FILE = "ssh/id_ed25519"
 CA = "pki/ca"
 # The CA certificate that users import into browsers and clients.
 BROWSER_CA = "pki/people"
-# Set once every server has a separate CA for each purpose. Earlier versions trusted one CA for all purposes.
+# Marks a vault with a separate CA for each purpose. Only vaults from before 1.0.0 can lack it.
 SEPARATE_CAS = "pki/apart"
 ID = "vault/id"
 CLUSTER = "vault/cluster"
@@ -135,8 +136,9 @@ class Vault:
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return the certificates and issuers that servers need, and the CAs that they trust."""
-        if self.is_new:
-            self._values[SEPARATE_CAS] = "yes"
+        if not self.is_new and SEPARATE_CAS not in self._values:
+            raise VaultError(f"{self.path} was written by {OBSOLETE_VERSION}")
+        self._values[SEPARATE_CAS] = "yes"
         certificates = design.certificates()
         names = {CA: "", **{certificate.authority: certificate.purpose for certificate in certificates}}
         authorities = {name: self._authority(name, design.spec.name, names[name], now) for name in names}
@@ -146,12 +148,6 @@ class Vault:
             main_ca, general_certs, self._values.get(browser_ca_name, ""), now
         )
         values: dict[str, str] = {}
-        cross_signatures = dict.fromkeys(names, "")
-        if not self.is_apart:
-            # Cross-sign, so that updated servers and those not yet updated trust each other.
-            purpose_cas = {name: pair for name, pair in authorities.items() if name != CA}
-            cross_signatures |= {name: cross_sign(pair, main_ca, now) for name, pair in purpose_cas.items()}
-            values |= {f"{name}.crt": pair.certificate + main_ca.certificate for name, pair in purpose_cas.items()}
         replaced = (
             {name: pair for name in names if (pair := self._pair(old_value_name(name)))}
             if self.phase.overlaps
@@ -163,9 +159,7 @@ class Vault:
             authority = authorities[certificate.authority]
             values[f"{certificate.issuer}.pem"] = self._issuer(certificate, authority, now).pem
             values |= {name: value(name) for name in (f"{certificate.name}.crt", f"{certificate.name}.key")}
-            values[f"{certificate.name}.pem"] = (
-                issue(authority, certificate, now).pem + cross_signatures[certificate.authority]
-            )
+            values[f"{certificate.name}.pem"] = issue(authority, certificate, now).pem
             if certificate.browsers and self.phase is Phase.SWITCH:
                 values[f"{certificate.name}.pem"] += cross_sign(authority, replaced[certificate.authority], now)
         return values
@@ -214,15 +208,6 @@ class Vault:
         names = self._values.keys() - {secret.name for secret in design.secrets()}
         reserved_prefixes = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN, TOKENS)
         return tuple(sorted(name for name in names if not name.startswith(reserved_prefixes)))
-
-    @property
-    def is_apart(self) -> bool:
-        """Whether servers accept only certificates from the CA of the matching purpose."""
-        return SEPARATE_CAS in self._values
-
-    def part(self) -> None:
-        """Stop trusting one CA for all purposes. Every server must already have its new certificates."""
-        self._values[SEPARATE_CAS] = "yes"
 
     def give(self, name: str, text: str) -> None:
         """Set an operator-supplied secret; an empty ``text`` removes it."""

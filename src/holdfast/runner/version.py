@@ -5,6 +5,11 @@ import re
 from holdfast import __version__
 from holdfast.runner.errors import RunError
 
+# The end of every message that refuses the state of the one release before 1.0.0.
+OBSOLETE_VERSION = (
+    "Holdfast 0.1.0, which is no longer supported: update the cluster with Holdfast 1.0.0 first. Nothing was changed"
+)
+
 
 def refuse_newer(host: str, applied_by: str) -> None:
     """Raise RunError if a newer Holdfast has applied a host. ``applied_by`` is empty if no version was recorded.

@@ -32,7 +32,6 @@ def expire(repository: Repository) -> None:
     )
     keep_s = now - retention_start(clean_times, now, read_settings().days * DAY_S)
     expired_ids = find_expired(all_snapshots, arrival_times(repository), now, keep_s, is_store=repository.is_store)
-    expired_ids += superseded_streams(repository, all_snapshots, now - keep_s)
     expired_ids += [
         attachment for snapshot in all_snapshots for attachment in snapshot.attachments if snapshot.id in expired_ids
     ]
@@ -45,14 +44,6 @@ def expire(repository: Repository) -> None:
     elif is_due(now, prune_times.get(repository.name, 0), DAY_S):
         prune(repository)
         update_progress(thinned=prune_times | {repository.name: now})
-
-
-def superseded_streams(repository: Repository, all_snapshots: Sequence[Snapshot], since: float) -> list[str]:
-    """Return the streams that an earlier version stored with the files, once the store reaches back to ``since``."""
-    streams = [] if repository.is_store else [snapshot.id for snapshot in all_snapshots if snapshot.of]
-    stores = (store for store in read_settings().stores if streams and store.place == repository.place)
-    fulls = (snapshot for store in stores for snapshot in snapshots(store) if snapshot.what == FULL)
-    return streams if any(snapshot.ended <= since for snapshot in fulls) else []
 
 
 def arrival_times(repository: Repository) -> dict[str, float]:
