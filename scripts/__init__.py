@@ -1,1 +1,1 @@
-"""What `make` calls."""
+"""Programs for developers: those that `make` calls, and the soak test."""

@@ -19,7 +19,7 @@ import pytest
 
 PAGE = "docs/long-tests.md"
 # What long tests write themselves.
-RESULTS = (PAGE, "docs/soak-matrix.md", "src/holdfast/soak/record.toml")
+RESULTS = (PAGE, "docs/soak-matrix.md", "scripts/soak/record.toml")
 PASSED, FAILED, SKIPPED, NEVER_RUN = "passed", "failed", "skipped", "never run"
 # Guesses: a test of whose file none has passed yet, and making the lab that the tests of a file share.
 TEST_S, LAB_S = 120.0, 90.0

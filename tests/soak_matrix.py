@@ -10,23 +10,22 @@ from itertools import chain, pairwise, product
 from pathlib import Path
 
 from ruamel.yaml import YAML
+from scripts.soak.cluster_file import without_added_hosts
+from scripts.soak.features import Features, Pair, feature_pairs, features_of
+from scripts.soak.plan import Kind, unsupported_reason
+from scripts.soak.record import MATRIX_PAGE, RECORD_FILE, Record, SoakRun, read_record
 
 from holdfast.design.planning.first_file import spec_of
 from holdfast.model.grouping import group_by_key
-from holdfast.soak.cluster_file import without_added_hosts
-from holdfast.soak.features import Features, Pair, feature_pairs, features_of
-from holdfast.soak.plan import Kind, unsupported_reason
-from holdfast.soak.record import MATRIX_PAGE, RECORD_FILE, Record, SoakRun, read_record
 from house import ROOT
 from lab.soak_files import FILES, IMPOSSIBLE
 
 TEMPLATE = """\
 # What has run together
 
-<!-- Written by tests/soak_matrix.py from src/holdfast/soak/record.toml: `make docs` after a change. -->
+<!-- Written by tests/soak_matrix.py from scripts/soak/record.toml: `make docs` after a change. -->
 
-The [soak tests](how-to/soak.md) that Holdfast has had in the lab. `holdfast check` and `holdfast init` read the
-same record, and name the pairs of your file's features that are missing here.
+The [soak tests](how-to/soak.md) that Holdfast has had in the lab.
 
 A number is the last [run](#runs) that had a pair. `·` means that none had it. Empty cells do not count.
 A run that failed counts for the steps that it had passed, and for no features.
@@ -63,7 +62,7 @@ Seeds take these files in turn.
 
 
 def reported_run(file: Path, output: str, commit: str) -> SoakRun:
-    """Return the run that `holdfast soak` has reported, on stdout and stderr. Raises ValueError unless it ended."""
+    """Return the run that the soak test has reported, on stdout and stderr. Raises ValueError unless it ended."""
     seeds = re.findall(r"^seed (\d+)$", output, re.MULTILINE)
     kinds = re.findall(rf"^ *\d+  ({'|'.join(Kind)})\b.* are there", output, re.MULTILINE)
     failed = "".join(re.findall(rf"\bstep \d+  ({'|'.join(Kind)})\b", output)[:1])

@@ -5,9 +5,9 @@ from collections import Counter
 from dataclasses import replace
 
 import pytest
+from scripts.soak.receipts import Receipt, Rewind, describe_order_errors
 
 from holdfast.runner.sealing import seal
-from holdfast.soak.receipts import Receipt, Rewind, describe_order_errors
 from lab.cuts import COMMANDS, cases
 from lab.disks import EMPTY, NEEDED, Disk, torn_files
 

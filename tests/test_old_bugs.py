@@ -5,17 +5,18 @@ import sys
 from pathlib import Path
 
 import pytest
+from scripts.soak.plan import plan_steps, unsupported_reason
+from scripts.soak.till_source import write_code
 
-from holdfast.soak.plan import plan_steps, unsupported_reason
-from holdfast.soak.till_source import write_code
+from house import ROOT
 from lab.old_bugs import BUGS, OldBug
 
 each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda each: each.name)
 RENDER = """
+import sys
 from pathlib import Path
-from holdfast.soak.operator import Operator
-from holdfast.soak.record import read_record
-assert not read_record().runs
+sys.path.append(sys.argv[1])
+from scripts.soak.operator import Operator
 Operator(Path("cluster.yaml"), Path("log"), None).run("render", "out")
 """
 
@@ -44,6 +45,7 @@ def test_the_commands_of_a_soak_test_take_the_code_for_servers_from_the_copy(tmp
     bug = BUGS[0]
     write_code(tmp_path / "app", bug.file.runtime)
     (tmp_path / "cluster.yaml").write_text(bug.file.text())
-    subprocess.run([*bug.put_back(tmp_path / "faulty"), sys.executable, "-c", RENDER], cwd=tmp_path, check=True)
+    argv = [*bug.put_back(tmp_path / "faulty"), sys.executable, "-c", RENDER, str(ROOT)]
+    subprocess.run(argv, cwd=tmp_path, check=True)
     (shipped,) = (tmp_path / "out").rglob("volume.py")
     assert bug.faulty_files()[bug.edits[0].path] in shipped.read_text()

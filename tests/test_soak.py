@@ -1,23 +1,25 @@
 """The plan of a soak test, and its edits of a cluster file."""
 
+import subprocess
+import sys
 from dataclasses import replace
 from ipaddress import IPv4Network
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
+from scripts.soak import cluster_file
+from scripts.soak.growth import Usage, find_leaks
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Kind, plan_steps
+from scripts.soak.steps import STEP_ACTIONS
 
+from clikit import Desk
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_copy, lab_of
-from holdfast.cli.soak import soak
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.planning.first_file import spec_of
-from holdfast.model.errors import UsageError
-from holdfast.soak import cluster_file
-from holdfast.soak.growth import Usage, find_leaks
-from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Kind, plan_steps
-from holdfast.soak.steps import STEP_ACTIONS
+from holdfast.model.errors import Exit, UsageError
 
 ROOT = Path(__file__).parents[1]
 TWO_SITES = """name: shop
@@ -48,8 +50,18 @@ def test_only_a_host_that_was_added_is_removed() -> None:
 
 
 def test_a_file_that_may_be_production_is_refused() -> None:
-    with pytest.raises(UsageError, match="no lab copy"):
-        soak(file=ROOT / "cluster.yaml")
+    result = subprocess.run([sys.executable, "-m", "scripts.soak"], cwd=ROOT, capture_output=True, text=True)
+    assert result.returncode == Exit.USAGE
+    assert "no lab copy" in result.stderr
+
+
+def test_the_former_command_names_the_script(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    options = ("--seed", "7", "--steps", "5", "--only", "restore", "--only", "power-cut", "-y")
+    code, _, stderr = Desk(tmp_path, monkeypatch, capsys).holdfast("soak", *options)
+    assert code == Exit.USAGE
+    assert "scripts.soak" in stderr
 
 
 @pytest.mark.parametrize("example", [".", "examples/wordpress", "examples/packages", "examples/standard"])
@@ -57,7 +69,7 @@ def test_the_edits_of_an_example_can_be_designed(example: str, tmp_path: Path) -
     lab_copy(tmp_path, IPv4Network("10.99.0.0/24"), ROOT / example / "cluster.yaml")
     file = tmp_path / "cluster.yaml"
     operator = Operator(file, tmp_path / "log", lambda: lab_of(file, open_design(file)))
-    (tmp_path / cluster_file.TILL_SOURCE).symlink_to(ROOT / "src/holdfast/soak/till")
+    (tmp_path / cluster_file.TILL_SOURCE).symlink_to(ROOT / "scripts/soak/till")
     spec = operator.spec
     operator.edit(lambda document: cluster_file.with_host(cluster_file.with_tills(document, spec), spec, 3))
     assert len(operator.lab().plan.machines) == len(spec.hosts) + 1

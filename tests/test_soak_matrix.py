@@ -7,6 +7,12 @@ from pathlib import Path
 
 import pytest
 from ruamel.yaml import YAML
+from scripts.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
+from scripts.soak.features import Runtime, feature_pairs, features_of, runtime_of
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Kind, plan_steps, unsupported_reason
+from scripts.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
+from scripts.soak.till_source import write_code
 
 import holdfast.cli
 from holdfast.cli.common import open_design, refuse_exits
@@ -18,16 +24,9 @@ from holdfast.design.planning.first_file import spec_of
 from holdfast.lab import topology
 from holdfast.lab.plan import LabError
 from holdfast.model.errors import Exit
-from holdfast.soak import record
-from holdfast.soak.cluster_file import TILL_SOURCE, till_databases, with_host, with_tills, without_added_hosts
-from holdfast.soak.features import Runtime, feature_pairs, features_of, runtime_of
-from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Kind, plan_steps, unsupported_reason
-from holdfast.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
-from holdfast.soak.till_source import write_code
 from house import ROOT
 from lab.soak_files import CONTAINER, FILES, IMPOSSIBLE, NOWHERE, PLAIN, PROGRAM, ROUTED, SoakFile, file_of
-from soak_matrix import all_features, as_toml, names, page, reported_run
+from soak_matrix import all_features, names, page, reported_run
 from test_docs import must_be_fresh
 
 RUN = SoakRun(7, "abc", "2026-01-01", ("galera", "PHP"), ("patch", "rotate"))
@@ -89,7 +88,7 @@ def test_a_file_fits_a_lab_with_tills_and_one_more_host(seed: int, tmp_path: Pat
 
 
 def test_the_till_in_php_knows_the_verbs_of_its_twin() -> None:
-    python, php = ((ROOT / "src/holdfast/soak/till" / name).read_text() for name in ("till.py", "till.php"))
+    python, php = ((ROOT / "scripts/soak/till" / name).read_text() for name in ("till.py", "till.php"))
     assert set(re.findall(r"'(\w+)' =>", php)) == {"rename", *re.findall(r'verb == "(\w+)"', python)}
 
 
@@ -104,7 +103,6 @@ def test_a_run_is_recorded_with_the_hosts_that_it_began_with(tmp_path: Path) -> 
     assert list(run.steps) == [each.kind for each in steps]
     failed = reported_run(path, f"{output}\nerror: step 121  patch; killed after 3 s: lost", "abc")
     assert failed == replace(run, failed="patch")
-    assert Record((failed,)).untried(file.spec) == Record().untried(file.spec) != Record((run,)).untried(file.spec)
 
 
 def test_the_page_counts_steps_in_their_order() -> None:
@@ -117,21 +115,3 @@ def test_the_page_counts_steps_in_their_order() -> None:
         ("rotate", "3"),
     ]
     assert "| 7 | an order was lost | not yet |" in text
-
-
-def test_check_and_init_warn_on_stderr_only(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(record, "RECORD_FILE", tmp_path / "record.toml")
-
-    def warnings(verb: str, *runs: set[str]) -> list[str]:
-        record.RECORD_FILE.write_text("".join(as_toml(replace(RUN, features=tuple(each))) for each in runs))
-        assert exit_code(verb, tmp_path / "cluster.yaml") == Exit.OK
-        printed, said = capsys.readouterr()
-        assert "soak" not in printed
-        return re.findall(r"not yet soak-tested: (.*) \(", said)
-
-    every = set(names(all_features()))
-    assert re.fullmatch(r"postgres with program, and \d+ more pairs", warnings("init")[0])
-    assert warnings("check", every - {"postgres"}, every - {"3 hosts"}) == ["postgres with 3 hosts"]
-    assert warnings("check", every) == []

@@ -4,11 +4,10 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-
-from holdfast.soak.errors import SoakError
-from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Disturbance, Kind, Step
-from holdfast.soak.scene import Scene
+from scripts.soak.errors import SoakError
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Disturbance, Kind, Step
+from scripts.soak.scene import Scene
 
 STALE = "echo the plan is stale:; false"
 

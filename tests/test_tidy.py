@@ -25,7 +25,6 @@ ORDER = (
     "capacity",
     "audit",
     "moving",
-    "soak",
     "views",
     "cli",
     "__main__",

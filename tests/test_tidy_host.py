@@ -19,7 +19,6 @@ RENAMES_ITSELF = {
     "components/restic/service/placing.py": "thousands of files, perhaps to another disk, flushed once at the end",
     "moving/service/publish.py": "thousands of files, flushed before and after; it has nothing of ours beside it",
     "lab/": "machines that are thrown away",
-    "soak/till/till.py": "it uploads as carelessly as most applications do",
 }
 # Shell that moves files and need not flush them.
 MOVES_UNFLUSHED = {

@@ -27,6 +27,6 @@ jobs:
           path: |
             docs/long-tests.md
             docs/soak-matrix.md
-            src/holdfast/soak/record.toml
+            scripts/soak/record.toml
       - if: always()
         run: make clean

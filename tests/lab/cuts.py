@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from scripts.soak.receipts import Rewind
 
 from holdfast.runner.runs import runs_folder
-from holdfast.soak.receipts import Rewind
 from lab.cluster import LabCluster, short
 from lab.tills import TILLS, Till
 

@@ -9,9 +9,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from scripts.soak.receipts import summarize_names
+
 from holdfast.runner.sealing import unseal
 from holdfast.runner.vault import Vault
-from holdfast.soak.receipts import summarize_names
 from lab import inventory
 from lab.cluster import LabCluster
 

@@ -5,10 +5,10 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from scripts.soak.plan import Disturbance, Kind
+
 import holdfast
 from holdfast.runner.operation import NO_BACKUPS
-from holdfast.soak.plan import Disturbance, Kind
-from holdfast.soak.record import RECORD_FILE
 from lab.soak_files import PLAIN, PROGRAM, ROUTED, SoakFile
 
 PACKAGE = Path(holdfast.__file__).parent
@@ -38,9 +38,9 @@ class OldBug:
 
     @property
     def options(self) -> list[str]:
-        """Those of ``holdfast soak``."""
+        """The options of the soak test. Each new run on record could change the steps of a seed."""
         only = (f"--only={kind}" for kind in sorted(set(self.steps)))
-        return [f"--seed={self.seed}", f"--steps={len(self.steps)}", *only]
+        return [f"--seed={self.seed}", f"--steps={len(self.steps)}", "--ignore-record", *only]
 
     def faulty_files(self) -> dict[str, str]:
         """Return the text of each file that has the bug, by its path in the package."""
@@ -56,8 +56,6 @@ class OldBug:
         shutil.copytree(PACKAGE, copy, ignore=shutil.ignore_patterns("demo-files"))
         for path, text in self.faulty_files().items():
             (copy / path).write_text(text)
-        # Each new run on record could change the steps of a seed.
-        (copy / RECORD_FILE.relative_to(PACKAGE)).write_text("")
         return ["env", f"PYTHONPATH={folder}"]
 
     def shows_in(self, output: str) -> bool:

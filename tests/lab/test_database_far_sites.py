@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from scripts.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 
 from holdfast.components.valkey.names import names_of
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
 from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.programs import LIBRARY
-from holdfast.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 from holdfast.wire.http import HttpDoor
 from lab.cluster import LabCluster
 from lab.edges import seconds_until

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from scripts.soak.receipts import Rewind, describe_order_errors
 
 from holdfast.components.pgbackrest.build import REPOSITORY
 from holdfast.components.prometheus.build import TSDB
@@ -13,7 +14,6 @@ from holdfast.components.prometheus.probes import CURL_WITH_CERTIFICATE
 from holdfast.components.restic.build import PROGRAM
 from holdfast.components.victorialogs.build import INSERT_PATH
 from holdfast.host.waiting import wait_until
-from holdfast.soak.receipts import Rewind, describe_order_errors
 from lab.cluster import LabCluster, own_cluster
 from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
 from lab.tills import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql

@@ -17,9 +17,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from scripts.soak.receipts import Rewind
 
 from holdfast.runner.operation import plan_backup
-from holdfast.soak.receipts import Rewind
 from lab import inventory
 from lab.cluster import LabCluster, Status, describe, own_cluster, short
 from lab.cuts import COMMAND_S, Case, Command, cases, operator, victims

@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
@@ -10,15 +11,15 @@ from tempfile import mkdtemp
 
 import pytest
 from scripts.long_tests import differs, git
+from scripts.soak.cluster_file import TILL_SOURCE, with_tills
+from scripts.soak.errors import UnsafeError
+from scripts.soak.operator import Operator
+from scripts.soak.record import read_record
+from scripts.soak.run import set_up_cluster, verify_cluster
+from scripts.soak.till_source import write_source
 
 from holdfast.lab.plan import gateway
 from holdfast.lab.topology import OUTSIDE_ADDRESS
-from holdfast.soak.cluster_file import TILL_SOURCE, with_tills
-from holdfast.soak.errors import UnsafeError
-from holdfast.soak.operator import Operator
-from holdfast.soak.record import read_record
-from holdfast.soak.run import set_up_cluster, verify_cluster
-from holdfast.soak.till_source import write_source
 from lab.cluster import KEPT_LAB, ROOT, LabCluster
 from lab.providers import TOKEN
 from lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
@@ -65,10 +66,15 @@ def lab_for(file: SoakFile, tmp_path: Path) -> Iterator[LabCluster]:
             cluster.holdfast("lab", "down")
 
 
+def soak_argv(cluster: LabCluster, *options: str) -> list[str]:
+    """Return the command that runs the soak test on a cluster. It must be run in the repository's root."""
+    return [sys.executable, "-m", "scripts.soak", *options, "-y", "--file", str(cluster.file)]
+
+
 def streamed(argv: list[str]) -> tuple[int, str]:
     """Run a command, and print its output as it comes; return its exit code and that output."""
     lines = []
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+    with subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         for line in process.stdout or ():
             print(line, end="", flush=True)
             lines.append(line)
@@ -102,7 +108,7 @@ def test_a_seed_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> No
     was_dirty = differs(ROOT, commit)
     with capsys.disabled(), lab_for(file_of(seed), tmp_path) as cluster:
         print(f"\n{cluster.file}:\n{cluster.file.read_text()}", flush=True)
-        code, output = streamed(cluster.argv("soak", "--seed", str(seed), *length, "-y"))
+        code, output = streamed(soak_argv(cluster, "--seed", str(seed), *length))
         cluster.refuse_secrets(output, "soak")
         record_run(cluster.file, output, f"{commit}-dirty" if was_dirty or differs(ROOT, commit) else commit)
         assert code == 0, f"seed {seed} failed"

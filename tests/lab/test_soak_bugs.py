@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from lab.old_bugs import BUGS, OldBug
-from lab.test_soak import lab_for, streamed
+from lab.test_soak import lab_for, soak_argv, streamed
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -17,7 +17,7 @@ def test_an_old_bug_is_found(bug: OldBug, tmp_path: Path, capsys: pytest.Capture
     with_bug = bug.put_back(tmp_path / "faulty")
     with capsys.disabled(), lab_for(bug.file, tmp_path) as cluster:
         print(f"\n{bug.name}: {bug.summary}", flush=True)
-        code, output = streamed([*with_bug, *cluster.argv("soak", *bug.options, "-y")])
+        code, output = streamed([*with_bug, *soak_argv(cluster, *bug.options)])
         cluster.refuse_secrets(output, "soak")
         assert code, f"missed {bug.name}: the soak test has passed"
         assert bug.shows_in(output), f"the soak test has failed, but not with the symptom of {bug.name}"

@@ -11,12 +11,12 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
 import pytest
+from scripts.soak.receipts import Receipt
 
 from holdfast.cli.lab import lab_of
 from holdfast.host.waiting import wait_until
 from holdfast.lab import network
 from holdfast.lab.plan import gateway, link_name
-from holdfast.soak.receipts import Receipt
 from lab import tills
 from lab.cluster import LabCluster, own_cluster
 from lab.disks import contents

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
-from holdfast.soak.receipts import (
+from scripts.soak.receipts import (
     CREATE_TABLES,
     NOT_ACKNOWLEDGED,
     Receipt,
@@ -27,6 +27,7 @@ from holdfast.soak.receipts import (
     summarize_names,
     upload_file,
 )
+
 from holdfast.wire.http import HttpDoor
 from lab.cluster import LabCluster
 from lab.customers import HASTY_S

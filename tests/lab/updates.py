@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable
 
-from holdfast.soak.updates import PUBLISH_UPDATE_SCRIPT
+from scripts.soak.updates import PUBLISH_UPDATE_SCRIPT
+
 from lab.cluster import LabCluster
 
 KERNEL = "mkdir -p boot; date > boot/vmlinuz-lab"

@@ -11,7 +11,6 @@ import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.terminal import Format, OutputOption, emit, say, show
-from holdfast.cli.untried import warn_of_untried
 from holdfast.design.design import Design, plain
 from holdfast.design.errors import SourceError
 from holdfast.design.explain import as_json
@@ -65,7 +64,6 @@ def check(
     emit(output, data, findings_lines(all_findings))
     if not spec.patch_every:
         say('this file schedules no security updates: run holdfast patch, or add patch: {every: "Sun 03:00"}')
-    warn_of_untried(spec)
     size = f"{counted(len(design.members), 'member')} on {counted(len(spec.hosts), 'host')}"
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
 

@@ -14,7 +14,6 @@ import typer
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.interview import interview
 from holdfast.cli.terminal import say, show
-from holdfast.cli.untried import warn_of_untried
 from holdfast.design import planning
 from holdfast.design.errors import SpecError
 from holdfast.design.load import cluster_text
@@ -158,7 +157,6 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
     for folder, app in folders.items():
         if not folder.exists():
             _write_sample(folder, app.software.sample, app.layout.root)
-    warn_of_untried(spec)
     lab_commands = (
         "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast describe"
     )

@@ -1,60 +1,23 @@
-"""The ``soak`` command: put a lab copy through years of operations and faults."""
+"""The ``soak`` command of version 1.0, which now only says where the soak test has gone."""
 
-import time
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, is_lab_copy, open_design
-from holdfast.cli.drill_suite import SeedOption, choose_seed
-from holdfast.cli.lab import lab_of
-from holdfast.cli.terminal import YesOption, confirm, on_interrupt, say, show
-from holdfast.lab.computer import require_lab
+from holdfast.cli.common import CLUSTER_FILE, FileOption
+from holdfast.cli.terminal import YesOption
 from holdfast.model.errors import UsageError
-from holdfast.runner.vault import make_private_folder
-from holdfast.soak.errors import SoakError
-from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Kind, plan_steps, unsupported_reason
-from holdfast.soak.record import read_record
-from holdfast.soak.run import run_soak
-
-_CLEANUP_HINT = "the lab is left as it is; holdfast lab down removes it"
 
 
 def soak(
-    count: Annotated[int, typer.Option("--steps", min=1, help="How many steps.")] = 20,
-    only: Annotated[
-        list[Kind] | None, typer.Option("--only", metavar="STEP", help="Only this kind of step. May be repeated.")
-    ] = None,
-    seed: SeedOption = None,
+    _steps: Annotated[str, typer.Option("--steps", hidden=True)] = "",
+    _only: Annotated[str, typer.Option("--only", hidden=True)] = "",
+    _seed: Annotated[str, typer.Option("--seed", hidden=True)] = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
-    """Put a lab copy through operations and faults in random order, while clients order and upload.
-
-    After each step nothing may be lost, the cluster must become healthy by itself, and the plan must be empty.
-    """
-    spec, seed = open_design(file).spec, choose_seed(seed)
-    if not is_lab_copy(file):
-        raise UsageError(f"{file} is no lab copy, and a soak test destroys servers: run holdfast lab copy FOLDER")
-    obstacles = {kind: unsupported_reason(kind, spec) for kind in only or Kind}
-    for kind in filter(obstacles.get, obstacles):
-        if only:
-            raise UsageError(f"--only {kind}: {obstacles[kind]}")
-        say(f"without {kind}: {obstacles[kind]}")
-    steps = plan_steps(
-        seed, [kind for kind, reason in obstacles.items() if not reason], count, read_record().steps_before(seed)
+    """The soak test is now a script in Holdfast's repository; this command only says how to run it."""
+    raise UsageError(
+        "the soak test is now a script for developers, with the same options. In a clone of Holdfast's repository, "
+        f"run: sudo .venv/bin/python -m scripts.soak --file {file.resolve()} (see docs/how-to/soak.md)"
     )
-    show("\n".join((f"seed {seed}", *map(str, steps))))
-    require_lab()
-    confirm("This edits the copy's file, replaces its machines and rewinds its databases. Go on?", yes)
-    folder = file.resolve().parent / time.strftime(f"soak-{seed}-%Y%m%d-%H%M%S")
-    make_private_folder(folder)
-    operator = Operator(file.resolve(), folder / "commands.log", lambda: lab_of(file, open_design(file)))
-    say(f"setting the cluster up; every command and its output goes to {operator.log}")
-    try:
-        with on_interrupt(_CLEANUP_HINT):
-            run_soak(operator, steps, show)
-    except SoakError as error:
-        raise type(error)(f"{error}\nthat was seed {seed}; {_CLEANUP_HINT}") from None
-    say(f"seed {seed} has passed. Next: holdfast lab down")

@@ -342,11 +342,7 @@ VERBS = {
         "Run a suite of drills and write the report.",
         ("holdfast prove", "holdfast prove --full", "holdfast prove --only leader-crash --only switchover"),
     ),
-    "soak": Verb(
-        PROVE,
-        "Put a lab copy through years of operations and faults.",
-        ("sudo holdfast soak", "sudo holdfast soak --seed 7 --steps 5 --only restore --only power-cut"),
-    ),
+    "soak": Verb(PROVE, "Moved: the soak test is now a script for developers.", ("holdfast soak",)),
     "load": Verb(
         PROVE,
         "How many visitors the cluster can serve, and where the bottleneck is.",

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from scripts.soak.record import read_record
+
 from holdfast.design.planning.alternatives import DNS_FAILOVER, entry_failover_s
 from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal
@@ -11,7 +13,6 @@ from holdfast.design.planning.units import format_estimate, format_months, forma
 from holdfast.drills.record import Verdict
 from holdfast.model.outage import UNTIL_REPAIRED
 from holdfast.moving.plan import Transfer, estimate_outage_s
-from holdfast.soak.record import read_record
 from holdfast.views.description.evidence import collect_checks, summarize_evidence
 from holdfast.views.description.move import describe_bucket_copy, describe_move_outage
 from holdfast.views.description.proposal import capacity_per_s, describe_outage_length, format_price

@@ -21,13 +21,13 @@ from holdfast.model.site_state import UNTIL
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, make_private_folder
-from holdfast.soak import cluster_file
-from holdfast.soak.errors import SoakError
-from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Kind
-from holdfast.soak.receipts import Rewind
-from holdfast.soak.scene import SETTLE_S, Scene
-from holdfast.soak.updates import PUBLISH_UPDATE_SCRIPT
+from scripts.soak import cluster_file
+from scripts.soak.errors import SoakError
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Kind
+from scripts.soak.receipts import Rewind
+from scripts.soak.scene import SETTLE_S, Scene
+from scripts.soak.updates import PUBLISH_UPDATE_SCRIPT
 
 # Faults last between zero and this time, which exceeds a leader's lease.
 LONGEST_FAULT_S = 40.0

@@ -4,15 +4,15 @@ import time
 from collections.abc import Callable, Sequence
 
 from holdfast.runner.vault import FOLDER
-from holdfast.soak import cluster_file
-from holdfast.soak.errors import SoakError
-from holdfast.soak.growth import Usage, find_leaks, measure_usage
-from holdfast.soak.ledger import Ledger
-from holdfast.soak.operator import Operator
-from holdfast.soak.plan import Step
-from holdfast.soak.scene import Scene
-from holdfast.soak.steps import STEP_ACTIONS
-from holdfast.soak.till_source import till_runtime, write_source
+from scripts.soak import cluster_file
+from scripts.soak.errors import SoakError
+from scripts.soak.growth import Usage, find_leaks, measure_usage
+from scripts.soak.ledger import Ledger
+from scripts.soak.operator import Operator
+from scripts.soak.plan import Step
+from scripts.soak.scene import Scene
+from scripts.soak.steps import STEP_ACTIONS
+from scripts.soak.till_source import till_runtime, write_source
 
 BLACKOUT_EVERY = 10
 

@@ -8,7 +8,7 @@ from holdfast.host import files
 from holdfast.lab.computer import run
 from holdfast.lab.image import SUITE
 from holdfast.model.spec import Spec
-from holdfast.soak.features import Runtime, runtime_of
+from scripts.soak.features import Runtime, runtime_of
 
 _CODE_FOLDER = Path(__file__).with_name("till")
 _DRIVERS = ("python3-psycopg", "python3-pymysql")

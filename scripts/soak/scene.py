@@ -5,11 +5,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from holdfast.model.errors import Exit
-from holdfast.soak import cluster_file
-from holdfast.soak.errors import SoakError
-from holdfast.soak.ledger import Ledger
-from holdfast.soak.operator import COMMAND_TIMEOUT_S, Operator, wait_for_exit
-from holdfast.soak.plan import Disturbance, Kind, Step
+from scripts.soak import cluster_file
+from scripts.soak.errors import SoakError
+from scripts.soak.ledger import Ledger
+from scripts.soak.operator import COMMAND_TIMEOUT_S, Operator, wait_for_exit
+from scripts.soak.plan import Disturbance, Kind, Step
 
 # The wait for a server to boot before a command is repeated; doubled if members are down.
 # It is limited because some faults heal only through that command.

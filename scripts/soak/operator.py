@@ -22,8 +22,8 @@ from holdfast.lab.lab import Lab
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
-from holdfast.soak.cluster_file import Document
-from holdfast.soak.errors import SoakError, UnsafeError
+from scripts.soak.cluster_file import Document
+from scripts.soak.errors import SoakError, UnsafeError
 
 # These limits only catch hangs: a soak test does not judge speed.
 COMMAND_TIMEOUT_S, HEALTHY_TIMEOUT_S = 1800.0, 300.0

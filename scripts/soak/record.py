@@ -6,8 +6,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from holdfast.host import records
-from holdfast.model.spec import Spec
-from holdfast.soak.features import Pair, feature_pairs, features_of
+from scripts.soak.features import Pair
 
 RECORD_FILE = Path(__file__).with_name("record.toml")
 MATRIX_PAGE = "docs/soak-matrix.md"
@@ -45,16 +44,7 @@ class Record:
         """Return the consecutive step pairs of lower seeds only, so that later runs never change a seed's plan."""
         return {pair for run in self.runs if run.seed < seed for pair in pairwise(run.steps)}
 
-    def untried(self, spec: Spec) -> list[Pair]:
-        """Return the pairs of a file's features that no run has passed with."""
-        tried = [set(run.features) for run in self.runs if not run.failed]
-        return [
-            pair
-            for pair in feature_pairs(features_of(spec))
-            if not any(features.issuperset(pair) for features in tried)
-        ]
-
 
 def read_record() -> Record:
-    """Return the record that is shipped with this version of Holdfast."""
+    """Return the record from `RECORD_FILE`."""
     return records.load(Record, tomllib.loads(RECORD_FILE.read_text(encoding="utf-8")))

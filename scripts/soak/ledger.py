@@ -13,9 +13,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.host.waiting import holds_within, retried
-from holdfast.soak.cluster_file import domain_of
-from holdfast.soak.errors import SoakError, UnsafeError
-from holdfast.soak.receipts import (
+from holdfast.wire.http import HttpDoor
+from scripts.soak.cluster_file import domain_of
+from scripts.soak.errors import SoakError, UnsafeError
+from scripts.soak.receipts import (
     CREATE_TABLES,
     NOT_ACKNOWLEDGED,
     Receipt,
@@ -27,7 +28,6 @@ from holdfast.soak.receipts import (
     summarize_names,
     upload_file,
 )
-from holdfast.wire.http import HttpDoor
 
 T = TypeVar("T")
 ORDER_EVERY_S, UPLOAD_EVERY_S = 0.5, 4.0

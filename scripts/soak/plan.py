@@ -9,8 +9,8 @@ from itertools import pairwise
 
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
-from holdfast.soak.features import Runtime
-from holdfast.soak.till_source import till_runtime
+from scripts.soak.features import Runtime
+from scripts.soak.till_source import till_runtime
 
 DISTURBED_SHARE = 1 / 3
 
@@ -93,7 +93,7 @@ def plan_steps(
     ``tried`` has the pairs of consecutive kinds from earlier runs. They are repeated only if no new pair is possible.
     Raises UsageError when none of the kinds can come next.
     """
-    rng, steps, counts = random.Random(seed), list[Step](), Counter[Kind]()  # noqa: S311
+    rng, steps, counts = random.Random(seed), list[Step](), Counter[Kind]()
     for number in range(1, count + 1):
         # Add one host at a time and remove only that host: the file's layers may name the original hosts.
         excluded = Kind.ADD_HOST if counts[Kind.ADD_HOST] > counts[Kind.REMOVE_HOST] else Kind.REMOVE_HOST

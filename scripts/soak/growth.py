@@ -6,9 +6,9 @@ from pathlib import PurePosixPath
 
 from holdfast.design.design import make_design
 from holdfast.model.parts import File, Unit
-from holdfast.soak.cluster_file import PREFIX
-from holdfast.soak.ledger import Ledger
-from holdfast.soak.operator import Operator
+from scripts.soak.cluster_file import PREFIX
+from scripts.soak.ledger import Ledger
+from scripts.soak.operator import Operator
 
 # Each step adds WAL or binlog, journal entries, releases and backups, which stay until their retention ends.
 DISK_PER_STEP_MIB = 100

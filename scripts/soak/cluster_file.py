@@ -5,7 +5,7 @@ from typing import Any
 
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
-from holdfast.soak.till_source import till_options, till_runtime
+from scripts.soak.till_source import till_options, till_runtime
 
 Document = dict[str, Any]
 PREFIX = "soak-"

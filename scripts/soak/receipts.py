@@ -69,7 +69,7 @@ async def place_order(client: HttpDoor, name: str, _number: int) -> tuple[str, s
     (mistakes,) = await post_json(
         client,
         "/sql",
-        (f"INSERT INTO orders VALUES ('{name}')", "SELECT count(*) FROM mistakes"),  # noqa: S608
+        (f"INSERT INTO orders VALUES ('{name}')", "SELECT count(*) FROM mistakes"),
     )
     return name, mistakes
 
