@@ -5,8 +5,14 @@ from pages import FRESH
 from sqlkit import ENGINES, guarantees_of
 
 INTRO = """\
-What each database engine guarantees, and what it cannot do. `holdfast check`, `describe` and `restore` take their
+What each database engine guarantees, and what it cannot do. `holdfast check` and `restore` take their
 sentences from the same data. See also [which one to take](../explanation/which-database.md)."""
+REPLICATION = {
+    "galera": "One server takes all writes, and a write is confirmed once the others have received it. Without a "
+    "majority of its servers, MariaDB neither reads nor writes.",
+    "postgres": "One leader takes all writes, and electing a new one takes a majority. A write is confirmed once 2 "
+    "servers have it on disk. If replicas are missing, the leader carries on with fewer copies.",
+}
 
 
 def databases_page() -> str:
@@ -16,7 +22,7 @@ def databases_page() -> str:
         ("", *(each.engine for each in given)),
         ("---",) * (1 + len(given)),
         ("`engine`", *(f"`{name}`" for name in ENGINES)),
-        ("replication, with the default options", *(" ".join(note.text for note in each.notes) for each in given)),
+        ("replication, with the default options", *(REPLICATION[name] for name in ENGINES)),
         ("longest outage of writes when the leader's host dies", *(f"{each.failover_s:g} s" for each in given)),
         *((feature.value, *(_cell(each, feature) for each in given)) for feature in Feature),
     ]

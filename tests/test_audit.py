@@ -27,7 +27,7 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.design.parse import parse
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
-from holdfast.views.description.page import render_description_html
+from holdfast.views.report.document import markdown_to_html
 from house import ROOT
 from test_views import shown
 
@@ -279,7 +279,7 @@ def test_an_answer_that_is_none_is_refused() -> None:
 def test_words_of_a_server_stay_words() -> None:
     evil = "<script>alert(1)</script> | [x](javascript:1) ![i](http://x/) \x1b[31m"
     audit = an_audit(replace(FINDING, what=evil, evidence=evil), unknown=(Unknown("x", evil, ("a",)),))
-    for made in (audit_page(audit), render_description_html("x", audit_markdown(audit))):
+    for made in (audit_page(audit), markdown_to_html([audit_markdown(audit)])):
         assert "<script" not in made
         assert "<a " not in made
         assert "<img" not in made

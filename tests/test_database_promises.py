@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from holdfast.components import registry
-from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.failures import Failure, cost_of
 from holdfast.model.guarantees import Feature
@@ -13,8 +13,6 @@ from holdfast.model.outage import UNTIL_REPAIRED, Outage
 from holdfast.model.probes import Output, Reading, State, reading_of
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.sql import SqlTerms
-from holdfast.views.description.markdown import render_description
-from holdfast.views.description.subject import Subject
 from sqlkit import ENGINES, apart, guarantees_of, parsed, placed, refused, spec, weaknesses_of
 
 pytestmark = pytest.mark.parametrize("engine", ENGINES)
@@ -29,11 +27,6 @@ def weak_spots(engine: str, given: Spec) -> list[str]:
 
 def outage(design: Design, engine: str, *hosts: str) -> Outage:
     return cost_of(design, Failure("some", frozenset(hosts))).outages[engine]
-
-
-def described(given: Spec) -> str:
-    text = render_description(Subject(make_design(given), weaknesses(given)), "2026-12-27")
-    return " ".join(text.replace("\\", "").split())
 
 
 def test_a_file_without_the_engine_is_none_of_its_business(engine: str) -> None:
@@ -110,11 +103,3 @@ def test_nonsense_is_never_taken_for_health(engine: str, stdout: str) -> None:
         reading = reading_of(probe, Output(7, stdout, "curl: (7) no"))
         assert reading.state is not State.OK
         assert reading.reason
-
-
-def test_the_design_document_has_its_limits_and_nothing_of_another_engine(engine: str) -> None:
-    text = described(parsed(engine, more="promises: {durability: protection}", layers=f"{APP}, {BACKUP}"))
-    # The first is no risk, and the others need two applications or two sites.
-    told = set(Feature) - {Feature.ALL_WRITE, Feature.ISOLATION, Feature.STANDBY_REWIND, Feature.COUNTED_LOSS}
-    assert [each for each in guarantees_of(engine).limits(*told) if each not in text] == []
-    assert [name for name in ENGINES if guarantees_of(name).engine in text] == [engine]

@@ -83,7 +83,7 @@ def test_the_application_finds_it_by_the_words_of_the_engine() -> None:
 
 def test_it_is_probed_judged_and_described() -> None:
     assert status().health == HEALTHY
-    assert "the database, in ink" in render_description(Subject(DESIGN, weaknesses(SPEC, KNOWN)), "2026-12-25")
+    assert "## Failures" in render_description(Subject(DESIGN, weaknesses(SPEC, KNOWN)), "2026-12-25")
     assert all(cost_of(DESIGN, failure) for failure in single_failures(DESIGN))
 
 

@@ -24,15 +24,15 @@ FILE = Path("cluster.yaml")
 PRIVATE = "10.0.0.2 10.0.0.3 10.0.0.4"
 PUBLIC = "--public 198.51.100.1 --public 198.51.100.2 --public 198.51.100.3"
 CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
-    "agency": (Exit.OK, "25 WordPress", "`mutual_trust`", "Floating IP"),
+    "agency": (Exit.OK, "25 WordPress", "floating address"),
     "bakery": (Exit.UNFIT, "you have nobody", "managed hosting for a shop"),
     "club": (Exit.OK, "A single server meets", "You may not need Holdfast: shared hosting"),
     "game": (Exit.UNFIT, "need a specialist", '"at the weekend"'),
     "hospital": (Exit.UNFIT, "not Oracle", "Data Guard", "accept more downtime"),
-    "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups", "old disks"),
-    "newspaper": (Exit.OK, "CDN", "WireGuard", "More servers can cost less"),
+    "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups"),
+    "newspaper": (Exit.OK, "CDN", "DNS service with health checks"),
     "notary": (Exit.UNFIT, "needs Windows", "off-site backups", "software=WordPress (only if this runs elsewhere"),
-    "parts": (Exit.OK, "the plan needs 4", "PHP 8.4", "but not for a fire"),
+    "parts": (Exit.OK, "the plan needs 4", "After a fire"),
     "school": (Exit.UNFIT, "the plan needs 3", "your budget is 250 EUR"),
     "startup": (Exit.UNFIT, "-a hosting=rented", "Elasticsearch", "data must stay in the EU"),
     "tickets": (Exit.UNFIT, "8,000 orders in 10 minutes", "waiting room"),
@@ -285,24 +285,25 @@ def test_a_remedy_takes_its_condition_into_the_plan_and_the_document(desk: Desk)
         printed = desk.holdfast("init", *shlex.split(option))[1]
     assert "object storage 60" in printed
     for text in (printed, " ".join(desk.holdfast("describe")[1].split())):
-        assert ("holds only if you have a CDN" in text, "includes 4,000 GB there" in text) == (True, True)
+        assert ("only if you have a CDN" in text, "back them up yourself" in text) == (True, True)
     assert load(FILE).of_kind("files")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("size", "words", "bought"),
+    ("size", "bought"),
     [
-        ("", "is unknown", "off-site"),
-        ("(16 cores, 64 GB, 2 TB each)", "large enough", "off-site"),
-        ("16 cores, 64 GB, 200 GB", "too small already", "disks"),
-        ("16 cores, 64 GB, 800 GB", "too small in about 18 months", "disks"),
-        ("2 cores, 2 GB, 2 TB", "yours are too small", "servers"),
+        ("", "off-site"),
+        ("(16 cores, 64 GB, 2 TB each)", "off-site"),
+        ("16 cores, 64 GB, 200 GB", "disks"),
+        ("16 cores, 64 GB, 800 GB", "disks"),
+        ("2 cores, 2 GB, 2 TB", "servers"),
     ],
 )
-def test_existing_servers_are_judged_by_their_size(desk: Desk, size: str, words: str, bought: str) -> None:
+def test_existing_servers_are_judged_by_their_size(desk: Desk, size: str, bought: str) -> None:
     printed = desk.holdfast("init", "-ahosting=own", "-adata=100GB", f"-aexisting=3 {size}")[1]
-    assert (words in printed, f"Costs: {bought}" in printed) == (True, True)
+    assert f"Costs: {bought}" in printed
+    assert ("only if your servers are large enough" in printed) == (not size)
 
 
 @pytest.mark.slow
@@ -312,7 +313,7 @@ def test_named_products_get_their_folders_and_extensions(desk: Desk) -> None:
     folders = [options[it]["files"] for it in ("php", "moodle", "nextcloud")]
     assert folders == [("uploads",), ("moodledata",), ("data",)]
     assert options["database"]["extensions"] == ("postgis",)
-    assert all(each in printed for each in ("Cron jobs are required", "are guesses", "rent OpenSearch"))
+    assert "such as a search engine" in printed
     assert "64 GB of memory" in printed
     assert "has no" not in desk.holdfast("check")[1]
 
@@ -330,7 +331,7 @@ def test_a_remedy_within_the_budget_comes_first_even_if_it_takes_two_changes(des
     printed = desk.holdfast("init", *(f"-a{each}" for each in shop), "-adowntime=a few hours")[1]
     first, *_, last = (re.findall(r"(\w+)=", each) for each in re.findall("`(-a .+?)`", printed))
     assert (first, last[-1]) == (["downtime", "storage"], "budget")
-    assert '"a few hours" as 3 hours a year' in printed
+    assert "downtime: 3 hours a year" in printed
 
 
 @pytest.mark.slow
@@ -344,14 +345,6 @@ def test_a_remedy_has_no_price_while_its_sizes_are_unknown(desk: Desk, words: st
 def test_a_static_site_beside_an_application_gets_no_folder_for_uploads(desk: Desk) -> None:
     desk.holdfast("init", "-asoftware=Rails,static")
     assert (re.findall(r"files: \[(.+)\]", FILE.read_text()), desk.holdfast("check")[0]) == (["uploads"], Exit.OK)
-
-
-@pytest.mark.slow
-def test_a_rare_peak_stays_in_the_plan_with_the_price_between_peaks(desk: Desk) -> None:
-    printed = desk.holdfast("init", "-asoftware=Rails", "-apeak=60 rps", "-agrowth=none", "-aservers=3")[1]
-    for text in (printed, " ".join(desk.holdfast("describe")[1].split())):
-        assert "60 requests a second" in text
-        assert "Between peaks, 3 servers with 2 processors" in text
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ from holdfast.design.planning.first_file import first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import propose
 from holdfast.design.planning.reading import interpret_answers
+from holdfast.design.planning.size import MAX_DISK_USAGE, size_servers
 from holdfast.model.storage import repositories
 from test_planning import Keyboard
 
@@ -23,13 +24,8 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
 @pytest.mark.slow
 def test_what_comes_on_top_of_the_price_stands_beside_it(desk: Desk) -> None:
     printed = desk.holdfast("init", "-ahosting=Hetzner", "-aexisting=2", "-aextras=websockets")[1]
-    assert "The rent that you pay today comes on top" in printed.partition("Costs:")[0]
-    assert "Nothing is planned or priced" not in printed
-
-
-@pytest.mark.slow
-def test_one_engine_for_all_is_not_taken_for_one_database(desk: Desk) -> None:
-    assert "a database of its own" in desk.holdfast("init", "-asoftware=Node, Go", "-adatabase=Postgres")[1]
+    assert "What you pay for yours today is not in the price" in printed.partition("Costs:")[0]
+    assert "services that Holdfast does not run" not in printed
 
 
 @pytest.mark.parametrize("database", ["Postgres", "none"])
@@ -52,18 +48,13 @@ def test_giving_the_assumed_processor_time_changes_nothing() -> None:
 def test_the_summary_says_that_failover_depends_on_dns(desk: Desk) -> None:
     desk.holdfast("init", "-ahosting=VPS", "-aservers=3", "198.51.100.1", "198.51.100.2", "203.0.113.3")
     desk.holdfast("describe", "design.md")
-    assert "With it, the cluster survives" in " ".join(Path("design.md").read_text().split())
+    assert "only if you set up a DNS service" in " ".join(Path("design.md").read_text().split())
 
 
 @pytest.mark.slow
 def test_four_smaller_servers_are_compared_before_a_budget_is_refused(desk: Desk) -> None:
     given = ("-asoftware=Laravel", "-ahosting=Hetzner", "-atraffic=70 requests a second at peak", "-abudget=250")
     assert "A cluster of 4 meets your goals" in desk.holdfast("init", *given)[1]
-
-
-@pytest.mark.slow
-def test_a_runtime_with_one_thread_must_start_several_processes(desk: Desk) -> None:
-    assert "start a process for each" in desk.holdfast("init", "-asoftware=Next.js")[1]
 
 
 @pytest.mark.slow
@@ -78,11 +69,15 @@ def test_a_database_is_forgotten_only_with_its_application(desk: Desk, software:
 def test_a_refusal_names_what_drives_the_price(desk: Desk) -> None:
     given = ("-abusiness=service", "-atraffic=2000 visits a day", "-alogs=7 years", "-ahosting=DigitalOcean")
     printed = desk.holdfast("init", *given, "-abudget=100")[1]
-    assert [it for it in ("guess of 40 requests per visit", "logs=90days", "=Hetzner") if it not in printed] == []
+    assert [it for it in ("40 requests per visit", "logs=90days", "=Hetzner") if it not in printed] == []
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("software", "size"), [("Java, static", 400), ("Java, Node", 400), ("4 WordPress", 100)])
 def test_staging_has_room_for_the_largest_application(software: str, size: int) -> None:
-    given = {"software": software, "extras": "staging", "data": "400 GB", "data_growth": "none", "uploads": "none"}
-    assert f"{size} GB for a staging copy" in str(propose(interpret_answers(given), PRICES, "plan")[0].cluster)
+    given = {"software": software, "data": "400 GB", "data_growth": "none", "uploads": "none"}
+    plain, staged = (
+        size_servers(interpret_answers(given | {"extras": extras}), PRICES, [frozenset({"app"})], 0)[0].need.disk_gb
+        for extras in ("none", "staging")
+    )
+    assert staged - plain == pytest.approx(size / MAX_DISK_USAGE, abs=20)

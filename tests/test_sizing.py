@@ -1,6 +1,5 @@
 """The load that the planner expects, and the servers that it proposes for it."""
 
-import re
 from math import prod
 
 import pytest
@@ -9,7 +8,6 @@ from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import propose
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.size import estimate_load, size_servers
-from holdfast.views.description.proposal import capacity_chapter
 
 PRICES = read_prices()
 EVERYTHING = frozenset({"app", "database", "files", "backup", "logs", "metrics"})
@@ -18,7 +16,7 @@ EVERYTHING = frozenset({"app", "database", "files", "backup", "logs", "metrics"}
 def test_the_load_follows_from_the_busiest_minutes_of_next_year() -> None:
     # 30 visits an order, 8 requests each, 3 times as many, 12 % of them in an hour, twice that at its peak.
     found = estimate_load(interpret_answers({"business": "shop", "traffic": "1000 orders a day", "growth": "twice"}))
-    assert (found.today_per_s, found.planned_per_s) == pytest.approx((48, 96))
+    assert found.planned_per_s == pytest.approx(96)
 
 
 @pytest.mark.parametrize("traffic", ["900 visits a month", "900 orders an hour", "900 rps"])
@@ -74,9 +72,8 @@ def test_every_disk_that_the_plan_asks_for_is_in_the_price() -> None:
 @pytest.mark.parametrize("per_s", [10, 13, 28])
 def test_new_servers_last_for_the_year_that_was_planned(per_s: int) -> None:
     found = propose(interpret_answers({"traffic": f"{per_s} rps", "peak": "1"}), PRICES, "new")[0]
-    months = re.search(r"about (\d+) months? away|more than 3 years", " ".join(capacity_chapter(found)))
-    assert months
-    assert int(months[1] or 36) >= 12
+    assert found.cluster
+    assert min(size.capacity_per_s for size in found.cluster.sizes) >= found.load.planned_per_s
 
 
 def test_a_shorter_horizon_keeps_the_growth_rate() -> None:

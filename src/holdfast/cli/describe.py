@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
+from urllib.parse import quote
 
 import typer
 
@@ -17,8 +18,8 @@ from holdfast.design.planning.reading import load_answers
 from holdfast.model.errors import UsageError
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.page import render_description_html
-from holdfast.views.description.pictures import draw_pictures
 from holdfast.views.description.subject import Subject
+from holdfast.views.svg import topology_svg
 
 HTML, MARKDOWN = ".html", ".md"
 
@@ -30,9 +31,9 @@ def describe(
     ] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Write the design document: a summary for decision makers, then details for operators.
+    """Write the design document: whether the cluster fits, its servers and price, and what failures cost.
 
-    It is derived from the cluster file, your answers and the latest test results. Write it again after each change.
+    It is derived from the cluster file and your answers. Write it again after each change.
     """
     if out and out.suffix not in (HTML, MARKDOWN):
         raise UsageError(f"{out}: give a name that ends in {HTML} or {MARKDOWN}")
@@ -41,14 +42,12 @@ def describe(
     if not out:
         typer.echo(render_description(subject, day), nl=False)
         return
-    diagrams = draw_pictures(subject, out.stem)
-    text = render_description(subject, day, diagrams)
     if out.suffix == HTML:
-        out.write_text(render_description_html(subject.spec.name, text, diagrams), encoding="utf-8")
+        out.write_text(render_description_html(subject, day), encoding="utf-8")
     else:
-        out.write_text(text, encoding="utf-8")
-        for diagram in diagrams:
-            out.with_name(diagram.file).write_text(diagram.svg, encoding="utf-8")
+        picture = out.with_suffix(".svg")
+        picture.write_text(topology_svg(subject.design), encoding="utf-8")
+        out.write_text(render_description(subject, day, f"![Topology]({quote(picture.name)})"), encoding="utf-8")
     say(f"written: {out}")
 
 

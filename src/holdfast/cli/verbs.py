@@ -45,7 +45,7 @@ VERBS = {
     ),
     "describe": Verb(
         FIRST,
-        "Write the design document: goals, costs, failures, test results.",
+        "Write the design document: servers, price, failures.",
         ("holdfast describe cluster.html", "holdfast describe | less"),
     ),
     "render": Verb(

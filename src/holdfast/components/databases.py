@@ -1,4 +1,4 @@
-"""Rules that all database engines share: findings and notes derived from their guarantees, and the restore order."""
+"""Rules that all database engines share: findings derived from their guarantees, and the restore order."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -7,13 +7,12 @@ from holdfast.model.component import Context
 from holdfast.model.contract import Rules
 from holdfast.model.guarantees import Feature, Guarantees
 from holdfast.model.member import Member
-from holdfast.model.note import Note, Topic
 from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, Finding, Layer, Problem, Spec
 
 
 def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules: Rules) -> Rules:
-    """Return an engine's rules, extended by the checks, weaknesses and notes that follow from its guarantees."""
+    """Return an engine's rules, extended by the checks and weaknesses that follow from its guarantees."""
 
     def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         provided = guarantees(spec, layer)
@@ -37,13 +36,7 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], engine_rules
             *_check_isolation(spec, layer, provided),
         )
 
-    return replace(
-        engine_rules,
-        check=check,
-        weaknesses=weaknesses,
-        notes=lambda spec, layer: _notes(spec, guarantees(spec, layer)),
-        guarantees=guarantees,
-    )
+    return replace(engine_rules, check=check, weaknesses=weaknesses, guarantees=guarantees)
 
 
 def _check_rto(spec: Spec, provided: Guarantees) -> Iterator[Problem]:
@@ -100,20 +93,6 @@ def _find_durability_weaknesses(spec: Spec, provided: Guarantees) -> Iterator[Fi
     if spec.promises.durability is not Durability.AVAILABILITY and Feature.DURABILITY_MODES in provided.lacks:
         message = f"durability {spec.promises.durability} has no effect. {provided.lacks[Feature.DURABILITY_MODES]}"
         yield Finding(message.removesuffix("."), "promises", "choose durability availability, or another engine")
-
-
-def _notes(spec: Spec, provided: Guarantees) -> Iterator[Note]:
-    replicated, backups = len(provided.copies) > 1, spec.of_kind("backup")
-    single_server_note = Note(Topic.ARCHITECTURE, f"{provided.engine} runs on one server, without a replica.")
-    yield from provided.notes if replicated else (single_server_note,)
-    for is_relevant, topic, *features in (
-        (spec.promises.durability is not Durability.AVAILABILITY, Topic.RISKS, Feature.DURABILITY_MODES),
-        (replicated, Topic.RISKS, Feature.LARGE_CHANGES, Feature.SESSION_DRAIN),
-        (backups, Topic.BACKUPS, Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK),
-        (spec.sources, Topic.RISKS, Feature.MIGRATION_GUARD),
-        (spec.sites, Topic.RISKS, Feature.STANDBY_REWIND, Feature.COUNTED_LOSS),
-    ):
-        yield from (Note(topic, text) for text in provided.limits(*features) if is_relevant)
 
 
 def choose_first_restore_host(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:

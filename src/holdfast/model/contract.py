@@ -15,7 +15,6 @@ from holdfast.model.history import History
 from holdfast.model.logs import LogSearch
 from holdfast.model.member import Member
 from holdfast.model.monitoring import WebConsole
-from holdfast.model.note import Note
 from holdfast.model.outage import Loss, Outage, outage_if_all_fail
 from holdfast.model.parts import Part
 from holdfast.model.probes import Probe, Reading, Watch
@@ -35,7 +34,7 @@ _DEFAULT_OUTAGE_RULE = outage_if_all_fail("it is away")
 class Rules:
     """Engine-specific rules and facts about a spec, for `holdfast check`.
 
-    - ``check``: errors. ``weaknesses``: findings in a valid spec. ``notes``: text for `holdfast describe`.
+    - ``check``: errors. ``weaknesses``: findings in a valid spec.
     - ``outage``: the effect on customers when several members fail at once, by the engine's own failover rules.
     - ``files``: option → path of a small text file of the user, such as a certificate. ``examine``: validates the
       contents of those files, keyed by option. The contents are not part of the design.
@@ -52,7 +51,6 @@ class Rules:
         lambda _spec, _layer, _texts, _now: ()
     )
     not_in_lab: tuple[str, ...] = ()
-    notes: Callable[[Spec, Layer], Iterable[Note]] = lambda _spec, _layer: ()
     not_alone: tuple[str, ...] = ()
     guarantees: Callable[[Spec, Layer], Guarantees] | None = None
 

@@ -4,8 +4,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from holdfast.model.note import Note
-
 
 class Feature(Enum):
     """A capability that only some database engines have."""
@@ -28,14 +26,12 @@ class Guarantees:
 
     - ``engine``: the engine's display name. ``copies``: the hosts that store the data.
     - ``failover_s``: the longest write outage when the leader's host dies. ``sooner``: advice to shorten it, if any.
-    - ``notes``: how the engine replicates, and at what risk, if the layer has replicas.
     - ``lacks``: for each missing feature, whole sentences that say what happens instead.
     """
 
     engine: str
     copies: tuple[str, ...]
     failover_s: float
-    notes: tuple[Note, ...]
     lacks: Mapping[Feature, str]
     sooner: str = ""
 

@@ -1,53 +1,61 @@
-"""Render a proposal for the terminal: the load, a comparison of the alternatives, and the verdict."""
+"""Describe a proposal: the recommendation, its price and expected outage, and the changes that would improve it.
 
-import re
+`holdfast init` prints these sentences, and the design document repeats them.
+"""
+
 import shlex
-from collections.abc import Iterator, Sequence
-from functools import partial
-from math import ceil, isinf
+from collections.abc import Iterable, Iterator
+from math import isinf
 
 from rich.text import Text
 
-from holdfast.design.planning.alternatives import MANUAL_RESPONSE_S, SITE_DOWNTIME_S, rebuild_times_s
-from holdfast.design.planning.answers import Answers, Extra, Hosting, SecondPlace
-from holdfast.design.planning.proposal import Alternative, Proposal, Remedy, Size
-from holdfast.design.planning.propose import OFF_PEAK
-from holdfast.design.planning.questions import QUESTIONS
+from holdfast.design.planning.alternatives import DNS_FAILOVER, MANUAL_RESPONSE_S, rebuild_s
+from holdfast.design.planning.answers import Answers, Extra, SecondPlace
+from holdfast.design.planning.proposal import Alternative, Proposal, Remedy
 from holdfast.design.planning.reading import assumptions, format_answer
-from holdfast.design.planning.units import MONTH_S, format_estimate, format_months, format_rough_duration
+from holdfast.design.planning.units import format_estimate, format_months, format_rough_duration
 from holdfast.views.page import BLANK, Line, Page, columns, make_line
 from holdfast.views.text import capitalize_first, counted, join_names, unique
 
 CONDITION_PREFIX = "only if "
 FREE_TEXT_KEYS = ("software", "name", "notes")
-# Matches quantities that are not a single number.
-VAGUE_QUANTITY = r"(?i)\b(few|several|couple|little|not much|slow|hardly)|[0-9] ?(-|–|to|or) ?[0-9]"
-_point_line = partial(make_line, indent=2, hang=2)
+ALTERNATIVE_COLUMNS = ("alternative", "a month", "work", "a server dies", "down a year", "misses")
 
 
 def proposal_lines(proposal: Proposal) -> Page:
     """Render the complete output of `holdfast init`."""
-    lines = [*_needs_lines(proposal), BLANK] if proposal.advice else []
+    lines = [make_line((sentence, "bold")) for sentence in describe_recommendation(proposal)]
+    lines += _section_lines("The plan", describe_plan(proposal))
     if proposal.alternatives:
-        lines += [*_alternative_lines(proposal), BLANK]
-    lines += _verdict_lines(proposal)
-    if proposal.cluster:
-        lines += map(_point_line, _cost_details(proposal, proposal.cluster))
-    if other := suggest_alternative(proposal):
-        lines += [BLANK, make_line((other, "bold"))]
+        rows = [[Text(cell) for cell in alternative_row(proposal, option)] for option in proposal.alternatives]
+        lines += [BLANK, *columns([[Text(title, "dim") for title in ALTERNATIVE_COLUMNS], *rows], indent=2)]
     aim = "For a plan that fits" if proposal.refusals else "To pay less"
-    lines += _section_lines(
-        f"{aim}, add one of these to the command", [_describe_remedy(proposal, fix) for fix in proposal.remedies]
-    )
-    lines += _section_lines("Before you decide", () if proposal.refusals else proposal.advice)
-    lines += _section_lines(
-        "Open questions", open_points(proposal, assumed=bool(proposal.advice or proposal.remedies))
-    )
+    remedies = (_describe_remedy(proposal, remedy) for remedy in proposal.remedies)
+    lines += _section_lines(f"{aim}, add one of these to the command", remedies)
+    lines += _section_lines("Check these answers", describe_answers(proposal))
     return Page((*lines, BLANK))
 
 
-def suggest_alternative(proposal: Proposal) -> str:
-    """Recommend an alternative that meets the goals and costs less than the cluster, wages included; else return "".
+def _section_lines(title: str, sentences: Iterable[str]) -> list[Line]:
+    points = [make_line(f"- {sentence}", indent=2, hang=2) for sentence in sentences]
+    return [BLANK, make_line((title, "bold")), *points] if points else []
+
+
+def describe_recommendation(proposal: Proposal) -> Iterator[str]:
+    """Yield sentences that say whether Holdfast fits, why not, and what would serve better."""
+    if proposal.cluster and not proposal.refusals:
+        price = proposal.prices.money(proposal.cluster.monthly)
+        yield f"A {proposal.cluster.name} meets your goals on paper, for about {price} a month."
+    opening = "No plan fits these answers, because" if proposal.cluster else "Holdfast does not fit you, because"
+    for refusal in proposal.refusals:
+        yield f"{opening} {refusal.because}."
+        opening = "Also,"
+    yield from unique(refusal.instead for refusal in proposal.refusals if refusal.instead)
+    yield from _suggest_hosting(proposal)
+
+
+def _suggest_hosting(proposal: Proposal) -> Iterator[str]:
+    """Recommend a hosting service if it meets the goals and costs less than the cluster, wages included.
 
     Only stated goals count: an assumed goal must not sell a cluster to somebody who does not need one.
     """
@@ -56,11 +64,81 @@ def suggest_alternative(proposal: Proposal) -> str:
     suitable = (option for option in others if given.isdisjoint(dict(option.misses)))
     best = min(suitable, key=lambda option: option.with_work(prices), default=None)
     if best is None or best.by_holdfast:
-        return ""
+        return
     caveat = f" The catch: {'; '.join(reason for _, reason in best.misses)}." if best.misses else ""
-    return (
+    yield (
         f"You may not need Holdfast: {best.name} meets the goals that you gave, for about "
         f"{prices.money(best.monthly)} a month, or {prices.money(best.with_work(prices))} with wages.{caveat}"
+    )
+
+
+def describe_plan(proposal: Proposal) -> Iterator[str]:
+    """Yield sentences on the load, and on the cluster's servers, price, expected outage and conditions."""
+    cluster, answers, prices = proposal.cluster, proposal.answers, proposal.prices
+    if cluster or any(refusal.key == "traffic" for refusal in proposal.refusals):
+        factors = " ".join(f"{figure} {meaning}" for figure, meaning in proposal.load.factors)
+        yield f"Load: {factors} ≈ {format_estimate(proposal.load.planned_per_s)} requests a second."
+    if not cluster:
+        return
+    capacity_per_s = min(size.capacity_per_s for size in cluster.sizes)
+    yield (
+        f"Servers: {join_names([str(size) for size in cluster.sizes])}. That is enough for about "
+        f"{format_estimate(capacity_per_s)} requests a second, "
+        f"and the disks last for {format_months(answers.horizon_s)}."
+    )
+    if answers.existing:
+        yield (
+            f"You have {counted(answers.existing, 'server')}, and the plan needs "
+            f"{sum(size.count for size in cluster.sizes)}. What you pay for yours today is not in the price."
+        )
+    costs = ", ".join(f"{item} {prices.money(price)}" for item, price in cluster.costs) or "none"
+    yield (
+        f"Costs: {costs} (estimated at the prices of {prices.date}, without tax and traffic fees). With "
+        f"{cluster.hours} hours of work, a month comes to {prices.money(cluster.with_work(prices))}."
+    )
+    outage = "until it is repaired" if isinf(cluster.outage_s) else f"up to {format_rough_duration(cluster.outage_s)}"
+    yield (
+        f"Expected outage: {outage} when a server dies, and about {format_rough_duration(cluster.downtime_s)} "
+        "a year, including updates and one failure of power or network."
+    )
+    yield from _describe_fire_recovery(answers)
+    if conditions := list(_list_conditions(answers, cluster)):
+        yield f"This plan holds {join_names(conditions)}."
+
+
+def _describe_fire_recovery(answers: Answers) -> Iterator[str]:
+    if answers.second_place is SecondPlace.STANDBY:
+        duration = format_rough_duration(MANUAL_RESPONSE_S[answers.staff])
+        yield f"After a fire, a person switches to the second site, in about {duration}."
+    elif answers.second_place is SecondPlace.BACKUPS and answers.has_data:
+        yield (
+            "After a fire, a person restores the backups on new servers, in about "
+            f"{format_rough_duration(rebuild_s(answers))}. That needs off-site storage under `backup.to`."
+        )
+
+
+def _list_conditions(answers: Answers, cluster: Alternative) -> Iterator[str]:
+    """Yield a clause for each condition that the plan relies on but Holdfast does not provide."""
+    yield from (text for _, text in answers.unused if text.startswith(CONDITION_PREFIX))
+    if answers.existing and not answers.existing_size:
+        yield f"{CONDITION_PREFIX}your servers are large enough"
+    if DNS_FAILOVER in dict(cluster.costs):
+        yield f"{CONDITION_PREFIX}you set up a DNS service with health checks"
+    if "object storage" in dict(cluster.costs):
+        yield f"{CONDITION_PREFIX}you move the uploads to object storage and back them up yourself"
+    if Extra.OTHER in answers.extras or any(app.name == "Magento" for app in answers.apps):
+        yield f"{CONDITION_PREFIX}you rent the services that Holdfast does not run, such as a search engine"
+
+
+def alternative_row(proposal: Proposal, option: Alternative) -> tuple[str, ...]:
+    """Return the cells for `ALTERNATIVE_COLUMNS`."""
+    return (
+        option.name,
+        proposal.prices.money(option.monthly),
+        f"{option.hours} h",
+        "stays down" if isinf(option.outage_s) else format_rough_duration(option.outage_s),
+        format_rough_duration(option.downtime_s),
+        ", ".join(dict(option.misses)) or "nothing",
     )
 
 
@@ -78,242 +156,13 @@ def _describe_remedy(proposal: Proposal, remedy: Remedy) -> str:
     return f"{capitalize_first(remedy.change.words)}. That gives {result}: `{shlex.join(options)}`"
 
 
-def describe_purchase(proposal: Proposal, cluster: Alternative) -> Iterator[str]:
-    """Yield sentences on whether the existing servers suffice, and on the cost of new hardware."""
-    owned, required, costs = proposal.answers.existing, sum(size.count for size in cluster.sizes), dict(cluster.costs)
-    if owned:
-        yield f"You have {counted(owned, 'server')}{f', and the plan needs {required}' if required > owned else ''}."
-        expense = "power" if proposal.answers.hosting is Hosting.OWN else "rent"
-        yield f"The {expense} that you pay today comes on top of this price, and is not counted against your budget."
-        yield from _assess_hardware(proposal.answers, cluster)
-        if owned > required:
-            yield f"The plan uses only {required}: keep the rest as spares."
-            if costs.keys() & {"servers", "disks"}:
-                yield "A spare needs the same upgrade before it can step in. That is not in the price."
-    if (monthly := costs.get("servers", 0) + costs.get("disks", 0)) and proposal.answers.hosting is Hosting.OWN:
-        total = proposal.prices.money(60 * monthly)
-        at_once = ", most of it at once" if "servers" in costs else ""
-        yield f"The new hardware and its power cost about {total} over five years{at_once}."
-
-
-def _assess_hardware(answers: Answers, cluster: Alternative) -> Iterator[str]:
-    hardware, sizes = answers.existing_size, [size for size in cluster.sizes for _ in range(size.count)]
-    for need, size in {size.need: size for size in sizes[: answers.existing]}.items():
-        if not hardware:
-            yield f"The size of your hardware is unknown. The price holds only if each server has {need}."
-        elif not hardware.runs(need):
-            yield (
-                f"With {hardware}, yours are too small: it takes {need}. "
-                "New ones are in the price; an upgrade may do."
-            )
-        elif size.need.disk_gb > hardware.disk_gb:
-            yield _describe_disk_shortage(answers, size, hardware.disk_gb)
-        else:
-            yield f"Your hardware is large enough: it takes {need}."
-
-
-def _describe_disk_shortage(answers: Answers, size: Size, disk_gb: float) -> str:
-    """Describe how long the existing disks will last, assuming linear growth of the data."""
-    free_gb = disk_gb - size.today_gb
-    lasts_s = answers.horizon_s * free_gb / (size.need.disk_gb - size.today_gb) if free_gb > 0 else 0
-    timing = (
-        f"in about {format_months(lasts_s)}" if lasts_s >= MONTH_S else "almost at once" if lasts_s else "already"
-    )
-    guessed = any(key.endswith("_growth") for key, _ in assumptions(answers))
-    return (
-        f"Your disks of {disk_gb:,g} GB are too small {timing}. With backups and room to work, a server needs "
-        f"{ceil(size.today_gb):,} GB today and {size.need.disk_gb:,} GB in {format_months(answers.horizon_s)}"
-        f"{', at an assumed growth' if guessed else ''}. The price includes new disks of that size."
-    )
-
-
-def describe_off_peak_saving(proposal: Proposal) -> Iterator[str]:
-    """Yield sentences on the saving from renting the full size only during rare peaks."""
-    if off_peak := proposal.off_peak:
-        yield (
-            f"That price carries your peak at any time. Between peaks, {join_names(list(map(str, off_peak.sizes)))} "
-            f"carry {OFF_PEAK} times the usual traffic, for about {proposal.prices.money(off_peak.monthly)} a month. "
-            "If you can foresee the peaks, pay for the full size on those days only: resize at your provider, one "
-            "server at a time. Holdfast does not do that for you."
-        )
-        if any(refusal.key == "budget" for refusal in proposal.refusals):
-            yield "To get that plan, give the full price as your budget."
-
-
-def list_conditions(proposal: Proposal) -> Iterator[str]:
-    """Yield the conditions that the plan relies on but Holdfast does not provide."""
-    needed = [text for _, text in proposal.answers.unused if text.startswith(CONDITION_PREFIX)]
-    if any(app.name == "Magento" for app in proposal.answers.apps):
-        needed.append(f"{CONDITION_PREFIX}you rent OpenSearch, which Magento requires")
-    if needed:
-        yield f"This plan holds {join_names(needed)}. Any cost of that comes on top."
-    if Extra.OTHER in proposal.answers.extras:
-        extras = join_names([f'"{text}"' for key, text in proposal.answers.unused if key == "extras"])
-        yield f"Nothing is planned or priced for {extras}. If that takes a service of its own, rent it separately."
-    if "horizon" in proposal.answers.given:
-        yield (
-            f"These sizes and this price last for {format_months(proposal.answers.horizon_s)} only. "
-            "Plan again before then."
-        )
-    if proposal.cluster and not proposal.refusals and proposal.cluster.tight(proposal.answers):
-        yield "A repair by hand meets your limit for outages with little margin. Rehearse it, or pay for failover."
-    if proposal.cluster and not proposal.refusals:
-        yield from _describe_fire_recovery(proposal.answers)
-    if ("notes", proposal.answers.notes) in proposal.answers.unused:
-        yield f'The plan was not checked against your note, "{proposal.answers.notes}".'
-    if proposal.load.bucket_gb:
-        yield (
-            "Uploads are in object storage, which your software must support. The price includes "
-            f"{proposal.load.bucket_gb:,.0f} GB there, but no download fees, which can cost more. Holdfast neither "
-            "moves them nor backs them up: switch on versioning, and copy the bucket to another provider."
-        )
-        if proposal.answers.on_disk:
-            yield f"The plan assumes that {proposal.answers.on_disk:.0%} stay on the servers, as working files."
-
-
-def _describe_fire_recovery(answers: Answers) -> Iterator[str]:
-    """Yield a warning if recovery from a fire exceeds the outage limit, which is meant for a dead server."""
-    length_s, action = sum(rebuild_times_s(answers)), "restores the off-site backups, once there are new servers"
-    if answers.second_place is SecondPlace.STANDBY:
-        length_s, action = MANUAL_RESPONSE_S[answers.staff], "switches sites, which Holdfast never does by itself"
-    if answers.second_place is not SecondPlace.NONE and length_s > answers.outage_s:
-        yield (
-            f"Your limit of {format_rough_duration(answers.outage_s)} is met for a dead server, but not for a fire. "
-            f"That takes about {format_rough_duration(length_s)}: a person {action}."
-        )
-
-
-def open_points(proposal: Proposal, assumed: bool = True) -> list[str]:
-    """List the answers to review: unused ones, interpreted ones and, if ``assumed`` is set, defaults."""
+def describe_answers(proposal: Proposal) -> Iterator[str]:
+    """Yield sentences on how the answers were understood, which were assumed, and which parts were not used."""
     answers = proposal.answers
-    unused = (f'"{text}" ({key})' for key, text in answers.unused if not text.startswith(CONDITION_PREFIX))
-    answered = {key: text.partition(" (")[0] for key, text in answers.given.items() if key not in FREE_TEXT_KEYS}
-    interpreted = {
-        key: format_answer(answers, key)
-        for key in answered
-        if QUESTIONS[key].menu or re.search(VAGUE_QUANTITY, answered[key])
-    }
-    points = {
-        "Not used, so check whether it changes the plan": unused,
-        "Interpreted, so confirm or correct": (
-            f'"{answered[key]}" as {value} ({key})'
-            for key, value in interpreted.items()
-            if not all(part in answered[key].lower() for part in value.lower().split(", "))
-        ),
-        "Assumed, so confirm or correct": (f"{key}: {value}" for key, value in assumptions(answers) if assumed),
-    }
-    sentences = [f"{title}: {text}." for title, items in points.items() if (text := "; ".join(items))]
-    if proposal.cluster and (habits := proposal.load.habits):
-        key = "peak" if answers.rush else "traffic"
-        sentences.append(
-            f"The sizes rest on a guess of {join_names(habits)}. To correct it, give `{key}` in requests."
-        )
-    return [*sentences, *(_software_questions(answers, proposal.cluster) if proposal.cluster else ())]
-
-
-def _software_questions(answers: Answers, cluster: Alternative) -> Iterator[str]:
-    apps = [app for app in answers.apps if not app.software.fixed]
-    if names := unique(app.name.replace("other", "your software") for app in apps):
-        yield (
-            f"The folders, memory and speed of {join_names(names)} are guesses, and the first cluster file "
-            "runs a sample instead. Try your own code in a lab before you buy."
-        )
-        if cluster.sizes[0].count > 1:
-            yield (
-                "Can each application run on several servers at once? The plan depends on it. If it keeps "
-                "sessions, timers or an index in its own process, change that, or do without failover."
-            )
-    if apps and sum(app.count for app in answers.apps if app.database.engine) > 1:
-        yield (
-            "Do any of your applications share tables? Each gets a database of its own. Programs that share one "
-            "must be a single application with its workers, or ask each other over HTTP."
-        )
-    if names := unique(app.name for app in apps if app.layout.cron):
-        yield f"Cron jobs are required for {join_names(names)}. Switch on `schedule` once your code is in place."
-    if any("queue" in answers.caches(app) for app in apps):
-        yield "Which command starts your background jobs? Write it under `workers`."
-
-
-def _section_lines(title: str, points: Sequence[str]) -> Iterator[Line]:
-    if points:
-        yield from (BLANK, make_line((title, "bold")), *(_point_line(f"- {point}") for point in points))
-
-
-def _needs_lines(proposal: Proposal) -> Iterator[Line]:
-    (traffic, _), *factors = proposal.load.factors
-    steps = " ".join(f"{figure} {meaning}" for figure, meaning in factors)
-    result = f"{format_estimate(proposal.load.planned_per_s)} requests a second"
-    yield make_line((f"For {proposal.answers}", "bold"))
-    yield _point_line(f"Load: {traffic} {steps} ≈ {result}.")
-    keys = (key for key in proposal.answers.given if key not in FREE_TEXT_KEYS)
-    if understood := "; ".join(f"{key}: {format_answer(proposal.answers, key)}" for key in keys):
-        yield _point_line(f"Understood: {understood}.")
-
-
-def _alternative_lines(proposal: Proposal) -> Iterator[Line]:
-    upper = ("", proposal.prices.currency, "work", "a server", "down")
-    lower = ("", "a month", "a month", "dies", "a year", "misses")
-    rows = [
-        _alternative_row(option, option == proposal.cluster and not proposal.refusals)
-        for option in proposal.alternatives
-    ]
-    yield make_line(("Alternatives", "bold"), " (Holdfast builds the single server and the clusters)")
-    yield from columns([*([Text(title, "dim") for title in head] for head in (upper, lower)), *rows], indent=2)
-    site_outage = format_rough_duration(SITE_DOWNTIME_S[proposal.answers.hosting])
-    legend = f"Estimates; prices of {proposal.prices.date}, without tax and traffic fees."
-    legend += f" Downtime includes {site_outage} a year without power or network, unless a second site takes over."
-    counts = [sum(size.count for size in option.sizes) for option in proposal.alternatives if option.by_holdfast]
-    legend += " More servers can cost less, because each is smaller." if counts != sorted(counts) else ""
-    yield make_line((legend, "dim"), indent=2)
-    yield BLANK
-    for index, option in enumerate(proposal.alternatives):
-        work = (
-            "" if any(earlier.work == option.work for earlier in proposal.alternatives[:index]) else f" {option.work}"
-        )
-        survives = option.survives[0].lower() + option.survives[1:]
-        yield _point_line((option.name, "bold"), f": survives {survives}{work}")
-
-
-def _alternative_row(option: Alternative, chosen: bool) -> list[Text]:
-    outage = "stays down" if isinf(option.outage_s) else format_rough_duration(option.outage_s)
-    times = (
-        text.replace(" minutes", " min").replace(" hours", " h")
-        for text in (outage, format_rough_duration(option.downtime_s))
-    )
-    cells = (
-        option.name,
-        f"{option.monthly:,}",
-        f"{option.hours} h",
-        *times,
-        ", ".join(dict(option.misses)) or "nothing",
-    )
-    return [Text(cell, "bold" if chosen else "") for cell in cells]
-
-
-def _verdict_lines(proposal: Proposal) -> Iterator[Line]:
-    if proposal.cluster and not proposal.refusals:
-        price = proposal.prices.money(proposal.cluster.monthly)
-        yield make_line((f"A {proposal.cluster.name} meets your goals on paper, for about {price} a month", "bold"))
-    first = "No plan fits these answers, because" if proposal.cluster else "Holdfast does not fit you, because"
-    for index, refusal in enumerate(proposal.refusals):
-        yield make_line((f"{'Also,' if index else first} {refusal.because}.", "bold"))
-        if refusal.instead not in ("", *(earlier.instead for earlier in proposal.refusals[:index])):
-            yield make_line(refusal.instead, indent=2)
-
-
-def _cost_details(proposal: Proposal, cluster: Alternative) -> Iterator[str]:
-    answers, prices = proposal.answers, proposal.prices
-    yield from (*map(str, cluster.sizes), *describe_purchase(proposal, cluster), *list_conditions(proposal))
-    yield "Costs: " + (", ".join(f"{item} {cost:,}" for item, cost in cluster.costs) or "none")
-    total = prices.money(cluster.with_work(prices))
-    yield f"With {cluster.hours} hours of work at {prices.money(prices.hour)}, it comes to {total}."
-    yield from describe_off_peak_saving(proposal)
-    if not proposal.refusals and answers.second_place is SecondPlace.BACKUPS and answers.has_data:
-        yield "It survives a fire only once the cluster file names your off-site storage."
-    if (
-        proposal.refusals
-        and "page_ms" not in answers.given
-        and any(size.need.processors > 2 for size in cluster.sizes)
-    ):
-        guess = f"These sizes rest on a guess of {answers.page_ms:g} ms of processor time per request."
-        yield f"{guess} If you measure less, give that as `page_ms`."
+    if proposal.alternatives or proposal.remedies:
+        understood = (f"{key}: {format_answer(answers, key)}" for key in answers.given if key not in FREE_TEXT_KEYS)
+        yield f"Understood: {'; '.join((str(answers), *understood))}."
+        if assumed := [f"{key}: {value}" for key, value in assumptions(answers)]:
+            yield f"Assumed: {'; '.join(assumed)}."
+    if unused := [f'"{text}" ({key})' for key, text in answers.unused if not text.startswith(CONDITION_PREFIX)]:
+        yield f"Not used: {'; '.join(unused)}."

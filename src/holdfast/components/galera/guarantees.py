@@ -2,7 +2,6 @@
 
 from holdfast.components.galera.spec import FAILOVER_S, GaleraOptions
 from holdfast.model.guarantees import Feature, Guarantees
-from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Layer, Spec
 
 LACKS = {
@@ -23,12 +22,5 @@ LACKS = {
 def guarantees(_spec: Spec, layer: Layer) -> Guarantees:
     """Return the layer's guarantees: its copies, its failover time, and the limitations that an owner must know."""
     options = GaleraOptions.of(layer)
-    writers = "One server takes all writes" if options.writers == "one" else "Every server with data takes writes"
-    arbitrator_note = f" Server {options.arbitrator} only votes and keeps no data." if options.arbitrator else ""
-    replication = Note(
-        Topic.ARCHITECTURE,
-        f"MariaDB with Galera serves applications written for MySQL. {writers}, and a write is confirmed once the "
-        f"others have received it. Without a majority of its servers, it neither reads nor writes.{arbitrator_note}",
-    )
     copies = tuple(host for host in layer.hosts if host != options.arbitrator)
-    return Guarantees("MariaDB", copies, FAILOVER_S, (replication,), LACKS)
+    return Guarantees("MariaDB", copies, FAILOVER_S, LACKS)

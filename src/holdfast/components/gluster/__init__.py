@@ -3,7 +3,7 @@
 from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place, rebuild, survive
 from holdfast.components.gluster.faults import faults
 from holdfast.components.gluster.probes import irreplaceable, probes
-from holdfast.components.gluster.spec import FolderOptions, check, notes, outage, weaknesses
+from holdfast.components.gluster.spec import FolderOptions, check, outage, weaknesses
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(
@@ -18,7 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     membership=Membership(
         data=data,
         disposable=lambda _context: (VOLUMES,),

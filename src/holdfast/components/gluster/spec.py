@@ -6,7 +6,6 @@ from pydantic import Field
 
 from holdfast.model.component import Context
 from holdfast.model.folders import SharedFolderOptions, application_uid, applications_using
-from holdfast.model.note import Note, Topic
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 
@@ -79,15 +78,3 @@ def outage(context: Context, loss: Loss) -> Outage:
         if len(surviving_hosts) < len(context.layer.hosts)
         else NO_OUTAGE
     )
-
-
-def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield notes for the design document: why there are three copies, and what their backup depends on."""
-    replicated_text = (
-        f"GlusterFS keeps the folder {layer.name} on {COPIES} servers and needs {MAJORITY} of them. Unlike one file "
-        "server, it survives a failure; unlike object storage, it needs no change to the application."
-    )
-    single_text = f"GlusterFS keeps the folder {layer.name} on one server. Servers that are added later get a copy."
-    yield Note(Topic.ARCHITECTURE, replicated_text if layer.hosts[1:] else single_text)
-    if spec.of_kind("backup") and spec.hosts[1:]:
-        yield Note(Topic.BACKUPS, "Shared folders are not backed up while the application's first server is down.")

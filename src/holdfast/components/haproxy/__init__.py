@@ -1,6 +1,6 @@
 """HAProxy: routes visitors to a healthy application server, and applications to the leader of their data."""
 
-from holdfast.components.haproxy.build import build, check, declare, notes, place
+from holdfast.components.haproxy.build import build, check, declare, place
 from holdfast.components.haproxy.faults import MILESTONES
 from holdfast.components.haproxy.probes import probes
 from holdfast.components.haproxy.symptoms import SYMPTOMS
@@ -17,7 +17,7 @@ component = Component(
     probes=probes,
     drain=drain,
     drain_host=drain_host,
-    rules=Rules(check=check, notes=notes, outage=outage_if_all_fail("no request reaches an application")),
+    rules=Rules(check=check, outage=outage_if_all_fail("no request reaches an application")),
     drills=Drills(milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
 )

@@ -7,7 +7,6 @@ from holdfast.components.haproxy import relays, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.model.note import Note, Topic
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.model.sql import HttpCheck, SqlTerms
@@ -134,16 +133,6 @@ def _caches(spec: Spec, host: str = "") -> tuple[Layer, ...]:
         return ()
     caches = (layer for layer in spec.of_kind("cache") if not isinstance(layer.options, ShardedOptions))
     return tuple(layer for layer in caches if not host or not layer.owner or host in spec.layers[layer.owner].hosts)
-
-
-def notes(spec: Spec, _layer: Layer) -> Iterator[Note]:
-    """Yield a note for the design document on how requests are balanced, and how health is checked."""
-    if spec.of_kind("edge") and any(layer.hosts[1:] for layer in spec.of_kind("app")):
-        yield Note(
-            Topic.ARCHITECTURE,
-            "HAProxy sends each request to the less busy of two application servers picked at random. It keeps "
-            "requesting the application's health path, and skips a server that answers with an error or too late.",
-        )
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:

@@ -1,12 +1,10 @@
 """Options of a cache layer served by memcached, and what the loss of a server costs."""
 
-from collections.abc import Iterator
 from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
 from holdfast.model.fields import size_schema, size_validator
-from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Finding, Layer, ShardedOptions, SiteOptions, Spec
 
 _MEGABYTES = {"mb": 1, "gb": 1024}
@@ -57,9 +55,3 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     )
     remedy = "let one of them have it, and say in the others which cache they use: cache: none"
     return data_loss, Finding(message, f"layers.{layer.name}", remedy)
-
-
-def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:
-    """Yield notes for the design document: memcached has no replication, passwords or encryption."""
-    yield Note(Topic.ARCHITECTURE, "Memcached keeps no copies: a failed server takes its share of the cache with it.")
-    yield Note(Topic.SECURITY, "Memcached has neither passwords nor encryption. Only the firewall protects it.")

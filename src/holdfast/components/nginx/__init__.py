@@ -4,7 +4,7 @@ from holdfast.components.nginx.build import build, declare, drain_host
 from holdfast.components.nginx.faults import faults
 from holdfast.components.nginx.own_certificate import examine, files
 from holdfast.components.nginx.probes import probes
-from holdfast.components.nginx.spec import NginxOptions, check, notes, outage, weaknesses
+from holdfast.components.nginx.spec import NginxOptions, check, outage, weaknesses
 from holdfast.components.nginx.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, Drills, Rules
 
@@ -23,7 +23,6 @@ component = Component(
         not_in_lab=("acme", "acme_server", "acme_dns", "announce", "certificate", "key", "interface"),
         check=check,
         weaknesses=weaknesses,
-        notes=notes,
         outage=outage,
         files=files,
         examine=examine,

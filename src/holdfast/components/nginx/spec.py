@@ -11,7 +11,6 @@ from holdfast.model.component import Context
 from holdfast.model.domains import covers, is_wildcard
 from holdfast.model.fields import Domain, Network, UrlPath
 from holdfast.model.floating_address import find_vip_error
-from holdfast.model.note import Note, Topic
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
 
@@ -212,42 +211,3 @@ def outage(context: Context, loss: Loss) -> Outage:
     if options.balanced:
         return Outage(BALANCER_S, "the load balancer still sends visitors there", impact=Impact.SOME_VISITORS)
     return Outage(UNTIL_REPAIRED, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)
-
-
-def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield notes for the design document: how visitors reach a working server, and who signs the certificate."""
-    options = NginxOptions.of(layer)
-    if options.vip:
-        routing = f"Visitors use the floating address {options.vip}, which one of its servers holds at a time."
-        vrrp_assumption = "The network lets an address move between servers (VRRP). Most clouds do not."
-        takes = options.announce.takes if options.announce else ""
-        provider_assumption = f"Your provider moves the address within {takes} when asked (`announce.takes`)."
-        yield Note(Topic.ASSUMPTIONS, provider_assumption if options.moved_by_provider else vrrp_assumption)
-    elif options.balanced:
-        routing = "Visitors arrive through a load balancer, which you set up at your provider."
-        yield Note(
-            Topic.ASSUMPTIONS,
-            f"The load balancer does not fail, and it drops a dead server within {BALANCER_S:g} s. Set its health "
-            "check accordingly: Holdfast neither configures nor tests it.",
-        )
-    elif len(spec.hosts) == 1:
-        routing = "Visitors use the server's own address."
-    else:
-        routing = (
-            "There is no floating address and no load balancer, so nothing steers visitors away from a dead server."
-        )
-    yield Note(Topic.ARCHITECTURE, f"The edge, nginx, handles HTTPS. {routing}")
-    if options.acme:
-        yield Note(Topic.SECURITY, "The certificate for HTTPS renews itself (ACME).")
-    elif options.certificate:
-        yield Note(Topic.SECURITY, "HTTPS uses your own certificate. You must replace it before it expires.")
-    elif options.http_proxies:
-        yield Note(Topic.SECURITY, "The load balancer must hold the public certificate for HTTPS.")
-    else:
-        yield Note(
-            Topic.RISKS,
-            "Browsers will warn visitors, because the cluster signs its own certificate. Before going live, set "
-            f"acme or certificate in the layer {layer.name}.",
-        )
-    if options.plain_http == "serve":
-        yield Note(Topic.SECURITY, "The site also answers without encryption, on port 80.")

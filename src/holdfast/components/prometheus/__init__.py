@@ -9,7 +9,6 @@ from holdfast.components.prometheus.spec import (
     check,
     examine,
     files,
-    notes,
     place,
     servers,
     weaknesses,
@@ -33,7 +32,6 @@ component = Component(
     rules=Rules(
         check=check,
         weaknesses=weaknesses,
-        notes=notes,
         files=files,
         examine=examine,
         not_in_lab=("alerts", "heartbeat"),

@@ -10,7 +10,6 @@ from pydantic import Field
 from holdfast.model import key_files
 from holdfast.model.fields import Section, Server, matching
 from holdfast.model.monitoring import MonitoringOptions
-from holdfast.model.note import Note, Topic
 from holdfast.model.parts import Secret
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import Days, Word
@@ -155,16 +154,3 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     elif layer.hosts and not options.heartbeat:
         message = "when all servers that send alerts are dead, nobody is told"
         yield Finding(message, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info")
-
-
-def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield notes for the design document: where metrics are stored, and how alerts are sent."""
-    options = MetricsOptions.of(layer)
-    server_names = " and server ".join(servers(spec, layer))
-    yield Note(Topic.MONITORING, f"Metrics are kept on server {server_names} for up to {options.keep[:-1]} days.")
-    if channels := [
-        channel for channel in Receiver.model_fields if any(getattr(receiver, channel) for receiver in options.alerts)
-    ]:
-        yield Note(Topic.MONITORING, f"Alerts go out by {' and '.join(channels)}.")
-    if options.heartbeat:
-        yield Note(Topic.MONITORING, "An outside service gets a heartbeat every minute and reports when it stops.")

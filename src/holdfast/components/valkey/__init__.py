@@ -3,7 +3,7 @@
 from holdfast.components.valkey.build import build, data_folders, declare, place, switchover
 from holdfast.components.valkey.faults import MILESTONES, faults
 from holdfast.components.valkey.probes import irreplaceable, probes, violations, watches
-from holdfast.components.valkey.spec import ValkeyOptions, check, notes, outage, weaknesses
+from holdfast.components.valkey.spec import ValkeyOptions, check, outage, weaknesses
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(
@@ -20,7 +20,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=data_folders, replicated=True),
-    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     leading=Leading(roles=("primary",), switchover=switchover, violations=violations, irreplaceable=irreplaceable),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
 )

@@ -8,7 +8,6 @@ from pydantic import AfterValidator, Field, PlainValidator
 from holdfast.components.valkey.names import names_of
 from holdfast.model.component import Context
 from holdfast.model.fields import FieldError, size_schema, size_validator
-from holdfast.model.note import Note, Topic
 from holdfast.model.outage import NO_OUTAGE, UNTIL_REPAIRED, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
 
@@ -153,11 +152,3 @@ def outage(context: Context, loss: Loss) -> Outage:
     if len(data_hosts) <= min_replicas(layer):
         return _cache_outage(UNTIL_REPAIRED, "the cache has no replica and refuses writes", "its newest entries")
     return _cache_outage(FAILOVER_S, "the cache fails over", "its newest entries")
-
-
-def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:
-    """Yield the design document's note on what the cache is suitable for."""
-    yield Note(
-        Topic.ARCHITECTURE,
-        "Valkey is the cache. A failure can lose its newest entries, so what matters belongs in the database.",
-    )

@@ -3,7 +3,7 @@
 from holdfast.components.victorialogs.build import ARCHIVE, PARTITIONS, build, declare, history
 from holdfast.components.victorialogs.probes import probes
 from holdfast.components.victorialogs.search import log_search
-from holdfast.components.victorialogs.spec import LogsOptions, notes, servers, weaknesses
+from holdfast.components.victorialogs.spec import LogsOptions, servers, weaknesses
 from holdfast.model.contract import Component, Membership, Monitoring, Rules
 
 component = Component(
@@ -19,6 +19,6 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda _context: (PARTITIONS, ARCHIVE), archives=servers, history=history),
-    rules=Rules(weaknesses=weaknesses, notes=notes),
+    rules=Rules(weaknesses=weaknesses),
     monitoring=Monitoring(log_search=log_search),
 )

@@ -6,7 +6,6 @@ from typing import Annotated
 from pydantic import Field, PlainValidator
 
 from holdfast.model.fields import size_schema, size_validator
-from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Finding, Layer, Options, Spec
 from holdfast.model.storage import Days
 
@@ -59,19 +58,3 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     if layer.hosts and (lines := options.lines_a_day) < QUIET_LINES_A_DAY * len(spec.hosts):
         description = f"logs will be deleted before {options.keep}: {options.room} hold only {lines:,} lines a day"
         yield Finding(description, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year")
-
-
-def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
-    """Yield the design document's notes on log retention and its limits."""
-    options = LogsOptions.of(layer)
-    server_list = " and server ".join(servers(spec, layer))
-    archive = f" A compressed archive of {options.archive[:-1]} days goes into the backups."
-    yield Note(
-        Topic.MONITORING,
-        f"Logs are kept on server {server_list} for {options.keep[:-1]} days, or until they fill "
-        f"{options.room_gb:,} GB; then the oldest day is deleted. That is room for about "
-        f"{round(options.lines_a_day, -3):,} lines a day, and each request writes at least one."
-        f"{archive if spec.of_kind('backup') else ''}",
-    )
-    if spec.sites:
-        yield Note(Topic.MONITORING, "Each site keeps only its own logs: the standby site has no copy of these.")

@@ -6,7 +6,6 @@ A cluster's outage times come from the failure model. Those of the other alterna
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cache, lru_cache
-from itertools import combinations
 from math import ceil, isinf
 
 from holdfast.design.design import Design, make_design
@@ -15,7 +14,6 @@ from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, S
 from holdfast.design.planning.first_file import (
     LAB_VIP,
     MIN_SERVERS,
-    SERVERS_FOR_TWO_FAILURES,
     Servers,
     first_file,
     lab_servers,
@@ -55,10 +53,6 @@ MANUAL_RESPONSE_S[Staff.PART_TIME] = 12 * HOUR_S
 HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Time to set up a new server, and to restore each GB of its backups.
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
-_REBUILD_TEXT = (
-    "A dead server, once a person has restored off-site backups on another one. That assumes {} until somebody "
-    f"starts, even at night, {{}} to set up a spare server, and {{}} to restore at {1000 / RESTORE_GB_S:g} MB/s."
-)
 # The limits of shared hosting for one site, and the largest disk of a VPS.
 SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
 # Application servers are kept this small so that a failure removes little capacity.
@@ -83,10 +77,10 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     main_site, *standby_sites = design.spec.by_site
     count, manual_s = len(main_site.hosts), MANUAL_RESPONSE_S[answers.staff]
     design = design.at(main_site.site.name) if main_site.site else design
-    tolerated, outage_s, loses, survives = (
+    has_failover, outage_s, loses = (
         _cluster_resilience(answers, design) if count > 1 else _single_server_resilience(answers, bool(standby_sites))
     )
-    sizes = size_servers(answers, prices, _host_duties(main_site), min(tolerated, 1))
+    sizes = size_servers(answers, prices, _host_duties(main_site), int(has_failover))
     standby_sizes = size_servers(answers, prices, _host_duties(standby_sites[0]), 0) if standby_sites else ()
     if not sizes or (standby_sites and not standby_sizes):
         return None
@@ -94,29 +88,22 @@ def cluster_alternative(answers: Answers, prices: Prices, design: Design) -> Alt
     site_downtime_s, name = SITE_DOWNTIME_S[answers.hosting], f"cluster of {count}" if count > 1 else "single server"
     if standby_sites:
         site_downtime_s, name = min(site_downtime_s, manual_s), f"{name} + second site"
-        survives += (
-            f" Also the loss of the main site: a person switches over, in about {format_rough_duration(manual_s)}."
-        )
-        survives += " The latest changes may then be lost." if answers.has_data else ""
     costs = _monthly_costs(answers, prices, sizes, sum(len(site.hosts) > 1 for site in (main_site, *standby_sites)))
-    updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if tolerated else REBOOT_S)
+    updates_s = UPDATES_PER_YEAR * (SWITCHOVER_S if has_failover else REBOOT_S)
     downtime_s = FAILURES_PER_YEAR * (DAY_S if isinf(outage_s) else outage_s) + updates_s + site_downtime_s
-    work = "Somebody who knows Linux reads alerts, checks updates and replaces dead servers."
     hours = (
         2
-        + bool(tolerated)
+        + has_failover
         + ceil(sum(size.count for size in sizes) / 2)
         + 3 * len(standby_sites)
         + answers.app_count // 3
     )
-    alternative = Alternative(
-        name, sizes, costs, outage_s, downtime_s, loses, survives, work, hours, by_holdfast=True
-    )
+    alternative = Alternative(name, sizes, costs, outage_s, downtime_s, loses, hours, by_holdfast=True)
     return replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
 
 
-def _cluster_resilience(answers: Answers, design: Design) -> tuple[int, float, Loss | None, str]:
-    """Return the number of server failures tolerated, the outage and data loss of one failure, and a summary."""
+def _cluster_resilience(answers: Answers, design: Design) -> tuple[bool, float, Loss | None]:
+    """Return whether the cluster survives any one server's failure, and the outage and data loss that it causes."""
     spec, names = design.spec, [host.name for host in design.spec.hosts]
     # The lab's floating address is a placeholder for the real entry point, and cluster files cannot describe DNS
     # health checks.
@@ -135,26 +122,20 @@ def _cluster_resilience(answers: Answers, design: Design) -> tuple[int, float, L
     longest_s = max(*map(outage_s, names), entry_failover_s(answers.hosting) if external_entry else 0)
     copies = len(spec.hosts_of("database"))
     loses = Loss.SECONDS if spec.promises.durability is Durability.PERFORMANCE or copies == 1 else Loss.NEVER
-    if isinf(longest_s):
-        return 0, longest_s, loses, "The death of some servers only."
-    if copies < SERVERS_FOR_TWO_FAILURES or any(isinf(outage_s(*pair)) for pair in combinations(names, 2)):
-        return 1, longest_s, loses, "The death of any one server, with automatic failover."
-    return 2, longest_s, loses, "The death of any two servers, with automatic failover; it is sized for one."
+    return not isinf(longest_s), longest_s, loses
 
 
-def _single_server_resilience(answers: Answers, has_standby: bool) -> tuple[int, float, Loss | None, str]:
+def _single_server_resilience(answers: Answers, has_standby: bool) -> tuple[bool, float, Loss | None]:
     """Return the values of `_cluster_resilience` for a single server."""
     if has_standby:
-        return 0, MANUAL_RESPONSE_S[answers.staff], Loss.SECONDS, "A dead server, by a switch of sites."
-    times_s = rebuild_times_s(answers)
-    loses = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
-    return 0, sum(times_s), loses, _REBUILD_TEXT.format(*map(format_rough_duration, times_s))
+        return False, MANUAL_RESPONSE_S[answers.staff], Loss.SECONDS
+    return False, rebuild_s(answers), None if answers.second_place is SecondPlace.NONE else Loss.HOUR
 
 
-def rebuild_times_s(answers: Answers) -> tuple[float, float, float]:
-    """Return the times until a person responds, to set up servers, and to restore off-site backups."""
+def rebuild_s(answers: Answers) -> float:
+    """Return the time until a person has responded, set up servers, and restored the off-site backups."""
     load = estimate_load(answers)
-    return MANUAL_RESPONSE_S[answers.staff], REBUILD_S, RESTORE_GB_S * (load.data_gb + load.uploads_gb)
+    return MANUAL_RESPONSE_S[answers.staff] + REBUILD_S + RESTORE_GB_S * (load.data_gb + load.uploads_gb)
 
 
 @cache
@@ -186,10 +167,8 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         if is_small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
             name, costs = "shared hosting", (("web space", ceil(prices.shared * answers.app_count)),)
         downtime_s = FAILURES_PER_YEAR * HOSTER_S + UPDATES_PER_YEAR * REBOOT_S + SITE_DOWNTIME_S[Hosting.RENTED]
-        survives = "A dead server, once the provider has repaired it."
-        work = "A hosting company runs the server and its daily backups. You keep the application up to date."
         hours = 1 + answers.app_count // 4
-        alternative = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, hours)
+        alternative = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, hours)
         yield replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
     hosts = [frozenset({"app", "files"})] * app_server_count(answers) + [
         frozenset({"database", "backup"})
@@ -198,10 +177,8 @@ def hosted_alternatives(answers: Answers, prices: Prices) -> Iterator[Alternativ
         cloud = replace(rented, hosting=answers.hosting) if answers.hosting is Hosting.HYPERSCALER else rented
         name, costs = "managed cloud hosting", _monthly_costs(cloud, prices, sizes, 1, prices.managed)
         downtime_s = FAILURES_PER_YEAR * MANAGED_S + UPDATES_PER_YEAR * MINUTE_S + SITE_DOWNTIME_S[cloud.hosting]
-        survives = "The death of any one server, with the provider's automatic failover."
-        work = "A cloud provider runs the platform and any database. A developer adapts the application to them."
         hours = 3 + answers.app_count // 2
-        alternative = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, survives, work, hours)
+        alternative = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, hours)
         yield replace(alternative, misses=tuple(_unmet_goals(alternative, answers, prices)))
 
 
@@ -212,7 +189,7 @@ def app_server_count(answers: Answers) -> int:
 
 def minimum_price(answers: Answers, prices: Prices) -> int:
     """Return the price of the smallest server, excluding the costs that later answers add."""
-    size = Size(1, "", min(prices.servers, key=lambda server: server.price), 0, (), Hardware(0, 0, LEAST_DISK_GB), 0)
+    size = Size(1, "", min(prices.servers, key=lambda server: server.price), 0, Hardware(0, 0, LEAST_DISK_GB))
     return sum(price for item, price in _monthly_costs(answers, prices, [size], 0) if item in ("servers", "disks"))
 
 

@@ -13,13 +13,12 @@ Costs = tuple[tuple[str, int], ...]
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Requests per second in the busiest minutes of the busiest day: today, and at the planning horizon.
+    """Requests per second in the busiest minutes of the busiest day, at the planning horizon.
 
-    ``factors``: the steps of the calculation from the answer to these rates, as (figure, meaning).
+    ``factors``: the steps of the calculation from the answer to this rate, as (figure, meaning).
     ``data_gb``, ``uploads_gb``, ``bucket_gb``: sizes at the horizon for disks. ``logs_gb``: at full retention.
     """
 
-    today_per_s: float
     planned_per_s: float
     factors: tuple[tuple[str, str], ...]
     data_gb: float
@@ -27,31 +26,20 @@ class Load:
     bucket_gb: float
     logs_gb: int
 
-    @property
-    def habits(self) -> list[str]:
-        """The factors that are assumptions about visitor behaviour, such as "8 requests per visit"."""
-        return [
-            f"{figure.lstrip('× ')} {meaning}"
-            for figure, meaning in self.factors
-            if meaning.startswith(("requests", "visits"))
-        ]
-
 
 @dataclass(frozen=True, slots=True)
 class Size:
     """A group of identical servers. ``role`` is their purpose, or "" if all servers do the same work.
 
-    ``capacity_per_s``: the requests served with one server down, if that is tolerated. ``reasons``: (resource,
-    explanation). ``need``: the minimum for each server. ``today_gb``: the disk size that today's data would need.
+    ``capacity_per_s``: the requests served with one server down, if that is tolerated. ``need``: the minimum for
+    each server.
     """
 
     count: int
     role: str
     server: ServerClass
     capacity_per_s: float
-    reasons: tuple[tuple[str, str], ...]
     need: Hardware
-    today_gb: float
 
     def __str__(self) -> str:
         servers = " ".join(filter(None, (str(self.count), self.role, "servers" if self.count > 1 else "server")))
@@ -64,9 +52,9 @@ class Alternative:
     """One way to run the application.
 
     ``costs``: (item, monthly price). ``outage_s``: after one server fails; infinite if that server must return.
-    ``downtime_s``: in a typical year, including site outages. ``survives``, ``work``: a sentence or two on the
-    failures tolerated and the labour needed. ``hours``: labour per month. ``misses``: unmet goals, as (question key,
-    reason). ``loses``: the strictest data loss goal that is met when a server fails; None if all data is lost.
+    ``downtime_s``: in a typical year, including site outages. ``hours``: labour per month.
+    ``misses``: unmet goals, as (question key, reason).
+    ``loses``: the strictest data loss goal that is met when a server fails; None if all data is lost.
     """
 
     name: str
@@ -75,8 +63,6 @@ class Alternative:
     outage_s: float
     downtime_s: float
     loses: Loss | None
-    survives: str
-    work: str
     hours: int
     by_holdfast: bool = False
     misses: tuple[tuple[str, str], ...] = ()
@@ -129,7 +115,6 @@ class Proposal:
     """The outcome of planning. Without ``refusals`` Holdfast fits, and the ``remedies`` are ways to save money.
 
     ``cluster``: the cluster in the cluster file, if one can be built. ``alternatives`` include it, cheapest first.
-    ``off_peak``: the same cluster, sized for the time between rare peaks, if that is much cheaper.
     """
 
     answers: Answers
@@ -137,7 +122,5 @@ class Proposal:
     load: Load
     cluster: Alternative | None = None
     alternatives: tuple[Alternative, ...] = ()
-    advice: tuple[str, ...] = ()
-    off_peak: Alternative | None = None
     refusals: tuple[Refusal, ...] = ()
     remedies: tuple[Remedy, ...] = ()

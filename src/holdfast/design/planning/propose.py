@@ -13,7 +13,7 @@ from holdfast.design.planning.alternatives import (
     hosted_alternatives,
     sketch_design,
 )
-from holdfast.design.planning.answers import Answers, Hosting, Loss, SecondPlace
+from holdfast.design.planning.answers import Answers, Loss, SecondPlace
 from holdfast.design.planning.first_file import (
     MIN_SERVERS,
     SERVERS_FOR_TWO_FAILURES,
@@ -31,8 +31,6 @@ from holdfast.model.fields import FieldError
 Planner = Callable[[Answers], Proposal]
 # A saving is suggested only if it reduces the price to less than this share.
 MAX_SAVING_RATIO = 0.75
-# The busiest day between rare peaks, as a multiple of the usual traffic.
-OFF_PEAK = 3
 
 
 def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None = None) -> tuple[Proposal, str]:
@@ -124,14 +122,7 @@ def _evaluate_design(answers: Answers, prices: Prices, design: Design) -> Propos
         if alternative
     }
     alternatives = tuple(sorted(by_name.values(), key=lambda alternative: alternative.monthly))
-    proposal = Proposal(
-        answers, prices, estimate_load(answers), chosen, alternatives, verdict.advice(answers, design.spec)
-    )
-    if chosen and answers.peak >= verdict.RARE_PEAK and answers.hosting not in (Hosting.OWN, Hosting.VPS):
-        off_peak = cluster_alternative(replace(answers, peak=OFF_PEAK, rush=None), prices, design)
-        proposal = replace(
-            proposal, off_peak=off_peak if off_peak and off_peak.monthly < MAX_SAVING_RATIO * chosen.monthly else None
-        )
+    proposal = Proposal(answers, prices, estimate_load(answers), chosen, alternatives)
     return replace(proposal, refusals=tuple(verdict.missed_goals(proposal)))
 
 

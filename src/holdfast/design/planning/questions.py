@@ -74,7 +74,7 @@ QUESTIONS = {
     ),
     "page_ms": Question("How much processor time does one request take?", "", "30 ms", parsers.parse_page_ms),
     "name": Question("What is the cluster called?", "the folder's name"),
-    "notes": Question("Does anything else matter? It will be listed as an open question.", "no"),
+    "notes": Question("Does anything else matter? The plan will list it as not used.", "no"),
 }
 MULTIPLE_CHOICE_KEYS = ("software", "database", "extras")
 NOT_ASKED = ("horizon", "servers", "page_ms")

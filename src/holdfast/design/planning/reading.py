@@ -47,7 +47,7 @@ _REMARK = r"\(([^()]*)\)"
 
 
 def validate_answer(key: str, text: str) -> str:
-    """Validate an answer and return it normalized, or "" for "I don't know". Raises WordError."""
+    """Validate an answer and return it normalized, or "" for "I don't know". Raises FieldError."""
     text = " ".join(text.split())
     if len(text) > LONGEST_ANSWER or not text.isprintable():
         raise FieldError(f"must be at most {LONGEST_ANSWER} printable characters")
@@ -119,7 +119,7 @@ def _implied_extras(normalized: str) -> list[Extra]:
 
 
 def interpret_answers(given: Mapping[str, str]) -> Answers:
-    """Interpret `validate_answer` answers, assuming defaults for missing ones. Raises WordError if they conflict."""
+    """Interpret `validate_answer` answers, assuming defaults for missing ones. Raises FieldError if they conflict."""
     given = {key: given[key] for key in QUESTIONS if given.get(key)}
     values: dict[str, Any] = {"rush": None, "existing_size": extract_hardware(given.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []

@@ -1,14 +1,13 @@
 """Estimate the load from the answers, and size the servers for it. Most constants are rules of thumb."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from math import ceil, inf, prod
 
 from holdfast.design.planning.answers import Answers, Business, Extra, SecondPlace, Storage
 from holdfast.design.planning.parsers import Hardware, Traffic, TrafficUnit
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, format_estimate, format_months
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, format_months
 
 # The kinds of layers that use the resources of one server.
 Duties = frozenset[str]
@@ -56,7 +55,6 @@ def estimate_load(answers: Answers) -> Load:
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
     return Load(
-        usual_per_s * answers.peak,
         usual_per_s * answers.peak * growth,
         ((str(traffic), "at the peak" if answers.rush else "usually"), *per_second, *steps),
         answers.data_gb + years * answers.data_growth_gb,
@@ -116,7 +114,7 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead
 
     ``dead`` is the number of hosts that may be down at peak load.
     """
-    load, load_today, sizes = estimate_load(answers), estimate_load(replace(answers, horizon_s=0)), []
+    load, sizes = estimate_load(answers), []
     cpus = processors_needed(answers, load) * CLUSTER_OVERHEAD
     serving = max(1, sum("app" in duties for duties in hosts) - dead)
     has_database = any("database" in duties for duties in hosts)
@@ -136,11 +134,8 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead
             "a staging copy": runs_app * 2 * IDLE_GB * (Extra.STAGING in answers.extras),
             "the database's cache": runs_db * max(hot_gb(load), IDLE_GB * len(answers.databases)),
         }
-        disk = max(
-            (_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts),
-            key=lambda usage: sum(usage.values()),
-        )
-        disk_gb = max(LEAST_DISK_GB, _round_up(sum(disk.values()) / MAX_DISK_USAGE, 20))
+        used_gb = max(_disk_usage_gb(answers, load, duties, has_database) for duties in role_hosts)
+        disk_gb = max(LEAST_DISK_GB, _round_up(used_gb / MAX_DISK_USAGE, 20))
         min_cpus = busy + IDLE_PROCESSORS
         adequate = [
             candidate
@@ -150,20 +145,6 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead
         if not adequate or disk_gb > LARGEST_DISK_GB:
             return ()
         server = min(adequate, key=lambda candidate: candidate.price)
-        down_text = f", with {dead} of the servers down" if dead else ""
-        disk_text = "each can take over from the fullest, with" if role_hosts[1:] else "up to"
-        reasons = (
-            (
-                "processors",
-                f"{ceil(10 * min_cpus) / 10:g} needed to stay below "
-                f"{MAX_CPU_LOAD * 100:.0f} % load at the peak{down_text}",
-            ),
-            ("memory", _format_breakdown(memory)),
-            (
-                "disk",
-                f"in {format_months(answers.horizon_s)}, {disk_text} {_format_breakdown(disk)}; a fifth stays free",
-            ),
-        )
         need, owned = Hardware(ceil(min_cpus), ceil(sum(memory.values())), disk_gb), answers.existing_size
         if (
             owned
@@ -175,10 +156,7 @@ def size_servers(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead
                 update={"processors": int(owned.processors), "memory_gb": int(owned.memory_gb)}
             )
         capacity_per_s = load.planned_per_s * (server.processors - IDLE_PROCESSORS) / busy if busy else inf
-        today_gb = max(
-            sum(_disk_usage_gb(answers, load_today, duties, has_database).values()) for duties in role_hosts
-        )
-        sizes.append(Size(len(role_hosts), role, server, capacity_per_s, reasons, need, today_gb / MAX_DISK_USAGE))
+        sizes.append(Size(len(role_hosts), role, server, capacity_per_s, need))
     return tuple(sizes)
 
 
@@ -192,28 +170,24 @@ def _role(duties: Duties, has_database: bool) -> str:
     return " and ".join(name for kind, name in names.items() if kind in duties) or "auxiliary"
 
 
-def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
+def _disk_usage_gb(answers: Answers, load: Load, duties: Duties, has_database: bool) -> float:
     # Any kind of application may hold nearly all of the data. Those of one kind share it evenly.
     sharing_apps = min((app.count for app in answers.apps if app.software.sample != "static"), default=1)
     staged_share, logs_copies = (
         (Extra.STAGING in answers.extras) / sharing_apps,
         2 if load.logs_gb > LEAST_LOGS_GB else 1,
     )
-    uses = (
-        ("database", "the database with room to work", DATABASE_DISK_FACTOR * load.data_gb),
-        ("database", "a restore test", load.data_gb),
-        ("files", "working files" if load.bucket_gb else "uploads", load.uploads_gb),
-        ("backup", "backups", backups_gb(load, has_database)),
-        ("app", "releases", answers.app_count - 1),
-        ("app", "a staging copy", staged_share * (load.data_gb + load.uploads_gb)),
-        ("logs", "logs and their archive at full retention", load.logs_gb * logs_copies),
-        ("metrics", "metrics", METRICS_GB),
-    )
-    return {"the system": SYSTEM_DISK_GB, **{purpose: size for kind, purpose, size in uses if kind in duties}}
-
-
-def _format_breakdown(sizes_gb: dict[str, float]) -> str:
-    return ", ".join(f"{format_estimate(size)} GB for {purpose}" for purpose, size in sizes_gb.items() if size)
+    gb_by_duty = {
+        # A restore test needs a second copy of the data.
+        "database": DATABASE_DISK_FACTOR * load.data_gb + load.data_gb,
+        "files": load.uploads_gb,
+        "backup": backups_gb(load, has_database),
+        # Releases, and a staging copy.
+        "app": answers.app_count - 1 + staged_share * (load.data_gb + load.uploads_gb),
+        "logs": load.logs_gb * logs_copies,
+        "metrics": METRICS_GB,
+    }
+    return SYSTEM_DISK_GB + sum(size_gb for duty, size_gb in gb_by_duty.items() if duty in duties)
 
 
 def _round_up(value: float, step: int) -> int:

@@ -21,7 +21,6 @@ class Database:
 
 DEFAULT_DATABASE = Database("PostgreSQL", "postgres", 200)
 MYSQL = Database("MySQL", "galera", 500)
-MYSQL_ADVICE = "MySQL here means MariaDB with Galera, which differs a little and requires TLS. Try an import early."
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
 SQLITE = Database("SQLite", instead="continuous off-site backups, such as Litestream's, on one server")
 DATABASES = {
@@ -69,31 +68,25 @@ class Software:
         return self.name
 
 
-_PLUGINS = "You will update WordPress and its plugins on a staging copy or by a release, not on the live site."
-_PHP = "The servers have PHP 8.4 only, and code is read-only there. Check that your version and plugins allow both."
-_OLD = "Old code must first be ported to PHP 8.4, which is not in the price. `holdfast check` finds the usual faults."
-_UNTRIED = "Holdfast has no tested example for {}. It runs as an ordinary program: try yours in a lab."
-_IMAGE = "A container cannot use shared folders, so its uploads belong in object storage. You patch its image."
-_OTHER = "Your software must run on Debian 13, speak HTTP, and run on several servers at once. Ask its maker."
-OLD_PHP = Software("old PHP", 100, "php", MYSQL, advice=_OLD)
-PHP = Software("PHP", 100, "php", MYSQL, advice=_PHP)
-CONTAINER = Software("container", sample="container", advice=_IMAGE)
+OLD_PHP = Software("old PHP", 100, "php", MYSQL)
+PHP = Software("PHP", 100, "php", MYSQL)
+CONTAINER = Software("container", sample="container")
 # Products whose pages are mostly the same for every visitor.
 CACHEABLE = ("WordPress", "Drupal", "Joomla", "TYPO3", "MediaWiki")
 SOFTWARE = {
-    Software("WordPress", 150, "wordpress", MYSQL, advice=_PLUGINS): "",
-    Software("WooCommerce", 300, "wordpress", MYSQL, advice=_PLUGINS): ": WordPress with WooCommerce",
+    Software("WordPress", 150, "wordpress", MYSQL): "",
+    Software("WooCommerce", 300, "wordpress", MYSQL): ": WordPress with WooCommerce",
     PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki, Matomo, phpBB",
-    Software("PHP shop", 300, "php", MYSQL, advice=_PHP): ": Magento, Shopware, PrestaShop",
+    Software("PHP shop", 300, "php", MYSQL): ": Magento, Shopware, PrestaShop",
     OLD_PHP: "written before 2021 and not ported since: PHP 5, PHP 7",
     Software("Python"): ": Django, Flask, FastAPI, Wagtail",
     Software("Node.js", 20, "node"): ": Node, NodeJS, Express, Next.js, NestJS, Nuxt, Strapi",
-    Software("Rails", 80, worker_gb=0.75, advice=_UNTRIED.format("your own Rails code")): ": Ruby, Ruby on Rails",
-    Software("Java", 30, worker_gb=1.0, advice=_UNTRIED.format("Java")): ": Spring Boot, Tomcat, Kotlin",
+    Software("Rails", 80, worker_gb=0.75): ": Ruby, Ruby on Rails",
+    Software("Java", 30, worker_gb=1.0): ": Spring Boot, Tomcat, Kotlin",
     Software("binary", 20): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
     CONTAINER: "one image that serves HTTP: Docker",
     Software("static", 2, "static", NO_DATABASE, 0.1): "only files: HTML, Hugo, Jekyll",
-    Software("other", 100, worker_gb=1.0, advice=_OTHER): "any other web application for Linux",
+    Software("other", 100, worker_gb=1.0): "any other web application for Linux",
     Software(
         "Windows",
         unfit="your application needs Windows, and Holdfast runs on Debian only",

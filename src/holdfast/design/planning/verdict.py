@@ -5,16 +5,13 @@ from dataclasses import replace
 from math import ceil, isinf
 
 from holdfast.design.planning import software
-from holdfast.design.planning.alternatives import APP_PROCESSORS, minimum_price
+from holdfast.design.planning.alternatives import minimum_price
 from holdfast.design.planning.answers import Answers, Business, Hosting, SecondPlace, Staff
-from holdfast.design.planning.first_file import USUAL_RTO_S
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Refusal
-from holdfast.design.planning.size import LARGEST_DISK_GB, connections_needed, estimate_load, processors_needed
-from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, format_estimate, format_months
+from holdfast.design.planning.size import LARGEST_DISK_GB, processors_needed
+from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, format_estimate
 from holdfast.model.spec import Spec
-from holdfast.model.storage import BackupOptions
-from holdfast.model.templates import render
 
 # From these sizes on, object storage and dedicated servers are much cheaper than five copies on cloud volumes.
 MUCH_DATA_GB, DEDICATED_GB = 100, 500
@@ -189,18 +186,3 @@ def savings(proposal: Proposal) -> Iterator[Change]:
         yield Change("rent from a cheaper provider", {"hosting": Hosting.HETZNER})
     if proposal.load.logs_gb > MUCH_LOGS_GB and answers.logs_s > 3 * MONTH_S:
         yield Change("keep logs for 90 days, if the law allows", {"logs": "90days"})
-
-
-def advice(answers: Answers, spec: Spec) -> tuple[str, ...]:
-    """Return advice for the buyer of a cluster, the most important first."""
-    facts = {
-        "off_site": any(
-            destination.elsewhere for layer in spec.of_kind("backup") for destination in BackupOptions.of(layer).to
-        ),
-        "early_failover": software.DEFAULT_DATABASE in answers.databases and answers.outage_s < USUAL_RTO_S,
-        "busy": processors_needed(answers, estimate_load(answers)) > APP_PROCESSORS,
-        "connections": connections_needed(answers),
-        "horizon": format_months(answers.horizon_s),
-    }
-    text = render(__package__, "advice.txt.j2", answers=answers, spec=spec, software=software, **facts)
-    return tuple(filter(None, text.splitlines()))

@@ -1,1 +1,1 @@
-"""The design document of a cluster, written for its owners, reviewers and future operators."""
+"""The design document of a cluster: whether it fits, its servers and price, and what each failure costs."""
