@@ -32,7 +32,7 @@ class Settled(Machine):
     says: str = ""
 
     def __post_init__(self) -> None:
-        self.ledger["design"] = "an earlier one"
+        self.ledger |= {"design": "an earlier one", "version": "1.0.0"}
 
     def answer(self, argv: tuple[str, ...], stdin: bytes) -> Output:
         """Answer as a `Machine`, or say what was put into its mouth."""

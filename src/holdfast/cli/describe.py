@@ -58,4 +58,4 @@ def _load_subject(file: Path, answers_file: Path | None) -> Subject:
     # The answers do not break the data size down by application.
     moves = {app.name: estimate_move(app.name, past, answers if len(apps) == 1 else None) for app in apps}
     findings = (*weaknesses(file, design.spec), *source_findings(file, design))
-    return Subject(design, findings, proposal, past, moves)
+    return Subject(design, findings, proposal, moves=moves)

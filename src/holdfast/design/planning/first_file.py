@@ -107,7 +107,7 @@ def app_folders(answers: Answers) -> dict[str, App]:
 
 
 def first_file(name: str, servers: Servers, answers: Answers = DEFAULT_ANSWERS, sizes: Sequence[Size] = ()) -> str:
-    """Return the text of a cluster file, which begins with the reasons for the ``sizes`` of its servers."""
+    """Return the text of a cluster file, which begins with the ``sizes`` of its servers."""
     load, count = estimate_load(answers), len(servers.hosts)
     # Drills measure the layer that is called database.
     databases = {
