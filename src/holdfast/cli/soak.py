@@ -10,9 +10,9 @@ from holdfast.model.errors import UsageError
 
 
 def soak(
-    _steps: Annotated[str, typer.Option("--steps", hidden=True)] = "",
-    _only: Annotated[str, typer.Option("--only", hidden=True)] = "",
-    _seed: Annotated[str, typer.Option("--seed", hidden=True)] = "",
+    _steps: Annotated[str, typer.Option("--steps", help="Ignored.", hidden=True)] = "",
+    _only: Annotated[str, typer.Option("--only", help="Ignored.", hidden=True)] = "",
+    _seed: Annotated[str, typer.Option("--seed", help="Ignored.", hidden=True)] = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
