@@ -200,7 +200,7 @@ def test_the_sizes_are_for_the_servers_of_the_file() -> None:
 
 
 def test_without_a_floating_address_the_others_do_not_simply_go_on() -> None:
-    assert "some visitors cannot reach the service until" in document("no address")
+    assert "Some visitors cannot reach the service until" in document("no address")
     assert claimed_s(row(document("balancer"), "Any one server fails")[0]) == 15
 
 

@@ -105,7 +105,7 @@ def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, suffix: str, tm
     for command in ("init", "check", "render files", "describe design.html"):
         run(folder, holdfast, *command.split())
     assert any((folder / "files").rglob("nginx.conf"))
-    assert "PostgreSQL" in (folder / "design.html").read_text()
+    assert "postgres" in (folder / "design.html").read_text()
 
     (example,) = tmp_path.glob(f"venvs/holdfast-ha/lib/*/site-packages/holdfast/{EXAMPLE.name}")
     # A copy, because the clone may have the state of a demo.
