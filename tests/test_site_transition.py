@@ -131,13 +131,6 @@ def nobody(_host: object) -> NoReturn:
     raise AssertionError
 
 
-def test_the_layout_of_an_earlier_version_is_renewed_though_no_server_changes(tmp_path: Path) -> None:
-    for standby in ("", "south"):
-        write_layout(tmp_path, replace(layout_of(design("az")), standby=standby))
-        moves = asyncio.run(transition_to(design("az"), tmp_path, frozenset(), nobody).checked(Fleet({}, {}), {}))
-        assert bool(moves) != bool(standby)
-
-
 def test_only_the_key_of_a_host_that_has_left_is_forgotten(tmp_path: Path) -> None:
     known, before = KnownKeys(tmp_path / "known_hosts.json"), layout_of(design("abcz"))
     for host in before.hosts:

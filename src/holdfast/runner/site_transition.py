@@ -70,7 +70,7 @@ class TwoSiteTransition(Transition):
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
         """Describe the transition, even if only the layout changes, because an empty plan is not applied."""
-        stale = not self.now.standby or not self.without.issuperset(self.now.outdated)
+        stale = not self.without.issuperset(self.now.outdated)
         return await Transition.checked(self, fleet, host_states) or ("record what runs at each site",) * stale
 
     def record(self, layout: Layout) -> None:
