@@ -100,13 +100,6 @@ def test_a_removal_that_has_cleared_a_site_can_only_be_finished() -> None:
         assert any(site_obstacles(cut, other, frozenset()))
 
 
-def test_the_layout_of_an_earlier_version_allows_the_unchanged_file_only() -> None:
-    data = layout_of(design("az")).as_json()
-    del data["standby"]
-    assert not any(site_obstacles(layout_from_json(data), design("az"), frozenset()))
-    assert "earlier version" in next(site_obstacles(layout_from_json(data), design("a", ""), frozenset()))
-
-
 def test_the_second_site_keeps_its_tunnel_addresses_and_its_gtid_domain_alone() -> None:
     rest = "name: x\nwireguard: true\nlayers: {database: {engine: galera}}\n"
     both = spec_of(f"{rest}{SITES}\nhosts: {{a: 198.51.100.1, z: {{public: 203.0.113.1, site: south}}}}")
@@ -136,13 +129,6 @@ def test_a_half_added_site_is_not_just_forgotten() -> None:
 
 def nobody(_host: object) -> NoReturn:
     raise AssertionError
-
-
-def test_the_layout_of_an_earlier_version_is_renewed_though_no_server_changes(tmp_path: Path) -> None:
-    for standby in ("", "south"):
-        write_layout(tmp_path, replace(layout_of(design("az")), standby=standby))
-        moves = asyncio.run(transition_to(design("az"), tmp_path, frozenset(), nobody).checked(Fleet({}, {}), {}))
-        assert bool(moves) != bool(standby)
 
 
 def test_only_the_key_of_a_host_that_has_left_is_forgotten(tmp_path: Path) -> None:

@@ -1,28 +1,24 @@
-"""The ``lab soak`` command: put a lab copy through years of operations and faults."""
+"""The ``lab soak`` command, ``soak`` in version 1.0, which now only says where the soak test has gone."""
 
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import FileOption, SeedOption
+from holdfast.cli.common import FileOption
 from holdfast.cli.terminal import YesOption
-from holdfast.soak.plan import Kind
+from holdfast.model.errors import UsageError
 from holdfast.workflows.clusters import CLUSTER_FILE
-from holdfast.workflows.drill_suite import choose_seed
-from holdfast.workflows.soak import soak_lab_copy
 
 
 def lab_soak(
-    count: Annotated[int, typer.Option("--steps", min=1, help="How many steps.")] = 20,
-    only: Annotated[
-        list[Kind] | None, typer.Option("--only", metavar="STEP", help="Only this kind of step. May be repeated.")
-    ] = None,
-    seed: SeedOption = None,
+    _steps: Annotated[str, typer.Option("--steps", help="Ignored.", hidden=True)] = "",
+    _only: Annotated[str, typer.Option("--only", help="Ignored.", hidden=True)] = "",
+    _seed: Annotated[str, typer.Option("--seed", help="Ignored.", hidden=True)] = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
-    """Put a lab copy through operations and faults in random order, while clients order and upload.
-
-    After each step nothing may be lost, the cluster must become healthy by itself, and the plan must be empty.
-    """
-    soak_lab_copy(file, count, only or (), choose_seed(seed), yes)
+    """The soak test is now a script in Holdfast's repository; this command only says how to run it."""
+    raise UsageError(
+        "the soak test is now a script for developers, with the same options. In a clone of Holdfast's repository, "
+        f"run: sudo .venv/bin/python -m scripts.soak --file {file.resolve()} (see docs/how-to/soak.md)"
+    )

@@ -102,7 +102,7 @@ VERBS = {
     "show": Verb(LOOK, "The design document, topology, configuration, history and web console."),
     "show design": Verb(
         FIRST,
-        "Write the design document: goals, costs, failures, test results.",
+        "Write the design document: servers, price, failures.",
         ("holdfast show design cluster.html", "holdfast show design | less"),
     ),
     "show topology": Verb(
@@ -345,8 +345,8 @@ VERBS = {
     "lab demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast lab demo",)),
     "lab soak": Verb(
         PROVE,
-        "Put a lab copy through years of operations and faults.",
-        ("sudo holdfast lab soak", "sudo holdfast lab soak --seed 7 --steps 5 --only restore --only power-cut"),
+        "Moved: the soak test is now a script for developers.",
+        ("holdfast lab soak",),
     ),
     "drill": Verb(PROVE, "Put the cluster through failures or load, and count what clients lose."),
     "drill list": Verb(PROVE, "The drills this cluster allows.", ("holdfast drill list",)),

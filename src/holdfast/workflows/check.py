@@ -16,7 +16,6 @@ from holdfast.model.grouping import group_by_key
 from holdfast.model.tree import Tree
 from holdfast.views.terminal import say
 from holdfast.views.text import counted
-from holdfast.workflows.untried import warn_of_untried
 
 MAX_REPEATED_FINDINGS = 3
 
@@ -26,7 +25,6 @@ def summarize_file(file: Path, design: Design) -> None:
     spec = design.spec
     if not spec.patch_every:
         say('this file schedules no security updates: run holdfast host patch, or add patch: {every: "Sun 03:00"}')
-    warn_of_untried(spec)
     size = f"{counted(len(design.members), 'member')} on {counted(len(spec.hosts), 'host')}"
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
 

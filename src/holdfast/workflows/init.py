@@ -30,7 +30,6 @@ from holdfast.views.proposal import proposal_lines
 from holdfast.views.terminal import say, show
 from holdfast.views.text import format_list
 from holdfast.workflows.clusters import open_design
-from holdfast.workflows.untried import warn_of_untried
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
 SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
@@ -99,7 +98,6 @@ def _write_cluster_file(file: Path, text: str, answers: Answers, servers: Server
     for folder, app in folders.items():
         if not folder.exists():
             _write_sample(folder, app.software.sample, app.layout.root)
-    warn_of_untried(spec)
     lab_commands = (
         "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast show design"
     )
