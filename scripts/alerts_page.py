@@ -4,12 +4,13 @@ import re
 import textwrap
 from functools import cache
 
-import house
+from test_contract import home
+
 from holdfast.components import registry
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import MetricsTerms
-from pages import FRESH
-from test_contract import home
+from scripts.pages import FRESH
+from tests.support import project
 
 INTRODUCTION = """\
 Each alert that a cluster can send has a section here, to which its message leads
@@ -31,7 +32,7 @@ def alerts() -> dict[str, Alert]:
 
 def written() -> dict[str, str]:
     """Return the sections of every component's alerts.md, with links that work from the reference page."""
-    texts = (path.read_text().replace("../../../../docs/", "../") for path in house.COMPONENTS.glob("*/alerts.md"))
+    texts = (path.read_text().replace("../../../../docs/", "../") for path in project.COMPONENTS.glob("*/alerts.md"))
     return dict(each.strip().split("\n\n", 1) for text in texts for each in text.split("\n## ")[1:])
 
 

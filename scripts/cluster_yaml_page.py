@@ -11,7 +11,7 @@ from holdfast.model.contract import Component
 _INTRODUCTION = """\
 # cluster.yaml
 
-<!-- Written by tests/test_load_sources.py from the schema: run `make docs` after you change an option. -->
+<!-- Written by tests/design/test_load_sources.py from the schema: run `make docs` after you change an option. -->
 
 One YAML 1.2 file describes a cluster. Unknown keys are errors, the order of keys and of hosts in a layer has no
 meaning, and `no`, `on` and `yes` are strings, not booleans. `holdfast check --explain` shows every setting of a file

@@ -1,8 +1,8 @@
 """The generated page that sets the guarantees of the database engines side by side."""
 
 from holdfast.model.guarantees import Feature, Guarantees
-from pages import FRESH
-from sqlkit import ENGINES, guarantees_of
+from scripts.pages import FRESH
+from tests.support.databases import ENGINES, guarantees_of
 
 INTRO = """\
 What each database engine guarantees, and what it cannot do. `holdfast check`, `describe` and `restore` take their

@@ -10,9 +10,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from test_contract import home
 from typer.core import TyperArgument
 
-import house
 from holdfast.cli.dispatch import load_command
 from holdfast.cli.measurements import estimate_move
 from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS
@@ -32,9 +32,9 @@ from holdfast.model.errors import Exit
 from holdfast.model.fault import Fault
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
-from test_contract import home
+from tests.support import project
 
-FRESH = "<!-- Written by tests/test_docs.py: `make docs` after a change. -->"
+FRESH = "<!-- Written by tests/repository/test_docs.py: `make docs` after a change. -->"
 # What a page would repeat so often, it says once.
 COMMON = 5
 EXIT_MEANINGS = {
@@ -209,7 +209,7 @@ def _component_row(component: Component) -> str:
 
 
 def _purpose(name: str) -> str:
-    doc = ast.get_docstring(house.tree(house.COMPONENTS / name / "__init__.py")) or ""
+    doc = ast.get_docstring(project.tree(project.COMPONENTS / name / "__init__.py")) or ""
     return doc.splitlines()[0].rstrip(".")
 
 

@@ -17,13 +17,13 @@ from holdfast.soak.cluster_file import without_added_hosts
 from holdfast.soak.features import Features, Pair, feature_pairs, features_of
 from holdfast.soak.plan import Kind, unsupported_reason
 from holdfast.soak.record import MATRIX_PAGE, RECORD_FILE, Record, SoakRun, read_record
-from house import ROOT
-from lab.soak_files import FILES, IMPOSSIBLE
+from tests.support.lab.soak_files import FILES, IMPOSSIBLE
+from tests.support.project import ROOT
 
 TEMPLATE = """\
 # What has run together
 
-<!-- Written by tests/soak_matrix.py from src/holdfast/soak/record.toml: `make docs` after a change. -->
+<!-- Written by scripts/soak_matrix.py from src/holdfast/soak/record.toml: `make docs` after a change. -->
 
 The [soak tests](how-to/soak.md) that Holdfast has had in the lab. `holdfast check` and `holdfast init` read the
 same record, and name the pairs of your file's features that are missing here.

@@ -12,9 +12,9 @@ from functools import cache
 
 import pytest
 
-import effort
 from holdfast.lab.lab import lab_obstacle
-from patience import PATIENCE, UNJUDGED, patience
+from tests.support import effort
+from tests.support.cpu_steal import PATIENCE, UNJUDGED, patience
 
 IN_CI = os.environ.get("CI", "").lower() in ("1", "true", "yes")
 

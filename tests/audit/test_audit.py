@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from test_views import shown
 
 from holdfast.audit import access, packages, ports
 from holdfast.audit.facts import Facts, read_facts
@@ -28,8 +29,7 @@ from holdfast.design.load import load
 from holdfast.design.parse import parse
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 from holdfast.views.description.page import render_description_html
-from house import ROOT
-from test_views import shown
+from tests.support.project import ROOT
 
 NOW = datetime(2026, 12, 24, 21, tzinfo=UTC)
 KEY = {"kind": "ssh-ed25519", "bits": 0, "fingerprint": "SHA256:abc", "comment": "anna@laptop"}

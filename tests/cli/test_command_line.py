@@ -16,14 +16,14 @@ from pathlib import Path
 
 import pytest
 
-import house
-from clikit import Desk, a_shop
 from holdfast.cli.dispatch import PACKAGE, load_command
 from holdfast.cli.remote_command import stream_command
 from holdfast.cli.terminal import Format, emit
 from holdfast.cli.verbs import VERBS
 from holdfast.model.errors import Exit
 from holdfast.wire.local import LocalWire
+from tests.support import project
+from tests.support.cli import Desk, a_shop
 
 CLI = (sys.executable, "-m", "holdfast")
 BROKEN = "name: Shop\nhosts: {a: 10.0.0.1}\nlayers:\n  database: {hosts: [b]}\n"
@@ -317,5 +317,5 @@ def test_the_list_of_verbs_loads_none_of_them() -> None:
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
     light = {f"{PACKAGE}.{name}" for name in ("dispatch", "ownership", "version", "terminal", "verbs")}
-    assert {each for each in modules if house.layer(each) not in ("", "model")} == {PACKAGE, *light}
+    assert {each for each in modules if project.layer(each) not in ("", "model")} == {PACKAGE, *light}
     assert not modules & {"holdfast.model.spec", "holdfast.model.component"}

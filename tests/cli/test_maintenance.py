@@ -20,8 +20,7 @@ from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from holdfast.model.event import Event
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.releases import Releases
-
-ROOT = Path(__file__).parents[1]
+from tests.support.project import ROOT
 
 
 @pytest.fixture

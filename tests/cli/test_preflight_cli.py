@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from clikit import Desk, a_shop
 from holdfast.cli import preflight as verb
 from holdfast.model.errors import Exit
 from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, refusal, warning
+from tests.support.cli import Desk, a_shop
 
 
 @pytest.fixture

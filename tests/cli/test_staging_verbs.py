@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from clikit import Desk, Settled
 from holdfast.design.design import make_design
 from holdfast.design.layout import layout_of
 from holdfast.design.load import load
 from holdfast.model.errors import Exit
 from holdfast.model.probes import Output
 from holdfast.runner.transition import write_layout
-from machine import Data
+from tests.support.cli import Desk, Settled
+from tests.support.fake_machine import Data
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-import sqlkit
 from holdfast.components.galera import recovery
 from holdfast.components.galera.build import SST_PROGRAMS
 from holdfast.components.galera.names import import_database_name, replaced_database_name
@@ -27,6 +26,7 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from holdfast.model.templates import render
 from holdfast.runner.onhost.users import lacks_group
+from tests.support import databases
 
 
 def lay(folder: Path, *names: str) -> None:
@@ -110,7 +110,7 @@ def test_a_dead_copy_of_postgres_counts_as_stopped(tmp_path: Path) -> None:
 
 def test_a_replica_whose_rewind_was_cut_off_is_copied_anew(tmp_path: Path) -> None:
     (tmp_path / "backup_label").touch()
-    assert not wal.has_checkpoint(sqlkit.facts(data=str(tmp_path)), wal.Control("7", 1, 40, was_primary=False))
+    assert not wal.has_checkpoint(databases.facts(data=str(tmp_path)), wal.Control("7", 1, 40, was_primary=False))
 
 
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:

@@ -11,6 +11,8 @@ from threading import Event
 from typing import Any
 
 import pytest
+from test_files import design, settings
+from test_galera_backups import full, log
 
 from holdfast.components.galera import names
 from holdfast.components.galera.readings import read_member
@@ -29,9 +31,7 @@ from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, put_values
 from holdfast.model.probes import Output, Reading, State
-from lab.storage import sftp_storage
-from test_files import design, settings
-from test_galera_backups import full, log
+from tests.support.lab.storage import sftp_storage
 
 TEXT = """\
 name: blog

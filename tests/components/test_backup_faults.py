@@ -3,6 +3,9 @@
 from dataclasses import replace
 
 import pytest
+from test_files import design, settings
+from test_galera_backups import full, log
+from test_last_copies import KEEP_S, NOW, gone, made
 
 from holdfast.components.galera.service.catalog import last_backup
 from holdfast.components.pgbackrest.service.backups import due_kind
@@ -10,9 +13,6 @@ from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, is_due, retention_start
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from test_files import design, settings
-from test_galera_backups import full, log
-from test_last_copies import KEEP_S, NOW, gone, made
 
 APART = """\
 name: blog

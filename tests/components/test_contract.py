@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
-import house
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
@@ -24,8 +23,9 @@ from holdfast.model.probes import Output, Probe, State, reading_of
 from holdfast.model.spec import Spec
 from holdfast.model.staging import Staging
 from holdfast.model.templates import program_source
+from tests.support import project
 
-EXAMPLE = house.ROOT / "cluster.yaml"
+EXAMPLE = project.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
 # The golden files must not change with every line of the example shop, or of a program that services share.
 SOURCE_DIGEST, PROGRAM_DIGEST = "0" * 64, re.compile('(?<="program": ")[0-9a-f]{12}')
@@ -74,7 +74,7 @@ def members(layout: str) -> Iterator[tuple[Member, tuple[Part, ...]]]:
 
 def test_no_command_of_root_keeps_the_environment_of_a_service() -> None:
     bare = re.compile(r"^Exec\w+=[-@:]*\+", re.MULTILINE)
-    found = [each.name for each in house.COMPONENTS.glob("*/templates/*.j2") if bare.search(each.read_text())]
+    found = [each.name for each in project.COMPONENTS.glob("*/templates/*.j2") if bare.search(each.read_text())]
     assert found == [], "write {{ as_root }}"
 
 
@@ -133,7 +133,7 @@ def probes(component: str) -> dict[str, Probe]:
 
 
 def samples(component: str) -> list[Path]:
-    return sorted((house.COMPONENTS / component / "samples").glob("*.json"))
+    return sorted((project.COMPONENTS / component / "samples").glob("*.json"))
 
 
 def probe_of(sample: Path) -> str:
@@ -219,9 +219,9 @@ def rendered(component: str) -> dict[str, str]:
 
 def programs(component: str) -> dict[str, str]:
     """Text → name of what a component ships as it is: a golden copy would show nothing that the file does not."""
-    folder, every = house.COMPONENTS / component, house.COMPONENTS.glob("*/readings.py")
+    folder, every = project.COMPONENTS / component, project.COMPONENTS.glob("*/readings.py")
     readers = {path.read_text(): f"readings.py of {path.parent.name}" for path in every}
-    modules = (path for floor in ("host", "model") for path in (house.SRC / floor).glob("*.py"))
+    modules = (path for floor in ("host", "model") for path in (project.SRC / floor).glob("*.py"))
     shared = {path.read_text(): f"{path.parent.name}/{path.name}" for path in modules}
     # A template that takes no values is a program like any other.
     kinds = ("service/*.py", *(f"templates/*.{kind}.j2" for kind in ("sh", "js", "html", "css")))
@@ -232,12 +232,12 @@ def programs(component: str) -> dict[str, str]:
 
 
 def golden(component: str) -> dict[str, str]:
-    folder = house.COMPONENTS / component / "golden"
+    folder = project.COMPONENTS / component / "golden"
     return {path.relative_to(folder).as_posix(): path.read_text() for path in folder.rglob("*") if path.is_file()}
 
 
 def rewrite(component: str, files: dict[str, str]) -> None:
-    folder = house.COMPONENTS / component / "golden"
+    folder = project.COMPONENTS / component / "golden"
     for name in golden(component).keys() - files.keys():
         (folder / name).unlink()
     for name, text in files.items():

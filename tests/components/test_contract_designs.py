@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 from ruamel.yaml import YAML
+from test_contract import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, SOURCE_DIGEST, design, members, read
 
-from effort import tries
 from holdfast.design.design import make_design, problems
 from holdfast.design.load import load
 from holdfast.model.parts import GENERATION, OWN_NAMES, Archive, Effect, File, Link, Secret, Unit, key_of, values_in
-from test_contract import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, SOURCE_DIGEST, design, members, read
+from tests.support.effort import tries
 
 
 @pytest.mark.parametrize("layout", list(LAYOUTS))

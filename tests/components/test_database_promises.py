@@ -15,7 +15,7 @@ from holdfast.model.spec import Durability, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
-from sqlkit import ENGINES, apart, guarantees_of, parsed, placed, refused, spec, weaknesses_of
+from tests.support.databases import ENGINES, apart, guarantees_of, parsed, placed, refused, spec, weaknesses_of
 
 pytestmark = pytest.mark.parametrize("engine", ENGINES)
 

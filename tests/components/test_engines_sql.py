@@ -27,7 +27,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Package, Unit
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.spec import Durability, Spec
-from sqlkit import apart, placed, reading, refused, script, spec, weaknesses_of
+from tests.support.databases import apart, placed, reading, refused, script, spec, weaknesses_of
 
 # postgres: options and promises
 

@@ -30,7 +30,7 @@ from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
 from holdfast.wire.base import RefusedError, Wire, WireError
 from holdfast.wire.sql import Rows, SqlSession
-from quill import DIALECT, DUMPS, component, read_role
+from tests.support.toy_database import DIALECT, DUMPS, component, read_role
 
 KNOWN = {**registry(), "quill": component}
 TEXT = """\

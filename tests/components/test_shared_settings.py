@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from holdfast.host.errors import TimedOut
-from sqlkit import facts, script
+from tests.support.databases import facts, script
 
 GOOD, BAD = "", "pg_cron"
 

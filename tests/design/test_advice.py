@@ -8,7 +8,7 @@ import pytest
 from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.probes import Output, Probe, Reading, State, reading_of
-from house import COMPONENTS
+from tests.support.project import COMPONENTS
 
 
 def sample(component: str, name: str) -> Output:

@@ -13,7 +13,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File, put_values, value, values_in
 from holdfast.model.probes import Reading, State
 from holdfast.model.spec import EntryOptions, Layer
-from toys import STORE, TOYS, WEB, spec
+from tests.support.toy_engines import STORE, TOYS, WEB, spec
 
 
 def test_members_are_placed_where_their_layer_is() -> None:

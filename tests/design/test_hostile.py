@@ -12,13 +12,13 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from effort import tries
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import Located, SpecError
 from holdfast.design.parse import parse
 from holdfast.design.schema import schema
 from holdfast.model.member import Member
 from holdfast.model.parts import File, key_of, put_values, values_in
+from tests.support.effort import tries
 
 BASE: dict[str, Any] = {
     "name": "shop",

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from clikit import Desk
 from holdfast.design.load import load
 from holdfast.model.errors import Exit
+from tests.support.cli import Desk
 
 PRODUCTION = """
 name: shop

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from lab import test_acme, test_provider, test_site_traffic
 
 from holdfast.cli.common import open_cluster
 from holdfast.cli.lab import lab_up
@@ -11,8 +12,7 @@ from holdfast.design.parse import parse
 from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
-from lab import test_acme, test_provider, test_site_traffic
-from lab.providers import PAGES, furnished, spec_on_page
+from tests.support.lab.providers import PAGES, furnished, spec_on_page
 
 OWN = "acme_server: 'https://10.90.45.1:14000/dir'"
 

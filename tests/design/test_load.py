@@ -19,9 +19,9 @@ from holdfast.model.component import Declaration
 from holdfast.model.contract import Component, Releases, Rules
 from holdfast.model.parts import Part
 from holdfast.model.spec import Durability, Host, Layer, Options, Problem, Source, Spec
+from tests.support.project import DATA, ROOT
 
-ROOT = Path(__file__).parents[1]
-BAD = Path(__file__).parent / "data" / "bad"
+BAD = DATA / "bad"
 
 
 class Limits(Options):

@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from scripts.cluster_yaml_page import reference
 
-from cluster_yaml_page import reference
-from effort import tries
 from holdfast.components import registry
 from holdfast.design.document import Document
 from holdfast.design.errors import SourceError, SpecError
@@ -21,8 +20,9 @@ from holdfast.design.parse import parse
 from holdfast.design.schema import DIALECT, keys_at, schema
 from holdfast.design.yamltext import read, to_plain_data
 from holdfast.model.spec import Spec
+from tests.support.effort import tries
+from tests.support.project import ROOT
 
-ROOT = Path(__file__).parents[1]
 EXAMPLE = (ROOT / "cluster.yaml").read_text(encoding="utf-8")
 PAGE = ROOT / "docs" / "reference" / "cluster-yaml.md"
 

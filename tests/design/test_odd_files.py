@@ -13,7 +13,6 @@ from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 from ruamel.yaml import YAML
 
-from clikit import Desk
 from holdfast.components import registry
 from holdfast.components.galera import parameter_risks as galera_risks
 from holdfast.components.galera import parameters as galera
@@ -23,6 +22,8 @@ from holdfast.design.document import Document
 from holdfast.design.errors import SpecError
 from holdfast.design.load import load, tree_of, weaknesses
 from holdfast.model.tree import Tree
+from tests.support.cli import Desk
+from tests.support.project import DATA
 
 SOUND = """{name: shop, hosts: {a: 10.77.0.11, b: 10.77.0.12, c: 10.77.0.13}, layers: {edge: {vip: 10.77.0.100},
 app: {source: site, command: python3 main.py}, database: {}, cache: {}, backup: {}}}"""
@@ -60,7 +61,7 @@ SHORTHANDS = {
 
 def table(name: str) -> list[list[str]]:
     """The cases of one section of the table: the change, and what `check` says."""
-    text = (Path(__file__).parent / "data/odd_files.txt").read_text()
+    text = (DATA / "odd_files.txt").read_text()
     lines = text.partition(f"[{name}]\n")[2].partition("\n[")[0].splitlines()
     assert lines
     return [line.split(" → ") for line in lines if line and line[0] != "#"]

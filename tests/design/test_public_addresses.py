@@ -6,6 +6,8 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from test_lab_provider import VIP, a_plan
+from test_wireguard import Mesh, meshed
 
 from holdfast.cli import terminal
 from holdfast.cli.lab import _check_topology
@@ -19,9 +21,7 @@ from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.runner.errors import RunError
-from lab.providers import spec_on_page
-from test_lab_provider import VIP, a_plan
-from test_wireguard import Mesh, meshed
+from tests.support.lab.providers import spec_on_page
 
 KEYS = [base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2, 3)]
 

@@ -6,6 +6,8 @@ from pathlib import Path
 from typing import cast
 
 import pytest
+from test_clients_customers import Site
+from test_monitor import Machines
 
 from holdfast.design.cluster_status import judge
 from holdfast.drills import drill
@@ -19,8 +21,6 @@ from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Reading, State
 from holdfast.wire.http import HttpDoor
-from test_clients_customers import Site
-from test_monitor import Machines
 
 OUT_S = 1.5
 

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from fake_wire import FakeWire
 from holdfast.design.design import make_design
 from holdfast.drills.monitoring.clocks import Clock, ClockReading
 from holdfast.drills.monitoring.journals import (
@@ -25,7 +24,8 @@ from holdfast.model.contract import Component, Drills
 from holdfast.model.fault import Milestone
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
-from toys import TOYS, spec
+from tests.support.fake_wire import FakeWire
+from tests.support.toy_engines import TOYS, spec
 
 # The machine's wall clock shows 1,000,000 s at second 100 of the drill.
 CLOCK = Clock((ClockReading(100.0, 50.0, 1_000_000.0, 0.001),))

@@ -7,9 +7,6 @@ from benchmarks.failover import keep_row, kept_rows, row_of, run_rested, wanted
 from benchmarks.plan import CommandError
 from benchmarks.steal import StealMonitor
 
-from checkkit import write
-from clikit import Desk, a_shop
-from fake_wire import FakeWire
 from holdfast.cli.common import open_design
 from holdfast.drills.environment import Environment, find_obstacle
 from holdfast.drills.faults.catalogue import faults_of, scenarios
@@ -29,6 +26,9 @@ from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.record import Moment, PathNumbers, Promise, Verdict, worst
 from holdfast.drills.scenario import PlannedFault, Scenario, derive_drill_seed
 from holdfast.model.errors import Exit
+from tests.support.cli import Desk, a_shop
+from tests.support.fake_wire import FakeWire
+from tests.support.histories import write
 
 EXAMPLES = ("cluster.yaml", "examples/standard/cluster.yaml")
 

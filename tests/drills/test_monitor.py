@@ -30,8 +30,8 @@ from holdfast.model.probes import Held, Output, Probe, Reading, State, Watch
 from holdfast.runner.onhost import neighbours
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.local import LocalWire
-from house import ROOT
-from toys import STORE, TOYS, read_store, spec
+from tests.support.project import ROOT
+from tests.support.toy_engines import STORE, TOYS, read_store, spec
 
 PERIOD_S = 0.1
 # Longer than anything takes on any computer, whatever else goes on there.

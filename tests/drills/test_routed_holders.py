@@ -12,7 +12,7 @@ from holdfast.drills.monitoring.monitor import ADDRESS_ROLE, address_roles
 from holdfast.drills.monitoring.samples import SampleContext, extract_samples
 from holdfast.lab.plan import Topology
 from holdfast.runner.onhost import watch
-from lab.providers import spec_on_page
+from tests.support.lab.providers import spec_on_page
 
 
 def said(host: str, from_s: float, to_s: float) -> tuple[Sample, ...]:

@@ -1,8 +1,8 @@
 """What the drills of two sites forgive, and what `check` says of such a file."""
 
 import pytest
+from test_sites import FILE, design, spec_of
 
-from checkkit import ledger, read, write
 from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.failures import remedy
@@ -14,7 +14,7 @@ from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.judgement import judge_recovery_point
 from holdfast.drills.record import Verdict
 from holdfast.model.spec import SitePromises
-from test_sites import FILE, design, spec_of
+from tests.support.histories import ledger, read, write
 
 GONE_S = 10.0
 WRITES = (write("a", 1, 2), write("b", 7, 7.5), write("c", 8, 8.5), write("d", 9.5, 20))

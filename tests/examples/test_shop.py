@@ -11,7 +11,7 @@ from shop.errors import Refused
 from shop.retry import delays_s, retry_reason
 from shop.settings import SettingsError, settings_from
 
-from shopkit import ORDER, body
+from tests.support.shop import ORDER, body
 
 # What may come in
 

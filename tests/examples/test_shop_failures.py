@@ -15,7 +15,7 @@ from shop.feed import Feed
 from shop.orders import Orders
 from shop.readthrough import Reading, ReadThrough, Source
 
-from shopkit import GOODS, ORDER, Clock, FakeRedis, ScriptedDatabase, Servers, run
+from tests.support.shop import GOODS, ORDER, Clock, FakeRedis, ScriptedDatabase, Servers, run
 
 # Orders
 

@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from shop.db import LOGINS_AT_ONCE, Database, Session, connect_parameters
 
-from shopkit import run
+from tests.support.shop import run
 
 
 def test_a_query_that_takes_too_long_is_hung_up_on() -> None:

@@ -15,7 +15,7 @@ from shop.orders import Orders
 from shop.parts import Shop
 from shop.settings import settings_from
 
-from shopkit import Clock, FakeOrders, Servers, body, run
+from tests.support.shop import Clock, FakeOrders, Servers, body, run
 
 
 @pytest.fixture

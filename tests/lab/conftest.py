@@ -1,6 +1,6 @@
 """What only tests on real machines need.
 
-Fixtures that make labs belong in `tests/lab/cluster.py` and are imported here by name. A fixture whose
+Fixtures that make labs belong in `tests/support/lab/cluster.py` and are imported here by name. A fixture whose
 value has a method ``evidence() -> str`` is asked for it when a test that uses it fails: the last journal lines of the
 members that are not healthy, for instance. What it answers is printed with the failure.
 """
@@ -11,12 +11,12 @@ from typing import Protocol, runtime_checkable
 
 import pytest
 
-from lab.agency import agency
-from lab.cluster import NEVER, LabCluster, cluster, shared_cluster
-from lab.engines import Database, database, engine, for_another_engine
-from lab.measurements import FIGURES, Measured, measured, table
-from lab.programs import programs
-from patience import PATIENCE, UNJUDGED, LateError
+from tests.support.cpu_steal import PATIENCE, UNJUDGED, LateError
+from tests.support.lab.agency import agency
+from tests.support.lab.cluster import NEVER, LabCluster, cluster, shared_cluster
+from tests.support.lab.engines import Database, database, engine, for_another_engine
+from tests.support.lab.measurements import FIGURES, Measured, measured, table
+from tests.support.lab.programs import programs
 
 __all__ = ["agency", "cluster", "database", "engine", "measured", "programs", "shared_cluster"]
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.lab.computer import run, run_unchecked
-from lab.acme import Authority, authority, name_server
-from lab.cluster import LabCluster
-from lab.edges import APP, NAME, machines, seconds_until
+from tests.support.lab.acme import Authority, authority, name_server
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import APP, NAME, machines, seconds_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

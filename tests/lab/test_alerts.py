@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-
-import house
-from holdfast.lab.plan import gateway
-from lab.cluster import LabCluster
-from lab.listeners import Messages, mail_server, self_signed, web_server
-from lab.measurements import Measured
 from test_alerts import TEXT, design, settings
+
+from holdfast.lab.plan import gateway
+from tests.support import project
+from tests.support.lab.alert_receivers import Messages, mail_server, self_signed, web_server
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -89,7 +89,7 @@ def test_every_rule_finds_what_it_is_for(cluster: LabCluster, messages: Messages
     cluster.inside("a", "cp", "/etc/prometheus/rules.yml", folder)
     galera = settings(design(TEXT.replace("database: {}", "database: {engine: galera}")), "a", "rules.yml")
     cluster.inside("a", "tee", f"{folder}/galera-rules.yml", stdin=json.dumps(galera))
-    for cases in house.ROOT.glob("tests/data/*alerts*.yml"):
+    for cases in project.ROOT.glob("tests/data/*alerts*.yml"):
         cluster.inside("a", "tee", f"{folder}/{cases.name}", stdin=cases.read_text())
         assert "SUCCESS" in cluster.inside("a", "promtool", "test", "rules", f"{folder}/{cases.name}")
 

@@ -11,10 +11,10 @@ import pytest
 from holdfast.components.app.spec import port_of
 from holdfast.design.load import load
 from holdfast.moving.uploads import measure_archive
-from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster
-from lab.edges import seconds_until
-from lab.hosting import as_user
-from lab.mail_service import SENDER, USER, LabMailService
+from tests.support.lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.hosting import as_user
+from tests.support.lab.mail_service import SENDER, USER, LabMailService
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

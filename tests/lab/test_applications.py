@@ -16,9 +16,10 @@ from holdfast.drills.statistics import is_steady, longest_gap
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
-from lab.cluster import IGNORED, ROOT, LabCluster
-from lab.customers import CALM_GAP_S
-from lab.measurements import Measured
+from tests.support.lab.cluster import IGNORED, LabCluster
+from tests.support.lab.customers import CALM_GAP_S
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = pytest.mark.lab
 

@@ -9,8 +9,8 @@ import time
 import pytest
 
 from holdfast.model.parts import Unit
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

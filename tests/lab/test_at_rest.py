@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

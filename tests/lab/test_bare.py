@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import lab_cluster, spec_of
-from lab.measurements import Measured
+from tests.support.lab.cluster import lab_cluster, spec_of
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -10,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from holdfast.lab.plan import gateway
-from lab.cluster import IGNORED, ROOT, LabCluster
-from lab.images import PASSWORD, USER, import_base, push, registry, save
-from lab.intruder import refuse_to_each_other
-from lab.measurements import Measured
-from lab.visitors import visitors
+from tests.support.lab.cluster import IGNORED, LabCluster
+from tests.support.lab.images import PASSWORD, USER, import_base, push, registry, save
+from tests.support.lab.intruder import refuse_to_each_other
+from tests.support.lab.measurements import Measured
+from tests.support.lab.visitors import visitors
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

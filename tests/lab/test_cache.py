@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from holdfast.lab import slow_disk
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

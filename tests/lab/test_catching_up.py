@@ -13,7 +13,7 @@ from holdfast.model.member import Member
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import GateError
 from holdfast.runner.gate import wait_for
-from lab.cluster import LabCluster, own_cluster
+from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -10,8 +10,8 @@ from holdfast.host.waiting import holds_within
 from holdfast.lab.computer import run
 from holdfast.lab.plan import table_name
 from holdfast.model.programs import LIBRARY
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -14,12 +14,12 @@ import pytest
 
 from holdfast.host.restore_tests import NO_BACKUP_YET
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
-from lab.cluster import LabCluster, spec_of
-from lab.edges import seconds_until
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
-from lab.measurements import Measured
-from lab.room import disks_filled
-from lab.workloads import Workload, orders, ticks
+from tests.support.lab.cluster import LabCluster, spec_of
+from tests.support.lab.disk_space import disks_filled
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.measurements import Measured
+from tests.support.lab.workloads import Workload, orders, ticks
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

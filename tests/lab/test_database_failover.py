@@ -11,15 +11,15 @@ from itertools import permutations, product
 from typing import Any
 
 import pytest
+from lab.test_drills import played
 
 from holdfast.components.galera.names import STATUS_UNIT, tool
 from holdfast.host.waiting import wait_until
-from lab.cluster import LabCluster
-from lab.edges import seconds_until
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
-from lab.measurements import Measured
-from lab.promotion import PROMOTED_WITHIN_S, TRIES, provoked
-from lab.test_drills import played
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.measurements import Measured
+from tests.support.lab.promotion import PROMOTED_WITHIN_S, TRIES, provoked
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -9,6 +9,10 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from lab.test_database_site_backups import FOLLOWS_S, restore
+from lab.test_database_site_changes import assert_gone, left_of_sites
+from lab.test_history import assert_metrics, write_block, write_lines, writers
+from lab.test_hosts import apply, cut_apply, trusted_ca
 
 from holdfast.components.valkey.names import names_of
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
@@ -16,16 +20,12 @@ from holdfast.lab.topology import OUTSIDE_ADDRESS
 from holdfast.model.programs import LIBRARY
 from holdfast.soak.receipts import CREATE_TABLES, describe_order_errors, place_order
 from holdfast.wire.http import HttpDoor
-from lab.cluster import LabCluster
-from lab.edges import seconds_until
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for
-from lab.storage import s3_storage
-from lab.test_database_site_backups import FOLLOWS_S, restore
-from lab.test_database_site_changes import assert_gone, left_of_sites
-from lab.test_history import assert_metrics, write_block, write_lines, writers
-from lab.test_hosts import apply, cut_apply, trusted_ca
-from lab.tills import requests
-from lab.workloads import ASK
+from tests.support.lab.checkout import requests
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for
+from tests.support.lab.storage import s3_storage
+from tests.support.lab.workloads import ASK
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

@@ -13,11 +13,11 @@ import pytest
 from holdfast.lab.plan import gateway
 from holdfast.lab.processes import machine_directory
 from holdfast.runner.vault import Vault
-from lab.cluster import LabCluster, spec_of
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
-from lab.measurements import Measured
-from lab.storage import s3_storage, sftp_storage
-from lab.workloads import Workload, album, orders
+from tests.support.lab.cluster import LabCluster, spec_of
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.measurements import Measured
+from tests.support.lab.storage import s3_storage, sftp_storage
+from tests.support.lab.workloads import Workload, album, orders
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

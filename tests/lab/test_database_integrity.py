@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.host.waiting import holds_within, wait_until
 from holdfast.model.warnings import Code
-from lab import galera_damage, postgres_damage
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab import galera_damage, postgres_damage
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 import pytest
 
 from holdfast.lab.plan import gateway
-from lab.cluster import LabCluster
-from lab.edges import seconds_until
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
-from lab.storage import sftp_storage
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.storage import sftp_storage
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

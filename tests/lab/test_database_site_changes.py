@@ -6,19 +6,19 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
+from lab.test_database_site_backups import restore
+from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
 
 from holdfast.components.restic.build import PROGRAM as RESTIC_FILES
 from holdfast.components.wireguard.build import PROGRAM
 from holdfast.lab.plan import gateway
 from holdfast.model.component import TUNNEL
 from holdfast.model.site_state import IN_CHARGE, KEPT
-from lab.cluster import LabCluster
-from lab.edges import seconds_until
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
-from lab.storage import s3_storage
-from lab.test_database_site_backups import restore
-from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
-from lab.workloads import ticks
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.storage import s3_storage
+from tests.support.lab.workloads import ticks
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

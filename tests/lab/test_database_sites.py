@@ -9,16 +9,16 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 import pytest
+from lab.test_tls import renew_all
 
 from holdfast.drills.history import Kind, of_kind
 from holdfast.model.site_state import IN_CHARGE
-from lab.cluster import HEALTHY_WITHIN_S, LabCluster
-from lab.customers import Customers
-from lab.edges import seconds_until
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
-from lab.measurements import Measured
-from lab.test_tls import renew_all
-from lab.workloads import Workload, orders, uploads
+from tests.support.lab.cluster import HEALTHY_WITHIN_S, LabCluster
+from tests.support.lab.customers import Customers
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.measurements import Measured
+from tests.support.lab.workloads import Workload, orders, uploads
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import IGNORED, LabCluster
-from lab.engines import only
+from tests.support.lab.cluster import IGNORED, LabCluster
+from tests.support.lab.engines import only
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

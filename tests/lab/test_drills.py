@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from holdfast.lab.lab import lab_obstacle
-from lab.cluster import CLI, Done, LabCluster
-from lab.measurements import Measured
-from lab.traces import nft_tables
-from patience import LossError
+from tests.support.cpu_steal import LossError
+from tests.support.lab.cluster import CLI, Done, LabCluster
+from tests.support.lab.measurements import Measured
+from tests.support.lab.traces import nft_tables
 
 pytestmark = pytest.mark.lab
 UNKNOWN = 5

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
+from lab.test_shared_folders import COPY, FOLDER, SPEC, UPLOAD
 
 from holdfast.components.gluster.build import SCRUB, UPKEEP
 from holdfast.components.gluster.service.comparison import HEAL_TIMEOUT_S
-from lab.cluster import LabCluster, describe, own_cluster
-from lab.edges import seconds_until
-from lab.measurements import Measured
-from lab.test_shared_folders import COPY, FOLDER, SPEC, UPLOAD
+from tests.support.lab.cluster import LabCluster, describe, own_cluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

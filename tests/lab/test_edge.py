@@ -6,8 +6,8 @@ import pytest
 from benchmarks.edge import measure
 
 from holdfast.components.haproxy import web
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -11,8 +11,8 @@ from http.client import HTTPResponse
 import pytest
 
 from holdfast.components.nginx.build import LOCAL_NAME
-from lab.cluster import LabCluster
-from lab.edges import APP, NAME, machines, seconds_until, visit
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import APP, NAME, machines, seconds_until, visit
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

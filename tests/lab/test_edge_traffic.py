@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector
 
-from lab.cluster import IGNORED, LabCluster, lab_cluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import IGNORED, LabCluster, lab_cluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import LabCluster
-from lab.programs import ON_POSTGRES
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.programs import ON_POSTGRES
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -12,8 +12,9 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.failures import Cost, Failure, cost_of, double_failures, single_failures
 from holdfast.design.load import load
 from holdfast.model.parts import Unit
-from lab.cluster import ROOT, LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

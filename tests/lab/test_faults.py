@@ -12,7 +12,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator
-from pathlib import Path
 from typing import TypeVar
 
 import asyncssh
@@ -27,8 +26,7 @@ from holdfast.model.fault import HYPERVISOR
 from holdfast.runner.onhost.fault import STATE
 from holdfast.runner.onhost.switch import FIRED
 from holdfast.wire.base import WireError
-from lab.measurements import Measured
-from lab.site import (
+from tests.support.lab.bare_machines import (
     FLOATING,
     NETWORK,
     WITHIN_S,
@@ -43,7 +41,9 @@ from lab.site import (
     prepared,
     visit,
 )
-from lab.traces import traces
+from tests.support.lab.measurements import Measured
+from tests.support.lab.traces import traces
+from tests.support.project import ROOT
 
 pytestmark = pytest.mark.lab
 
@@ -52,7 +52,7 @@ T = TypeVar("T")
 # Injects three faults, prints their evidence, and dies by SIGKILL.
 KILLED_INJECTOR = """
 import asyncio, os, signal, sys
-from lab.site import Site
+from tests.support.lab.bare_machines import Site
 async def story():
     site = Site.restored(*sys.argv[1:])
     async with site.injector() as injector:
@@ -274,7 +274,7 @@ def limits() -> str:
 def test_faults_of_a_killed_drill_are_undone_by_their_switches(site: Site) -> None:
     plan = json.dumps(dataclasses.asdict(site.lab.plan))
     argv = [sys.executable, "-c", KILLED_INJECTOR, plan, str(site.key)]
-    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])}
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60, env=environment)
     assert done.returncode == -9, done.stderr
     shown = done.stdout.splitlines()

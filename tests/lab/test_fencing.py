@@ -5,13 +5,13 @@ import time
 from pathlib import Path
 
 import pytest
+from lab.test_hosts import apply
 
 from holdfast.drills.record import Verdict
 from holdfast.host.waiting import wait_until
-from lab.cluster import LabCluster, lab_cluster
-from lab.measurements import Measured
-from lab.test_hosts import apply
-from lab.unfenced_leader import (
+from tests.support.lab.cluster import LabCluster, lab_cluster
+from tests.support.lab.measurements import Measured
+from tests.support.lab.unfenced_leader import (
     Parts,
     Seen,
     falsely_acknowledged,

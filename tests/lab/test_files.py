@@ -3,8 +3,8 @@
 import pytest
 
 from holdfast.components.restic.build import PROGRAM
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

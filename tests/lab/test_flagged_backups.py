@@ -9,8 +9,8 @@ from holdfast.host.waiting import wait_until
 from holdfast.model.errors import Exit
 from holdfast.model.programs import LIBRARY
 from holdfast.model.warnings import Code
-from lab.cluster import LabCluster
-from lab.engines import GALERA, POSTGRES, Database, machines_for
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.engines import GALERA, POSTGRES, Database, machines_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

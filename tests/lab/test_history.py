@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
 
 from holdfast.components.pgbackrest.build import REPOSITORY
 from holdfast.components.prometheus.build import TSDB
@@ -14,9 +15,8 @@ from holdfast.components.restic.build import PROGRAM
 from holdfast.components.victorialogs.build import INSERT_PATH
 from holdfast.host.waiting import wait_until
 from holdfast.soak.receipts import Rewind, describe_order_errors
-from lab.cluster import LabCluster, own_cluster
-from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
-from lab.tills import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql
+from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql
+from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

@@ -14,11 +14,11 @@ import pytest
 
 from holdfast.components.app.php import RUN
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
-from lab.cluster import LabCluster
-from lab.edges import seconds_until
-from lab.hosting import CHILDREN, WIKI, as_user, ask, hosted, order, readable, sql, upload
-from lab.room import disks_filled
-from lab.updates import having, publish
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.disk_space import disks_filled
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.hosting import CHILDREN, WIKI, as_user, ask, hosted, order, readable, sql, upload
+from tests.support.lab.updates import having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

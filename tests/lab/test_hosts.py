@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.drills.history import Kind, of_kind
-from lab.cluster import LabCluster, lab_cluster, spec_of
-from lab.customers import Customers
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster, lab_cluster, spec_of
+from tests.support.lab.customers import Customers
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.cluster import LabCluster, own_cluster
-from lab.hosting import as_user, readable, sql
-from lab.updates import having, publish
+from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.hosting import as_user, readable, sql
+from tests.support.lab.updates import having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

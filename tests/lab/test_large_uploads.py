@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.host.waiting import wait_until
-from lab.cluster import LabCluster, own_cluster
-from lab.disks import contents
+from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.disks import contents
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -11,11 +11,12 @@ import pytest
 from holdfast import __version__
 from holdfast.components.keepalived.build import WATCH_UNIT
 from holdfast.model.parts import Unit
-from lab.cluster import IGNORED, ROOT, LabCluster, spec_of
-from lab.customers import PATIENT_S, Customers
-from lab.installed import from_commit, run
-from lab.measurements import Measured
-from lab.tills import LAYERS, POSTGRES, clients, losses, open_tills, stock
+from tests.support.lab.checkout import LAYERS, POSTGRES, clients, losses, open_tills, stock
+from tests.support.lab.cluster import IGNORED, LabCluster, spec_of
+from tests.support.lab.customers import PATIENT_S, Customers
+from tests.support.lab.installed import from_commit, run
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -21,8 +21,8 @@ from holdfast.drills.record import CheckResult, Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import UnansweredError
 from holdfast.wire.sql import SqlSession
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

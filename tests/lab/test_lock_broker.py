@@ -14,9 +14,10 @@ from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.host.dcs import decoded, encoded
 from holdfast.model.grouping import group_by_key
-from lab.cluster import CLI, ROOT, LabCluster, own_cluster
-from lab.installed import run
-from lab.measurements import Measured
+from tests.support.lab.cluster import CLI, LabCluster, own_cluster
+from tests.support.lab.installed import run
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
@@ -75,7 +76,7 @@ def longest_pause_s(cluster: LabCluster, since: int) -> float:
 
 def attack(cluster: LabCluster, port: int, *requests: object) -> list[set[str]]:
     """Return what root on w gets for each request to a port of a."""
-    thief, address = (ROOT / "tests/lab/dcs_thief.py").read_text(), cluster.design.spec.host("a").address
+    thief, address = (ROOT / "tests/support/lab/dcs_thief.py").read_text(), cluster.design.spec.host("a").address
     said = cluster.inside("w", "python3", "-", address, str(port), json.dumps(requests), stdin=thief)
     return [set(each) for each in json.loads(said)]
 

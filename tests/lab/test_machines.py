@@ -20,9 +20,9 @@ from holdfast.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obsta
 from holdfast.lab.machine import HOST_KEY
 from holdfast.lab.plan import bridge_name, link_name, table_name
 from holdfast.lab.processes import machine_directory
-from lab.measurements import Measured
-from lab.site import plan_of_two
-from lab.traces import traces
+from tests.support.lab.bare_machines import plan_of_two
+from tests.support.lab.measurements import Measured
+from tests.support.lab.traces import traces
 
 OBSTACLE = lab_obstacle()
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(OBSTACLE is not None, reason=str(OBSTACLE))]

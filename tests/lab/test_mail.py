@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from lab.agency import OWNER, Agency
-from lab.mail_service import SENDER, UNKNOWN, LabMailService
+from tests.support.lab.agency import OWNER, Agency
+from tests.support.lab.mail_service import SENDER, UNKNOWN, LabMailService
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

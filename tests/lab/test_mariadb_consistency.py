@@ -15,11 +15,11 @@ import pytest
 
 from holdfast.components.galera.names import UNIT
 from holdfast.components.galera.service.facts import LAST_VIEW
-from lab.cluster import LabCluster
-from lab.edges import seconds_until
-from lab.engines import GALERA, Database, machines_for, only
-from lab.lists import REWRITE, Lists, appended
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import GALERA, Database, machines_for, only
+from tests.support.lab.list_append import REWRITE, Lists, appended
+from tests.support.lab.measurements import Measured
 
 pytestmark = [
     pytest.mark.lab,

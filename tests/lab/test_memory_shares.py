@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.host.waiting import wait_until
 from holdfast.model.memory_budget import LIMIT_FILE, PROGRAM
-from lab.cluster import LabCluster, own_cluster
+from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

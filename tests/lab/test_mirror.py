@@ -15,9 +15,9 @@ from holdfast.components.rsync.build import MIRROR, PORT, SERVER
 from holdfast.components.rsync.service.__main__ import PAUSE_S
 from holdfast.lab import partitions
 from holdfast.lab.computer import run
-from lab.cluster import LabCluster
-from lab.edges import machines, seconds_until
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import machines, seconds_until
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import LabCluster, lab_cluster
-from lab.edges import seconds_until
+from tests.support.lab.cluster import LabCluster, lab_cluster
+from tests.support.lab.edges import seconds_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

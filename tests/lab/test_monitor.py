@@ -13,8 +13,8 @@ from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

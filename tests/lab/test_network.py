@@ -9,8 +9,8 @@ import pytest
 from holdfast.audit import ports, tls
 from holdfast.runner import agent
 from holdfast.runner.onhost.connect import OPEN, tried
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from lab.agency import HOSTS, Agency
-from lab.edges import seconds_until
+from tests.support.lab.agency import HOSTS, Agency
+from tests.support.lab.edges import seconds_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

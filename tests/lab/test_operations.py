@@ -12,7 +12,7 @@ from holdfast.model.event import Event
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Operation
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab
 

@@ -4,7 +4,7 @@ import pytest
 
 from holdfast.cli.lab import lab_of
 from holdfast.host.waiting import holds_within
-from lab.cluster import own_cluster
+from tests.support.lab.cluster import own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -13,7 +13,7 @@ from holdfast.cli.common import address_of
 from holdfast.host import files
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from holdfast.wire.ssh import format_ssh_command
-from lab.cluster import LabCluster, own_cluster
+from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import CLI
+from tests.support.lab.cluster import CLI
 
 pytestmark = pytest.mark.lab
 

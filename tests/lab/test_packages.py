@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from lab.clerks import POSTFIXADMIN, REDMINE, Clerk
-from lab.cluster import LabCluster
-from lab.measurements import Measured
-from lab.programs import ON_MARIADB, ON_POSTGRES
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.form_users import POSTFIXADMIN, REDMINE, Clerk
+from tests.support.lab.measurements import Measured
+from tests.support.lab.programs import ON_MARIADB, ON_POSTGRES
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

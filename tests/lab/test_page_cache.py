@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from lab.cluster import LabCluster, own_cluster
+from tests.support.lab.cluster import LabCluster, own_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -13,10 +13,10 @@ import pytest
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE
 from holdfast.drills.history import Kind, of_kind
 from holdfast.lab.processes import find_running_machines
-from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
-from lab.customers import Customers
-from lab.measurements import Measured
-from lab.updates import KERNEL, after_install, having, publish
+from tests.support.lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
+from tests.support.lab.customers import Customers
+from tests.support.lab.measurements import Measured
+from tests.support.lab.updates import KERNEL, after_install, having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -11,9 +11,9 @@ import pytest
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import Vault
 from holdfast.wire.client import asyncssh
-from lab.cluster import LabCluster, lab_cluster, spec_of
-from lab.credentials import all_replaced, opened_by, values_of
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster, lab_cluster, spec_of
+from tests.support.lab.credentials import all_replaced, opened_by, values_of
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

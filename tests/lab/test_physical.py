@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from devices import Json, ata, nvme
 from holdfast.components.hardware.build import REPORT, SERVICE
-from lab.cluster import LabCluster, lab_cluster
+from tests.support.device_samples import Json, ata, nvme
+from tests.support.lab.cluster import LabCluster, lab_cluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import ROOT, LabCluster
-from lab.installed import from_wheel, run
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.installed import from_wheel, run
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

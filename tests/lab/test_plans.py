@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.model.spec import SiteOptions
-from lab.cluster import CLI, ROOT, LabCluster, lab_cluster, leaders
+from tests.support.lab.cluster import CLI, LabCluster, lab_cluster, leaders
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -17,18 +17,30 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from lab.test_patch import suffix
 
 from holdfast.runner.operation import plan_backup
 from holdfast.soak.receipts import Rewind
-from lab import inventory
-from lab.cluster import LabCluster, Status, describe, own_cluster, short
-from lab.cuts import COMMAND_S, Case, Command, cases, operator, victims
-from lab.disks import damage, disks
-from lab.measurements import Measured
-from lab.test_patch import suffix
-from lab.tills import MARIADB, MOUNT, POSTGRES, TILLS, Record, Till, clients, losses, open_tills, sql, stock
-from lab.updates import having, publish
-from patience import LateError, LossError
+from tests.support.cpu_steal import LateError, LossError
+from tests.support.lab import inventory
+from tests.support.lab.checkout import (
+    MARIADB,
+    MOUNT,
+    POSTGRES,
+    TILLS,
+    Record,
+    Till,
+    clients,
+    losses,
+    open_tills,
+    sql,
+    stock,
+)
+from tests.support.lab.cluster import LabCluster, Status, describe, own_cluster, short
+from tests.support.lab.disks import damage, disks
+from tests.support.lab.measurements import Measured
+from tests.support.lab.power_cuts import COMMAND_S, Case, Command, cases, operator, victims
+from tests.support.lab.updates import having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

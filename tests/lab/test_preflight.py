@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.model.errors import Exit
-from lab.cluster import LabCluster, own_cluster, spec_of
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster, own_cluster, spec_of
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

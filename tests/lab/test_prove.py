@@ -4,11 +4,11 @@ import json
 from collections.abc import Iterator
 
 import pytest
-
-from lab.cluster import LabCluster, own_cluster, spec_of
-from lab.measurements import Measured
 from lab.test_drills import played
-from lab.tills import MARIADB
+
+from tests.support.lab.checkout import MARIADB
+from tests.support.lab.cluster import LabCluster, own_cluster, spec_of
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

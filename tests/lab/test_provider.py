@@ -9,9 +9,9 @@ import pytest
 
 from holdfast.components.keepalived.service.gateway import TAKEOVER_S
 from holdfast.lab.computer import run
-from lab.cluster import LabCluster
-from lab.edges import APP, machines, seconds_until, visit
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import APP, machines, seconds_until, visit
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

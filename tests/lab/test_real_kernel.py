@@ -17,9 +17,10 @@ from holdfast.host.waiting import wait_until
 from holdfast.lab.computer import find_program
 from holdfast.lab.plan import LabPlan, MachinePlan
 from holdfast.model.component import TUNNEL
-from lab.cluster import IGNORED, ROOT, LabCluster, describe
-from lab.emulated import KERNEL, PROGRAMS, Emulated, emulated
-from lab.measurements import Measured
+from tests.support.lab.cluster import IGNORED, LabCluster, describe
+from tests.support.lab.emulated import KERNEL, PROGRAMS, Emulated, emulated
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

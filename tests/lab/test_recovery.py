@@ -5,9 +5,9 @@ from collections.abc import Callable
 
 import pytest
 
-from lab.cluster import LabCluster
-from lab.engines import only
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.engines import only
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from lab.cluster import LabCluster
-from lab.customers import Customers
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.customers import Customers
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

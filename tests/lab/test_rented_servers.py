@@ -9,10 +9,10 @@ from holdfast.audit import ports, tls
 from holdfast.host.waiting import holds_within
 from holdfast.lab.api import server
 from holdfast.lab.processes import find_running_machines
-from lab.customers import Customers
-from lab.edges import seconds_until
-from lab.measurements import Measured
-from lab.providers import PAGES, RentedCluster, shop_of_page
+from tests.support.lab.customers import Customers
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.measurements import Measured
+from tests.support.lab.providers import PAGES, RentedCluster, shop_of_page
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -9,11 +9,11 @@ from holdfast.components.galera.names import STATUS_UNIT, tool
 from holdfast.components.galera.service.guard import PID_FILE
 from holdfast.drills.faults.machines import ROTATING_WRITES_PER_S
 from holdfast.lab import slow_disk
-from lab.cluster import LabCluster, describe
-from lab.edges import seconds_until
-from lab.hosting import Orders, as_root, hosted, sql
-from lab.measurements import Measured
-from lab.room import disks_filled
+from tests.support.lab.cluster import LabCluster, describe
+from tests.support.lab.disk_space import disks_filled
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.hosting import Orders, as_root, hosted, sql
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.components.valkey.service.server import WRITE_TOLERANCE_S
 from holdfast.host.waiting import holds_within
-from lab.cluster import LabCluster, made_healthy, own_cluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster, made_healthy, own_cluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -16,11 +16,11 @@ import pytest
 
 from holdfast.components.nginx.build import ACCESS_LOG, LOG_FILE_MB, LOGS_MB
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
-from lab.cluster import LabCluster, describe
-from lab.edges import seconds_until
-from lab.hosting import SHOP, Orders, ask, connection, hosted, order
-from lab.measurements import Measured
-from lab.room import disks_filled, inodes_used, used_percent
+from tests.support.lab.cluster import LabCluster, describe
+from tests.support.lab.disk_space import disks_filled, inodes_used, used_percent
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.hosting import SHOP, Orders, ask, connection, hosted, order
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -11,9 +11,9 @@ from holdfast.lab.computer import run, run_unchecked
 from holdfast.lab.lab import Lab, MachinePlan
 from holdfast.lab.plan import bridge_name
 from holdfast.lab.router import ROUND_TRIP_S
-from lab.measurements import Measured
-from lab.site import LISTENER, VISITOR, plan_of_two
-from lab.traces import traces
+from tests.support.lab.bare_machines import LISTENER, VISITOR, plan_of_two
+from tests.support.lab.measurements import Measured
+from tests.support.lab.traces import traces
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import LabCluster, lab_cluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster, lab_cluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -4,11 +4,11 @@ import json
 import subprocess
 
 import pytest
+from lab.test_hosts import apply, name_hosts, start_machines
 
 from holdfast.components.gluster.build import MOUNT, PROGRAM, SERVER, VOLUMES
-from lab.cluster import LabCluster, own_cluster
-from lab.measurements import Measured
-from lab.test_hosts import apply, name_hosts, start_machines
+from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -9,9 +9,9 @@ import pytest
 from holdfast.components.nginx.relay import PORT
 from holdfast.lab import partitions
 from holdfast.lab.computer import run
-from lab.acme import authority, name_server
-from lab.cluster import LabCluster
-from lab.edges import APP, NAME, machines, seconds_until, visit
+from tests.support.lab.acme import authority, name_server
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import APP, NAME, machines, seconds_until, visit
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

@@ -10,8 +10,8 @@ import pytest
 
 from holdfast.lab import freezer
 from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS
-from lab.cluster import LabCluster, Status, describe, lab_cluster, spec_of
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster, Status, describe, lab_cluster, spec_of
+from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -10,6 +10,7 @@ from tempfile import mkdtemp
 
 import pytest
 from scripts.long_tests import differs, git
+from scripts.soak_matrix import record_run
 
 from holdfast.lab.plan import gateway
 from holdfast.lab.topology import OUTSIDE_ADDRESS
@@ -19,11 +20,11 @@ from holdfast.soak.operator import Operator
 from holdfast.soak.record import read_record
 from holdfast.soak.run import set_up_cluster, verify_cluster
 from holdfast.soak.till_source import write_source
-from lab.cluster import KEPT_LAB, ROOT, LabCluster
-from lab.providers import TOKEN
-from lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
-from lab.storage import s3_storage, sftp_storage
-from soak_matrix import record_run
+from tests.support.lab.cluster import KEPT_LAB, LabCluster
+from tests.support.lab.providers import TOKEN
+from tests.support.lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
+from tests.support.lab.storage import s3_storage, sftp_storage
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-
-from lab.old_bugs import BUGS, OldBug
 from lab.test_soak import lab_for, streamed
+
+from tests.support.lab.old_bugs import BUGS, OldBug
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -17,9 +17,10 @@ from selenium.webdriver.support.expected_conditions import presence_of_element_l
 from selenium.webdriver.support.ui import WebDriverWait
 
 from holdfast.runner.vault import Vault
-from lab.agency import PASSWORD, VIP, Agency
-from lab.cluster import ROOT, LabCluster
-from lab.measurements import Measured
+from tests.support.lab.agency import PASSWORD, VIP, Agency
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

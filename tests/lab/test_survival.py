@@ -10,9 +10,9 @@ from itertools import pairwise
 import pytest
 
 from holdfast.drills.history import Kind
-from lab.cluster import LabCluster, describe
-from lab.customers import Customers
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster, describe
+from tests.support.lab.customers import Customers
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

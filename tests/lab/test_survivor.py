@@ -17,12 +17,12 @@ from holdfast.host.waiting import wait_until
 from holdfast.lab import network
 from holdfast.lab.plan import gateway, link_name
 from holdfast.soak.receipts import Receipt
-from lab import tills
-from lab.cluster import LabCluster, own_cluster
-from lab.disks import contents
-from lab.measurements import Measured
-from lab.storage import sftp_storage
-from lab.tills import MARIADB, POSTGRES, TILLS, UPLOADS, Record
+from tests.support.lab import checkout
+from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, UPLOADS, Record
+from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.disks import contents
+from tests.support.lab.measurements import Measured
+from tests.support.lab.storage import sftp_storage
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
@@ -35,7 +35,7 @@ hosts:
   c: 10.144.0.13
 layers:
   edge: {{vip: 10.144.0.100}}
-{tills.LAYERS}\
+{checkout.LAYERS}\
   database: {{}}
   cache: {{}}
   backup: {{}}
@@ -53,7 +53,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     ):
         cluster.edit("backup: {}", f"backup: {{to: [{{hosts: [c]}}, {storage}]}}")
         cluster.holdfast("apply", "-y", timeout_s=COMMAND_TIMEOUT_S)
-        tills.open_tills(cluster)
+        checkout.open_tills(cluster)
         cluster.holdfast("backup", "run", "-y", timeout_s=COMMAND_TIMEOUT_S)
         yield cluster
 
@@ -64,15 +64,15 @@ def lead_from(cluster: LabCluster, host: str) -> None:
 
 
 def take_orders(cluster: LabCluster, seconds: float = 2.0) -> Record:
-    with tills.clients(cluster) as record:
+    with checkout.clients(cluster) as record:
         time.sleep(seconds)
     return record
 
 
 def missing_receipts(cluster: LabCluster, record: Record) -> dict[str, list[Receipt]]:
     """Return what was acknowledged and is gone, by path; only the paths that have lost something."""
-    present = {till.engine: set(tills.sql(cluster, till, "SELECT name FROM orders")) for till in TILLS}
-    digests = contents(cluster, cluster.hosts[0], f"{tills.MOUNT}/{POSTGRES.app}")
+    present = {till.engine: set(checkout.sql(cluster, till, "SELECT name FROM orders")) for till in TILLS}
+    digests = contents(cluster, cluster.hosts[0], f"{checkout.MOUNT}/{POSTGRES.app}")
     present[UPLOADS] = {upload.name for upload in record.receipts[UPLOADS] if digests.get(upload.name) == upload.note}
     missing = {path: [one for one in record.receipts[path] if one.name not in present[path]] for path in present}
     return {path: receipts for path, receipts in missing.items() if receipts}
@@ -85,13 +85,13 @@ def announced_time(output: str, path: str) -> float:
 
 def grow(cluster: LabCluster, *hosts: str) -> None:
     """Add empty servers; each must end up with all old and new data."""
-    before = tills.stock(cluster)
+    before = checkout.stock(cluster)
     cluster.edit("\nhosts:\n", "\nhosts:\n" + "".join(f"  {host}: {ADDRESSES[host]}\n" for host in hosts))
     cluster.make_machines()
     cluster.lab = lab_of(cluster.file, cluster.design)
     cluster.holdfast("apply", "-y", timeout_s=COMMAND_TIMEOUT_S)
     cluster.healthy(300)
-    assert tills.losses(cluster, take_orders(cluster), before, {}) == []
+    assert checkout.losses(cluster, take_orders(cluster), before, {}) == []
 
 
 def stored_files(cluster: LabCluster, folder: str) -> dict[str, int]:
@@ -124,7 +124,7 @@ def test_it_refuses_while_the_others_answer(shop: LabCluster) -> None:
 
 def test_the_former_leader_continues_and_old_hosts_that_boot_do_no_harm(shop: LabCluster, measured: Measured) -> None:
     lead_from(shop, "a")
-    with tills.clients(shop) as record:
+    with checkout.clients(shop) as record:
         time.sleep(3)
         shop.lab.power_off("b", "c")
     begun = time.monotonic()
@@ -139,7 +139,7 @@ def test_the_former_leader_continues_and_old_hosts_that_boot_do_no_harm(shop: La
     grow(shop, "d", "e")
     new_lab, shop.lab = shop.lab, old_lab
     try:
-        with tills.clients(shop) as record:
+        with checkout.clients(shop) as record:
             shop.lab.power_on("b", "c")
             wait_until_locked_out(shop, "bc")
             assert_harmless(shop, "bc")
@@ -191,7 +191,7 @@ def test_a_stale_replica_continues_and_old_hosts_that_reconnect_do_no_harm(
     begun = time.monotonic()
     for host in "ae":
         subprocess.run(["ip", "link", "set", link_name(shop.lab.plan.name, host), "up"], check=True)
-    with tills.clients(shop) as record:
+    with checkout.clients(shop) as record:
         wait_until_locked_out(shop, "ae")
         measured("running hosts are locked out after their return (s)", round(time.monotonic() - begun, 1))
         assert_harmless(shop, "ae")

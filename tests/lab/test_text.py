@@ -13,7 +13,7 @@ from holdfast.lab.image import lowerdir, required_contents
 from holdfast.model.parts import Certificate, File, Unit, User, put_values
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab
 

@@ -10,8 +10,8 @@ from holdfast.host.certificates import LIFETIME
 from holdfast.model.parts import Certificate
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -17,10 +17,10 @@ from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab
 from holdfast.lab.plan import LabPlan, Topology, find_machine
 from holdfast.model.fault import Injection
-from lab.cluster import CLI, LabCluster
-from lab.edges import seconds_until
-from lab.providers import furnished
-from lab.traces import traces
+from tests.support.lab.cluster import CLI, LabCluster
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.providers import furnished
+from tests.support.lab.traces import traces
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

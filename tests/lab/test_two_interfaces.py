@@ -12,9 +12,9 @@ from holdfast.lab import topology
 from holdfast.lab.api.cloud import MOVE_S
 from holdfast.lab.computer import run_unchecked
 from holdfast.lab.plan import Topology, find_machine
-from lab.edges import seconds_until
-from lab.measurements import Measured
-from lab.providers import RentedCluster, shop_of_page
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.measurements import Measured
+from tests.support.lab.providers import RentedCluster, shop_of_page
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

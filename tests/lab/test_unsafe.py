@@ -16,8 +16,9 @@ from typing import Any
 
 import pytest
 
-from lab.cluster import IGNORED, ROOT, LabCluster, lab_cluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import IGNORED, LabCluster, lab_cluster
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from dumpkit import accepted_cuts
 from holdfast.moving.database import find_database
-from lab.cluster import ROOT, LabCluster, own_cluster
-from lab.tills import MARIADB, POSTGRES, TILLS, Till
+from tests.support.dumps import accepted_cuts
+from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Till
+from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

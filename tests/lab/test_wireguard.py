@@ -5,15 +5,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-
-from holdfast.components.wireguard.build import KEYS, PORT, PROGRAM, UNIT
-from holdfast.lab.plan import Topology
-from holdfast.model.component import TUNNEL
-from lab.cluster import LabCluster
-from lab.customers import Customers
-from lab.edges import seconds_until
-from lab.measurements import Measured
-from lab.providers import rented
 from lab.test_database_sites import (
     APPLY_S,
     FOLLOWS_S,
@@ -23,6 +14,15 @@ from lab.test_database_sites import (
     switch,
 )
 from lab.test_people import rotate_until
+
+from holdfast.components.wireguard.build import KEYS, PORT, PROGRAM, UNIT
+from holdfast.lab.plan import Topology
+from holdfast.model.component import TUNNEL
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.customers import Customers
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.measurements import Measured
+from tests.support.lab.providers import rented
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

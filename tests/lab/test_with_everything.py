@@ -12,13 +12,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-
-from lab.cluster import IGNORED, KEPT_LAB, ROOT, LabCluster, made_healthy
-from lab.disks import contents, differing
-from lab.edges import seconds_until
-from lab.measurements import Measured
 from lab.test_tls import renew_all
-from lab.tills import (
+
+from tests.support.cpu_steal import LateError, LossError
+from tests.support.lab.checkout import (
     LAYERS,
     MARIADB,
     MOUNT,
@@ -33,7 +30,11 @@ from lab.tills import (
     sql,
     stock,
 )
-from patience import LateError, LossError
+from tests.support.lab.cluster import IGNORED, KEPT_LAB, LabCluster, made_healthy
+from tests.support.lab.disks import contents, differing
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.measurements import Measured
+from tests.support.project import ROOT
 
 pytestmark = pytest.mark.lab
 

@@ -18,11 +18,12 @@ from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, HTTPSHandler, Request, build_opener
 
 import pytest
-
-from lab.cluster import IGNORED, ROOT, LabCluster, lab_cluster, leaders
-from lab.measurements import Measured
 from lab.test_shared_folders import WAIT_S
-from lab.visitors import visitors
+
+from tests.support.lab.cluster import IGNORED, LabCluster, lab_cluster, leaders
+from tests.support.lab.measurements import Measured
+from tests.support.lab.visitors import visitors
+from tests.support.project import ROOT
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -16,7 +16,7 @@ from holdfast.lab.api.cloud import MOVE_S, REQUEST_QUOTA, Cloud, Move, Request, 
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, Topology, layout, plan_of, refuse_change, serialize_plan
 from holdfast.model.errors import UsageError
 from holdfast.runner.authority import new_authority
-from lab.providers import PAGES, furnished, spec_on_page
+from tests.support.lab.providers import PAGES, furnished, spec_on_page
 
 A, B = MachinePlan("a", "10.0.1.11", "198.51.100.11"), MachinePlan("b", "10.0.2.12", "198.51.100.12")
 VIP = "198.51.100.100"

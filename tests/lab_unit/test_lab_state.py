@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from clikit import Desk, Settled, a_shop, released
 from holdfast.lab.lab import Lab
 from holdfast.model.errors import Exit
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.wire.client import asyncssh
+from tests.support.cli import Desk, Settled, a_shop, released
 
 STATE = Path(FOLDER)
 

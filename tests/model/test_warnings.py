@@ -5,15 +5,15 @@ import re
 from collections.abc import Iterator
 
 import pytest
+from test_contract import home
 
-import house
 from holdfast.components.prometheus.alerts import DEDICATED_ALERTS, HOST_ALERTS
 from holdfast.design.cluster_status import judge
 from holdfast.model.probes import Reading, State, worst
 from holdfast.model.warnings import Code, by_code
-from test_contract import home
+from tests.support import project
 
-SOURCES = {path: path.read_text() for path in sorted(house.COMPONENTS.parent.rglob("*.py"))}
+SOURCES = {path: path.read_text() for path in sorted(project.COMPONENTS.parent.rglob("*.py"))}
 SEARCHES = {"startswith", "endswith", "find", "index", "count", "search", "match", "fullmatch", "findall"}
 
 

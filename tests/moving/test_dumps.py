@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from clikit import Desk, a_shop
 from holdfast.components.galera import dump_loading as mysql
 from holdfast.components.galera.dump_rules import Translation as MysqlTranslation
 from holdfast.components.postgres import dump_loading as postgres
@@ -19,8 +18,10 @@ from holdfast.model.dump import Answer, DumpContents, DumpError, Query, Refusal,
 from holdfast.model.errors import Exit
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import Size, examine, open_uploads
+from tests.support.cli import Desk, a_shop
+from tests.support.project import ROOT
 
-DATA = Path(__file__).parent / "data" / "dumps"
+DATA = ROOT / "tests/data/dumps"
 
 
 def pieces(text: bytes, size: int = 7) -> Iterator[bytes]:

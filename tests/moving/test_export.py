@@ -7,13 +7,13 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from clikit import Desk, a_shop
 from holdfast.components.galera.dump_export import DUMP_COMMAND
 from holdfast.components.galera.service.facts import LARGE_PACKETS
 from holdfast.host.errors import Failed
 from holdfast.host.packing import despite_deletions
 from holdfast.model.errors import Exit
 from holdfast.moving.uploads import Size, assign_to_folders, open_uploads
+from tests.support.cli import Desk, a_shop
 
 
 def test_an_export_that_fails_leaves_nothing(

@@ -9,7 +9,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from clikit import Desk
 from holdfast.cli.common import open_design
 from holdfast.cli.import_ import ExistingData, is_closed
 from holdfast.components.app.spec import directory
@@ -22,8 +21,10 @@ from holdfast.moving import wordpress, wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.runner.sealing import Stamp
 from holdfast.runner.vault import Vault
+from tests.support.cli import Desk
+from tests.support.project import DATA
 
-SITE = Path(__file__).parent / "data/agency/site"
+SITE = DATA / "agency/site"
 DUMP = b"""-- MySQL dump
 CREATE TABLE `bk7_options` (`id` int PRIMARY KEY, `name` text, `value` text);
 INSERT INTO `other_options` VALUES (1,'home','http://another.example');

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from dumpkit import accepted_cuts, is_accepted
 from holdfast.components.galera.dump_export import make_portable
 from holdfast.components.galera.dump_loading import DUMPS as MARIADB
 from holdfast.components.postgres.dump_archive import _inflate
@@ -22,8 +21,10 @@ from holdfast.components.postgres.dump_loading import DUMPS as POSTGRES
 from holdfast.model.dump import BATCH_BYTES, DumpError, Dumps
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import measure_archive
+from tests.support.dumps import accepted_cuts, is_accepted
+from tests.support.project import ROOT
 
-DATA = Path(__file__).parent / "data/dumps"
+DATA = ROOT / "tests/data/dumps"
 REAL, SHOP = ((DATA / name).read_bytes() for name in ("mariadb.sql", "shop.sql"))
 TABLE = b"CREATE TABLE `a` (`id` int PRIMARY KEY);\nINSERT INTO `a` VALUES (1);\n"
 PHPMYADMIN = b"""-- phpMyAdmin SQL Dump

@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.runner.sealing import seal
 from holdfast.soak.receipts import Receipt, Rewind, describe_order_errors
-from lab.cuts import COMMANDS, cases
-from lab.disks import EMPTY, NEEDED, Disk, torn_files
+from tests.support.lab.disks import EMPTY, NEEDED, Disk, torn_files
+from tests.support.lab.power_cuts import COMMANDS, cases
 
 KEY, SOURCE = "ABCD", {"till.py": "1", "page": "2"}
 SEALED = seal(KEY, "current", b"state")

@@ -9,12 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from scripts import alerts_page, pages
+from scripts.databases_page import databases_page
 
 import holdfast.components
-import house
-import pages
-import pages_of_alerts
-from databases_page import databases_page
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
@@ -24,7 +22,8 @@ from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from holdfast.views.go_live import ITEMS
-from house import ROOT
+from tests.support import project
+from tests.support.project import ROOT
 
 UPDATE = os.environ.get("UPDATE_DOCS") == "1"
 EXAMPLE = ROOT / "cluster.yaml"
@@ -34,14 +33,14 @@ COMMAND = re.compile(r"^ *(?:\$ )?(?:sudo )?(?:\.venv/bin/)?holdfast ([a-z][^#\n
 YAML_BLOCK = re.compile(r"^```yaml\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FENCED = re.compile(r"^```.*?^```$", re.MULTILINE | re.DOTALL)
 LINE = 120
-PAGES = sorted(path for path in house.committed() if path.suffix == ".md")
+PAGES = sorted(path for path in project.committed() if path.suffix == ".md")
 
 
 def must_be_fresh(path: Path, wanted: str) -> None:
     if UPDATE:
         path.write_text(wanted)
     present = path.read_text() if path.exists() else ""
-    assert present == wanted, f"{house.name(path)} is stale: `make docs` writes it anew"
+    assert present == wanted, f"{project.name(path)} is stale: `make docs` writes it anew"
 
 
 def design() -> Design:
@@ -75,7 +74,7 @@ def test_the_page_of_faults_is_fresh() -> None:
 
 
 def test_the_page_of_alerts_is_fresh() -> None:
-    must_be_fresh(ROOT / "docs/reference/alerts.md", pages_of_alerts.alerts_page())
+    must_be_fresh(ROOT / "docs/reference/alerts.md", alerts_page.alerts_page())
 
 
 def test_the_checklist_is_fresh() -> None:
@@ -110,7 +109,7 @@ def test_every_page_is_one_or_two_clicks_from_the_readme() -> None:
     near = linked(ROOT / "README.md")
     found = near.union(*(linked(path) for path in near if path.suffix == ".md"))
     pages_of_docs = {path for path in PAGES if path.is_relative_to(ROOT / "docs")}
-    assert sorted(map(house.name, pages_of_docs - found)) == []
+    assert sorted(map(project.name, pages_of_docs - found)) == []
 
 
 def test_every_layer_option_is_explained() -> None:
@@ -143,7 +142,7 @@ def sections(path: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-@pytest.mark.parametrize("path", PAGES, ids=house.name)
+@pytest.mark.parametrize("path", PAGES, ids=project.name)
 def test_links_lead_somewhere(path: Path) -> None:
     wrong = [
         written
@@ -153,7 +152,7 @@ def test_links_lead_somewhere(path: Path) -> None:
     assert wrong == []
 
 
-@pytest.mark.parametrize("path", PAGES, ids=house.name)
+@pytest.mark.parametrize("path", PAGES, ids=project.name)
 def test_prose_is_wrapped(path: Path) -> None:
     """Tables, code and what cannot be broken are as long as they are."""
     prose = FENCED.sub("", path.read_text()).splitlines()
@@ -171,7 +170,7 @@ def verb_of(line: str) -> str:
 def commands() -> Iterator[tuple[str, str]]:
     for path in PAGES:
         for line in COMMAND.findall(path.read_text()):
-            yield house.name(path), line.strip()
+            yield project.name(path), line.strip()
 
 
 def test_pages_use_verbs_and_options_that_exist() -> None:
@@ -192,11 +191,11 @@ def is_possible(line: str) -> bool:
     return set(given) <= known
 
 
-@pytest.mark.parametrize("path", PAGES, ids=house.name)
+@pytest.mark.parametrize("path", PAGES, ids=project.name)
 def test_cluster_files_in_pages_are_sound(path: Path) -> None:
     for text in YAML_BLOCK.findall(path.read_text()):
         if text.startswith("name:"):
-            make_design(parse(text, house.name(path), lambda *_: "0" * 64))
+            make_design(parse(text, project.name(path), lambda *_: "0" * 64))
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from types import ModuleType
 
 import pytest
 
-from house import ROOT
-from sqlkit import ENGINES
+from tests.support.databases import ENGINES
+from tests.support.project import ROOT
 
 NAMES_AN_ENGINE = re.compile("postgres|patroni|pgbackrest|pg_|galera|mariadb|wsrep", re.IGNORECASE)
 LAB = [path.stem for path in sorted((ROOT / "tests/lab").glob("test_*.py"))]
@@ -29,7 +29,7 @@ def exceptions(owner: object) -> list[pytest.Mark | pytest.MarkDecorator]:
 
 @pytest.mark.parametrize("name", SUITE)
 def test_the_suite_has_a_lab_for_every_engine_and_names_none_in_its_promises(name: str) -> None:
-    module = import_module(f"lab.{name}")
+    module = import_module(f"tests.lab.{name}")
     assert tuple(each.name for each in module.SETUPS) == ENGINES
     for test in functions_of(module):
         assert "database" in inspect.signature(test).parameters, f"{test.__name__} would run once only"
@@ -37,7 +37,7 @@ def test_the_suite_has_a_lab_for_every_engine_and_names_none_in_its_promises(nam
 
 
 def test_every_exception_names_its_engine_and_says_why() -> None:
-    for module in (import_module(f"lab.{name}") for name in LAB):
+    for module in (import_module(f"tests.lab.{name}") for name in LAB):
         assert exceptions(module) or not NAMES_AN_ENGINE.search(module.__name__), f"{module.__name__} needs only(…)"
         for owner in (module, *functions_of(module)):
             for mark in exceptions(owner):

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-import house
+from tests.support import project
 
 # What must not be said, and what to say instead. docs/glossary.md has the few words that are ours.
 RETIRED = {
@@ -23,12 +23,12 @@ RETIRED = {
 
 def checked() -> list[str]:
     """Leave out templates and their golden files: a changed comment there restarts an engine."""
-    names = (house.name(path) for path in house.committed() if path.suffix in (".py", ".md"))
+    names = (project.name(path) for path in project.committed() if path.suffix in (".py", ".md"))
     ours = (name for name in names if name.startswith(("src/", "docs/")) or name in ("README.md", "ARCHITECTURE.md"))
     return [name for name in ours if "/golden/" not in name and "/templates/" not in name]
 
 
 @pytest.mark.parametrize("word", RETIRED)
 def test_a_retired_word_stays_out(word: str) -> None:
-    found = [name for name in checked() if re.search(word, (house.ROOT / name).read_text(), re.IGNORECASE)]
+    found = [name for name in checked() if re.search(word, (project.ROOT / name).read_text(), re.IGNORECASE)]
     assert not found, f"say instead: {RETIRED[word]}"

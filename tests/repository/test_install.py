@@ -9,21 +9,21 @@ from pathlib import Path
 
 import pytest
 from ruamel.yaml import YAML
+from test_tidy import must_be_empty
 
-import house
-from clikit import a_shop
 from holdfast import __version__
 from holdfast.cli.demo import EXAMPLE
 from holdfast.design.load import load
 from holdfast.runner import version
 from holdfast.runner.errors import RunError
-from lab.installed import run
-from test_tidy import must_be_empty
+from tests.support import project
+from tests.support.cli import a_shop
+from tests.support.lab.installed import run
 
 
 def locked(name: str) -> dict[str, str]:
     """Return every package that a list of requirements has, with what is said of it there."""
-    found = re.findall(r"^([a-z0-9-]+)==(.*(?:\n +--hash=.*)*)", (house.ROOT / name).read_text(), re.MULTILINE)
+    found = re.findall(r"^([a-z0-9-]+)==(.*(?:\n +--hash=.*)*)", (project.ROOT / name).read_text(), re.MULTILINE)
     return dict(found)
 
 
@@ -32,10 +32,10 @@ def canonical(requirement: str) -> str:
 
 
 def test_what_is_installed_is_locked() -> None:
-    data = tomllib.loads((house.ROOT / "pyproject.toml").read_text())
-    project = data["project"]
-    tools = [each for extra in project["optional-dependencies"].values() for each in extra]
-    needed = [*project["dependencies"], *data["build-system"]["requires"]]
+    data = tomllib.loads((project.ROOT / "pyproject.toml").read_text())
+    metadata = data["project"]
+    tools = [each for extra in metadata["optional-dependencies"].values() for each in extra]
+    needed = [*metadata["dependencies"], *data["build-system"]["requires"]]
     command, more = locked("requirements.txt"), locked("requirements-dev.txt")
     must_be_empty(
         (each for each in needed if canonical(each) not in command),
@@ -52,10 +52,10 @@ def test_what_is_installed_is_locked() -> None:
 
 
 def test_ci_runs_the_pythons_that_we_claim() -> None:
-    project = tomllib.loads((house.ROOT / "pyproject.toml").read_text())["project"]
-    claimed = re.findall(r"Python :: (3\.\d+)", " ".join(project["classifiers"]))
-    jobs = YAML(typ="safe").load(house.ROOT / ".github/workflows/tests.yml")["jobs"]
-    assert project["requires-python"] == f">={claimed[0]}"
+    metadata = tomllib.loads((project.ROOT / "pyproject.toml").read_text())["project"]
+    claimed = re.findall(r"Python :: (3\.\d+)", " ".join(metadata["classifiers"]))
+    jobs = YAML(typ="safe").load(project.ROOT / ".github/workflows/tests.yml")["jobs"]
+    assert metadata["requires-python"] == f">={claimed[0]}"
     assert jobs["check"]["strategy"]["matrix"]["python"] == claimed
     assert jobs["test"]["strategy"]["matrix"]["python"] == [claimed[0], claimed[-1]]
 
@@ -64,19 +64,19 @@ def test_ci_runs_the_pythons_that_we_claim() -> None:
 def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The folder that `make dist` fills."""
     folder = tmp_path_factory.mktemp("dist")
-    run(house.ROOT, "scripts/dist", folder)
+    run(project.ROOT, "scripts/dist", folder)
     return folder
 
 
 def files_of_the_package() -> set[str]:
     """Return what an installation needs, by its path below src/. Golden files are for tests only."""
     links = (each for each in EXAMPLE.rglob("*") if each.is_symlink())
-    places = {house.SRC: house.SRC} | {link: link.resolve() for link in links}
+    places = {project.SRC: project.SRC} | {link: link.resolve() for link in links}
     return {
-        (place / path.relative_to(source)).relative_to(house.SRC.parent).as_posix()
+        (place / path.relative_to(source)).relative_to(project.SRC.parent).as_posix()
         for place, source in places.items()
-        for path in house.committed()
-        if path.is_relative_to(source) and "/golden/" not in house.name(path)
+        for path in project.committed()
+        if path.is_relative_to(source) and "/golden/" not in project.name(path)
     }
 
 
@@ -114,7 +114,7 @@ def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, suffix: str, tm
 
 
 def test_the_changelog_begins_with_this_version_or_an_unreleased_one() -> None:
-    number, day = re.findall(r"^## (\S+) \((.+)\)", (house.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0]
+    number, day = re.findall(r"^## (\S+) \((.+)\)", (project.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0]
     assert number == __version__ or day == "unreleased"
 
 

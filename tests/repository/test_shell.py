@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 from jinja2 import ChainableUndefined, Environment, FileSystemLoader
-
-import house
-from holdfast.components import registry
 from test_contract import probes
+
+from holdfast.components import registry
+from tests.support import project
 
 SHELLCHECK = str(Path(sys.executable).with_name("shellcheck"))
 SHEBANG = re.compile(rb"#!(/usr)?/bin/(env )?(ba)?sh\b")
@@ -46,22 +46,22 @@ def templates() -> Scripts:
     for value in (Given, Absent):
         jinja = Environment(undefined=value, trim_blocks=True, lstrip_blocks=True)
         jinja.filters["sh"] = str
-        for path in sorted(house.COMPONENTS.glob("*/templates/*.sh.j2")):
+        for path in sorted(project.COMPONENTS.glob("*/templates/*.sh.j2")):
             jinja.loader = FileSystemLoader(path.parent)
             # A stand-in cannot know into how many names a loop unpacks it.
             source = re.sub(r"\{% for (\w+), \w+ in", r"{% for \1 in", path.read_text())
-            yield f"{path.relative_to(house.ROOT)}/{value.__name__}", jinja.from_string(source).render()
+            yield f"{path.relative_to(project.ROOT)}/{value.__name__}", jinja.from_string(source).render()
 
 
 def files() -> Scripts:
     """Yield the golden files, scripts and examples that are shell."""
     for folder in (
-        *house.COMPONENTS.glob("*/golden"),
-        *(house.ROOT / each for each in (".ci", "scripts", "examples")),
+        *project.COMPONENTS.glob("*/golden"),
+        *(project.ROOT / each for each in (".ci", "scripts", "examples")),
     ):
         for path in filter(Path.is_file, sorted(folder.rglob("*"))):
             if path.suffix == ".sh" or SHEBANG.match(path.read_bytes()):
-                yield str(path.relative_to(house.ROOT)), path.read_text()
+                yield str(path.relative_to(project.ROOT)), path.read_text()
 
 
 def commands() -> Scripts:

@@ -10,7 +10,7 @@ from markdown_it import MarkdownIt
 from scripts.site_hooks import pages, translated
 
 from holdfast.components import registry
-from house import ROOT
+from tests.support.project import ROOT
 
 
 @pytest.mark.parametrize(

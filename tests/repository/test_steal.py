@@ -7,13 +7,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
+import conftest as of_all
 import pytest
 from benchmarks.steal import TOLERATED, WINDOW_S, StealMonitor, Ticks, share, ticks_of, worst
 
-import conftest as of_all
-from lab import conftest as of_labs
-from lab.measurements import FIGURES, Measured
-from patience import PATIENCE, UNJUDGED, LateError, LossError, Patience
+from tests.lab import conftest as of_labs
+from tests.support.cpu_steal import PATIENCE, UNJUDGED, LateError, LossError, Patience
+from tests.support.lab.measurements import FIGURES, Measured
 
 # The first line of a real one (user, nice, system, idle, iowait, irq, softirq, steal, guest, guest_nice).
 STAT = "cpu  1161932 1873 455016 1227786 9124 0 31042 630677 0 0\n"
@@ -108,10 +108,10 @@ def test_who_is_late_is_excused_only_without_processors_and_at_last(
 
 def test_computing_is_judged_on_a_computer_of_the_usual_speed_only(monkeypatch: pytest.MonkeyPatch) -> None:
     item = a_test(CALM, 1, 300.0)
-    monkeypatch.setattr("lab.measurements.slowness", lambda: 1.2)
+    monkeypatch.setattr("tests.support.lab.measurements.slowness", lambda: 1.2)
     with pytest.raises(AssertionError):
         Measured(item).computed_within(47.0, 40.0)
-    monkeypatch.setattr("lab.measurements.slowness", lambda: 3.0)
+    monkeypatch.setattr("tests.support.lab.measurements.slowness", lambda: 3.0)
     Measured(item).computed_within(39.0, 40.0)
     Measured(item).computed_within(47.0, 40.0)
     assert item.stash[UNJUDGED] == ["this computer is 3.0 times as slow: 47 s, not 40"]

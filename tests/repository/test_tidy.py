@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-import house
+from tests.support import project
 
 # `python -m holdfast` stands right of everything: it only calls the command line.
 ORDER = (
@@ -86,8 +86,10 @@ def must_be_empty(faults: Iterable[str], why: str) -> None:
         pytest.fail(f"{why}\n  " + "\n  ".join(found), pytrace=False)
 
 
-def ours() -> list[house.Import]:
-    return [each for path in house.modules().values() for each in house.imports(path) if house.layer(each.target)]
+def ours() -> list[project.Import]:
+    return [
+        each for path in project.modules().values() for each in project.imports(path) if project.layer(each.target)
+    ]
 
 
 def may_import(source: str, target: str) -> bool:
@@ -99,12 +101,12 @@ def may_import(source: str, target: str) -> bool:
 
 
 def test_every_module_has_its_place_in_the_order() -> None:
-    strange = {house.layer(name) for name in house.modules()} - {"", *ORDER}
+    strange = {project.layer(name) for name in project.modules()} - {"", *ORDER}
     must_be_empty(strange, f"a new top-level part must get its place in the order {' ← '.join(ORDER)}")
 
 
 def test_imports_go_leftward_only() -> None:
-    wrong = [each for each in ours() if not may_import(house.layer(each.source), house.layer(each.target))]
+    wrong = [each for each in ours() if not may_import(project.layer(each.source), project.layer(each.target))]
     must_be_empty(
         (f"{each.source}:{each.line} imports {each.target}" for each in wrong),
         f"a part may know what stands left of it only: {' ← '.join(ORDER)}; else no part can be understood alone",
@@ -112,7 +114,7 @@ def test_imports_go_leftward_only() -> None:
 
 
 def test_no_import_cycles() -> None:
-    graph: dict[str, set[str]] = {name: set() for name in house.modules()}
+    graph: dict[str, set[str]] = {name: set() for name in project.modules()}
     for each in ours():
         if each.target != each.source and each.target in graph:
             graph[each.source].add(each.target)
@@ -123,7 +125,7 @@ def test_no_import_cycles() -> None:
 
 
 def test_no_imports_inside_functions() -> None:
-    lazy = [each for path in house.modules().values() for each in house.imports(path) if each.lazy]
+    lazy = [each for path in project.modules().values() for each in project.imports(path) if each.lazy]
     must_be_empty(
         (
             f"{each.source}:{each.line} imports {each.target}"
@@ -156,20 +158,22 @@ def test_no_component_imports_another() -> None:
 
 @cache
 def component_names() -> frozenset[str]:
-    return frozenset(path.name for path in house.COMPONENTS.iterdir() if (path / "__init__.py").exists())
+    return frozenset(path.name for path in project.COMPONENTS.iterdir() if (path / "__init__.py").exists())
 
 
 def core_files() -> list[Path]:
-    return [path for path in house.committed() if path.is_relative_to(house.SRC) and path.suffix in (".py", ".j2")]
+    return [
+        path for path in project.committed() if path.is_relative_to(project.SRC) and path.suffix in (".py", ".j2")
+    ]
 
 
 def texts_of(path: Path) -> Iterable[tuple[int, str]]:
-    return house.texts(path) if path.suffix == ".py" else house.template_texts(path)
+    return project.texts(path) if path.suffix == ".py" else project.template_texts(path)
 
 
 def home_of(path: Path) -> str:
-    inside = path.is_relative_to(house.COMPONENTS) and path.parent != house.COMPONENTS
-    return path.relative_to(house.COMPONENTS).parts[0] if inside else ""
+    inside = path.is_relative_to(project.COMPONENTS) and path.parent != project.COMPONENTS
+    return path.relative_to(project.COMPONENTS).parts[0] if inside else ""
 
 
 @cache
@@ -179,15 +183,15 @@ def homes() -> dict[str, str]:
 
 def said_outside(path: Path, text: str) -> set[str]:
     """The names of engines in a text that stands outside their folder."""
-    said = house.words(text) & homes().keys()
+    said = project.words(text) & homes().keys()
     strays = {word for word in said if homes()[word] != home_of(path)}
-    return {word for word in strays if (house.name(path), word) not in house.SAID_OUTSIDE}
+    return {word for word in strays if (project.name(path), word) not in project.SAID_OUTSIDE}
 
 
 def test_an_engine_is_named_in_its_own_folder_only() -> None:
     must_be_empty(
         (
-            f"{house.name(path)}:{line} says {', '.join(sorted(said))}"
+            f"{project.name(path)}:{line} says {', '.join(sorted(said))}"
             for path in core_files()
             for line, text in texts_of(path)
             if (said := said_outside(path, text))
@@ -201,10 +205,10 @@ def test_core_never_asks_for_a_component_by_its_name() -> None:
     names = ORDINARY - {"app", "staging", "wireguard"}
     must_be_empty(
         (
-            f"{house.name(path)}:{line} has the string {text!r}"
+            f"{project.name(path)}:{line} has the string {text!r}"
             for path in core_files()
             if path.suffix == ".py" and not home_of(path)
-            for line, text in house.strings(path)
+            for line, text in project.strings(path)
             if text in names or any(text.startswith(f"{name}@") for name in component_names())
         ),
         "a core file that knows a component by name has a special case that belongs into the contract",
@@ -212,19 +216,19 @@ def test_core_never_asks_for_a_component_by_its_name() -> None:
 
 
 def is_program(path: Path) -> bool:
-    return PROGRAMS.match(house.name(path)) is not None
+    return PROGRAMS.match(project.name(path)) is not None
 
 
 def test_pure_parts_touch_nothing_outside() -> None:
     must_be_empty(
         (
-            f"{house.name(path)}:{each.line} imports {each.target}"
-            for path in house.modules().values()
-            for each in house.imports(path)
-            if house.layer(each.source) in PURE and house.name(path) not in READERS
-            if not is_program(path) or house.name(path) in DECIDING
-            if each.target.split(".")[0] in IMPURE or house.layer(each.target) == "host"
-            if each.target not in PARSES and (house.name(path), each.target) != ENCODES
+            f"{project.name(path)}:{each.line} imports {each.target}"
+            for path in project.modules().values()
+            for each in project.imports(path)
+            if project.layer(each.source) in PURE and project.name(path) not in READERS
+            if not is_program(path) or project.name(path) in DECIDING
+            if each.target.split(".")[0] in IMPURE or project.layer(each.target) == "host"
+            if each.target not in PARSES and (project.name(path), each.target) != ENCODES
         ),
         "the same spec must give the same design anywhere: pure parts ask no clock, no disk, no network, no dice",
     )
@@ -248,25 +252,25 @@ def test_programs_for_servers_are_never_run_while_a_design_is_made() -> None:
 def test_functions_are_short() -> None:
     must_be_empty(
         (
-            f"{house.name(path)}:{node.lineno} {node.name} has {house.length(node)} lines"
-            for path in house.ruled()
+            f"{project.name(path)}:{node.lineno} {node.name} has {project.length(node)} lines"
+            for path in project.ruled()
             if path.suffix == ".py"
-            for node in house.functions(path)
-            if house.length(node) >= LINES_OF_FUNCTION
+            for node in project.functions(path)
+            if project.length(node) >= LINES_OF_FUNCTION
         ),
         f"a function of {LINES_OF_FUNCTION} lines does more than one thing; the value is in keeping small ones small",
     )
 
 
 def test_files_are_short() -> None:
-    sizes = {path: path.read_text().count("\n") for path in house.ruled()}
+    sizes = {path: path.read_text().count("\n") for path in project.ruled()}
     must_be_empty(
-        (f"{house.name(path)} has {lines} lines" for path, lines in sizes.items() if lines >= LINES_OF_FILE),
+        (f"{project.name(path)} has {lines} lines" for path, lines in sizes.items() if lines >= LINES_OF_FILE),
         f"a file of {LINES_OF_FILE} lines has more than one subject; the file of the central noun boils over first",
     )
 
 
-def unannotated(node: house.Function) -> list[str]:
+def unannotated(node: project.Function) -> list[str]:
     arguments = node.args
     named = [*arguments.posonlyargs, *arguments.args, *arguments.kwonlyargs, arguments.vararg, arguments.kwarg]
     bare = [each.arg for each in named if each and not each.annotation and each.arg not in ("self", "cls")]
@@ -276,10 +280,10 @@ def unannotated(node: house.Function) -> list[str]:
 def test_everything_is_annotated() -> None:
     must_be_empty(
         (
-            f"{house.name(path)}:{node.lineno} {node.name}: {', '.join(bare)}"
-            for path in house.ruled()
+            f"{project.name(path)}:{node.lineno} {node.name}: {', '.join(bare)}"
+            for path in project.ruled()
             if path.suffix == ".py"
-            for node in house.functions(path)
+            for node in project.functions(path)
             if (bare := unannotated(node))
         ),
         "types are the documentation that is checked",
@@ -287,13 +291,13 @@ def test_everything_is_annotated() -> None:
 
 
 def test_every_public_thing_is_explained() -> None:
-    bare = [path for path in house.python("src") if not ast.get_docstring(house.tree(path))]
-    must_be_empty((f"{house.name(path)} has no docstring" for path in bare), "a module says what it is for")
+    bare = [path for path in project.python("src") if not ast.get_docstring(project.tree(path))]
+    must_be_empty((f"{project.name(path)} has no docstring" for path in bare), "a module says what it is for")
     must_be_empty(
         (
-            f"{house.name(path)}:{node.lineno} {node.name} has no docstring"
-            for path in house.python("src")
-            for node in house.public(path)
+            f"{project.name(path)}:{node.lineno} {node.name} has no docstring"
+            for path in project.python("src")
+            for node in project.public(path)
             if not ast.get_docstring(node)
         ),
         "a public name says its meaning, its units and the errors it raises",
@@ -301,12 +305,12 @@ def test_every_public_thing_is_explained() -> None:
 
 
 def samples(component: str) -> list[Path]:
-    return sorted((house.COMPONENTS / component / "samples").glob("*.json"))
+    return sorted((project.COMPONENTS / component / "samples").glob("*.json"))
 
 
 @pytest.mark.parametrize("component", sorted(component_names()))
 def test_a_component_is_complete(component: str) -> None:
-    folder = house.COMPONENTS / component
+    folder = project.COMPONENTS / component
     states = {json.loads(path.read_text())["expect"]["state"] for path in samples(component)}
     missing = [] if (folder / "README.md").exists() else ["README.md: what it composes, why so, how it fails"]
     missing += (
@@ -320,15 +324,17 @@ def test_a_component_is_complete(component: str) -> None:
 @pytest.mark.parametrize("component", sorted(component_names()))
 def test_golden_files_hold_no_python(component: str) -> None:
     """scripts/setup and packagers compile every ``.py`` below src, and what they write there is no golden file."""
-    found = [house.name(path) for path in (house.COMPONENTS / component / "golden").glob("**/*.py")]
+    found = [project.name(path) for path in (project.COMPONENTS / component / "golden").glob("**/*.py")]
     must_be_empty(found, "a program belongs into service/, where it is shipped as it is")
 
 
 def test_templates_hold_no_python() -> None:
     found = [
-        house.name(path) for path in house.COMPONENTS.glob("*/templates/*") if "python3\n" in path.read_text()[:40]
+        project.name(path)
+        for path in project.COMPONENTS.glob("*/templates/*")
+        if "python3\n" in path.read_text()[:40]
     ]
-    found += [house.name(path) for path in house.COMPONENTS.glob("*/templates/*.py.j2")]
+    found += [project.name(path) for path in project.COMPONENTS.glob("*/templates/*.py.j2")]
     must_be_empty(
         found, "a program is a module in service/, with types and tests; what it must know is a file of facts"
     )
@@ -366,8 +372,8 @@ UNFINISHED = re.compile(r"\b(" + "|".join(("TO" + "DO", "FIX" + "ME", "X" + "XX"
 
 def lines_that(found: re.Pattern[str]) -> list[str]:
     return [
-        f"{house.name(path)}:{number}: {line.strip()[:80]}"
-        for path in house.committed()
+        f"{project.name(path)}:{number}: {line.strip()[:80]}"
+        for path in project.committed()
         for number, line in enumerate(path.read_text(errors="replace").splitlines(), 1)
         if found.search(line)
     ]

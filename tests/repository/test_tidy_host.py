@@ -5,10 +5,11 @@ import re
 import sys
 from pathlib import Path
 
-import house
+from test_tidy import core_files, must_be_empty, texts_of
+
 from holdfast.model.programs import with_imports
 from holdfast.model.templates import submodules
-from test_tidy import core_files, must_be_empty, texts_of
+from tests.support import project
 
 # Who renames by itself, each with its reason.
 RENAMES_ITSELF = {
@@ -35,7 +36,7 @@ def test_the_library_and_what_it_takes_of_the_model_need_the_standard_library_on
         (
             f"{each.source}:{each.line} imports {each.target}"
             for name in shipped
-            for each in house.imports(house.modules()[name])
+            for each in project.imports(project.modules()[name])
             if each.target.split(".")[0] not in sys.stdlib_module_names and each.target not in shipped
         ),
         "it runs on servers that have nothing but Python",
@@ -43,7 +44,7 @@ def test_the_library_and_what_it_takes_of_the_model_need_the_standard_library_on
 
 
 def is_among(path: Path, names: dict[str, str]) -> bool:
-    return path.relative_to(house.SRC).as_posix().startswith(tuple(names))
+    return path.relative_to(project.SRC).as_posix().startswith(tuple(names))
 
 
 def renames(node: ast.AST) -> bool:
@@ -58,10 +59,10 @@ def renames(node: ast.AST) -> bool:
 def test_nobody_else_renames_a_file_into_place() -> None:
     must_be_empty(
         (
-            f"{house.name(path)}:{node.lineno}"
-            for path in house.modules().values()
+            f"{project.name(path)}:{node.lineno}"
+            for path in project.modules().values()
             if not is_among(path, RENAMES_ITSELF)
-            for node in house.nodes(path)
+            for node in project.nodes(path)
             if isinstance(node, ast.Call) and renames(node)
         ),
         "a rename may reach the disk before the data, or never: use replace, move or link of holdfast.host.files",
@@ -74,7 +75,7 @@ def test_shell_that_moves_files_flushes_them() -> None:
 
     must_be_empty(
         (
-            house.name(path)
+            project.name(path)
             for path in core_files()
             if says(path, "mv") and not says(path, "sync") and not is_among(path, MOVES_UNFLUSHED)
         ),
@@ -106,7 +107,9 @@ PACES_ITSELF = {
 
 
 def server_code() -> list[Path]:
-    return [path for path in house.modules().values() if {"service", "onhost", "host"} & set(path.parent.parts[-2:])]
+    return [
+        path for path in project.modules().values() if {"service", "onhost", "host"} & set(path.parent.parts[-2:])
+    ]
 
 
 def calls(node: ast.AST, names: str) -> list[ast.Call]:
@@ -117,11 +120,11 @@ def calls(node: ast.AST, names: str) -> list[ast.Call]:
 def test_code_on_servers_runs_commands_and_takes_locks_in_one_way() -> None:
     must_be_empty(
         (
-            f"{house.name(path)}:{call.lineno}: use {way}"
+            f"{project.name(path)}:{call.lineno}: use {way}"
             for path in server_code()
             if not is_among(path, DOES_IT_ITSELF)
             for names, way in ONE_WAY.items()
-            for call in calls(house.tree(path), names)
+            for call in calls(project.tree(path), names)
         ),
         "what is written twice is mended once",
     )
@@ -130,10 +133,10 @@ def test_code_on_servers_runs_commands_and_takes_locks_in_one_way() -> None:
 def test_code_on_servers_waits_in_one_way() -> None:
     must_be_empty(
         (
-            f"{house.name(path)}:{call.lineno}"
+            f"{project.name(path)}:{call.lineno}"
             for path in server_code()
             if not is_among(path, PACES_ITSELF)
-            for loop in house.nodes(path)
+            for loop in project.nodes(path)
             if isinstance(loop, ast.While | ast.For)
             for call in calls(loop, r"(time\.)?sleep")
         ),

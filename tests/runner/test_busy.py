@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-
 from test_converge import Lab
-from toys import spec
+
+from tests.support.toy_engines import spec
 
 
 @pytest.fixture

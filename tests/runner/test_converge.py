@@ -24,8 +24,8 @@ from holdfast.runner.plan import Change, Plan, parse_saved_plan
 from holdfast.runner.runs import past_runs
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire, WireError
-from machine import Machine
-from toys import TOYS, spec
+from tests.support.fake_machine import Machine
+from tests.support.toy_engines import TOYS, spec
 
 
 class Lab:

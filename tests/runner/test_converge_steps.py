@@ -3,11 +3,12 @@
 from dataclasses import replace
 from pathlib import Path
 
+from test_converge import Lab
+
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, Part, Step
 from holdfast.model.probes import APPLY, Output, Probe, Reading, State
-from test_converge import Lab
-from toys import TOYS, spec
+from tests.support.toy_engines import TOYS, spec
 
 
 def build(context: Context) -> tuple[Part, ...]:

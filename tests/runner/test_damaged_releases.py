@@ -10,6 +10,8 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
+from test_converge import Lab
+from test_onhost_files import packed
 
 from holdfast.host import files
 from holdfast.host.ledger import read_ledger
@@ -19,9 +21,7 @@ from holdfast.runner.onhost import manifests, unpack
 from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.releases import Releases
-from test_converge import Lab
-from test_onhost_files import packed
-from toys import TOYS
+from tests.support.toy_engines import TOYS
 
 FILM = sha256(b"large").hexdigest()
 RELEASE = ((PIECES, f'{{"film": "{FILM}"}}'), ("app/main.py", "print(1)"), ("start", ">app/main.py"))

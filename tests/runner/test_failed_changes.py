@@ -4,8 +4,8 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from test_converge import Lab
 
-from fake_wire import FakeWire
 from holdfast.design.design import make_design
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
@@ -16,8 +16,8 @@ from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.journals import EPOCH
 from holdfast.wire.base import Wire
-from test_converge import Lab
-from toys import TOYS, spec
+from tests.support.fake_wire import FakeWire
+from tests.support.toy_engines import TOYS, spec
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from test_converge import Lab
 
 from holdfast.design.design import Design, make_design
 from holdfast.model.component import Context
@@ -17,8 +18,7 @@ from holdfast.model.restore import PreparedReleasesQuery
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import MatchRelease, Operation
 from holdfast.wire.base import WireError
-from test_converge import Lab
-from toys import TOYS, spec
+from tests.support.toy_engines import TOYS, spec
 
 
 def migrating(lab: Lab, release: str, reads: tuple[str, ...] = ()) -> None:

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from fake_wire import FakeWire
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.model.preflight import Card, Echo, Facts, Identity, Listener, Packages, Place, Reach, Route, Target
@@ -27,7 +26,8 @@ from holdfast.runner.preflight.examine import judge_hosts, judge_network
 from holdfast.runner.preflight.findings import Check, Obstacle, merge_obstacles
 from holdfast.runner.preflight.machine import GB, MB
 from holdfast.wire.local import LocalWire
-from house import ROOT
+from tests.support.fake_wire import FakeWire
+from tests.support.project import ROOT
 
 ADDRESSES = {"a": "10.77.0.11", "b": "10.77.0.12", "c": "10.77.0.13"}
 VIP = "10.77.0.100"

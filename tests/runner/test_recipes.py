@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from fake_wire import FakeWire
 from holdfast.cli.common import store
 from holdfast.design.errors import SpecError
 from holdfast.design.load import load, recipe_of, release_of
@@ -21,6 +20,7 @@ from holdfast.runner.onhost import build as onhost_build
 from holdfast.runner.onhost.build import SECRETS_FILE
 from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.releases import Releases, pack_to_bytes
+from tests.support.fake_wire import FakeWire
 
 CLUSTER = """\
 name: shop

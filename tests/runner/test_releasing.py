@@ -5,7 +5,6 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from clikit import Desk, a_shop, released
 from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
@@ -13,6 +12,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Change, Plan
 from holdfast.runner.releases import Releases
+from tests.support.cli import Desk, a_shop, released
 
 pytestmark = pytest.mark.slow
 

@@ -23,7 +23,7 @@ from holdfast.runner.rebuild import find_member, plan_rebuild
 from holdfast.wire.base import Address
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import HostKey
-from house import COMPONENTS, ROOT
+from tests.support.project import COMPONENTS, ROOT
 
 ROLES = {"etcd": ("leader", "follower"), "postgres": ("leader", "replica"), "valkey": ("primary", "replica")}
 

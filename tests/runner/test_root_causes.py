@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from test_contract import home
 
-import house
 from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
@@ -27,7 +27,7 @@ from holdfast.runner.root_causes import (
     unit_cause,
     units_of,
 )
-from test_contract import home
+from tests.support import project
 
 NOW_S = 1_800_000_000.0
 
@@ -193,7 +193,7 @@ def test_a_server_tells_what_belongs_to_somebody_else(tmp_path: Path) -> None:
     assert evidence.find_folder_problems(tmp_path / "gone", me) == {"missing": "No such file or directory"}
 
 
-SHOP = make_design(load(house.ROOT / "cluster.yaml"))
+SHOP = make_design(load(project.ROOT / "cluster.yaml"))
 
 
 def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
+from test_state import KEY, another, recovery_key
 
-from clikit import Desk, a_shop, released
 from holdfast.cli.common import open_design
 from holdfast.components.postgres.service import roles
 from holdfast.model.errors import Exit
@@ -19,7 +19,7 @@ from holdfast.runner.authority import now
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.manifest import content
 from holdfast.runner.vault import Vault
-from test_state import KEY, another, recovery_key
+from tests.support.cli import Desk, a_shop, released
 
 pytestmark = pytest.mark.slow
 Values = dict[str, str]

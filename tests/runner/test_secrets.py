@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from clikit import Desk, a_shop
 from holdfast.design.design import make_design
 from holdfast.design.load import load, recipe_of
 from holdfast.model.errors import Exit
@@ -15,6 +14,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.runner.manifest import content
 from holdfast.runner.vault import Vault, VaultError
+from tests.support.cli import Desk, a_shop
 
 KEY = 'sk_"live$\\ %i x`y'
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NoReturn
 
 import pytest
+from test_sites import spec_of
 
 from holdfast.components.galera.sites import domain_of
 from holdfast.design.design import Design, make_design
@@ -27,8 +28,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import read_layout, write_layout
 from holdfast.wire.known_keys import KnownKeys
-from machine import Data, Machine
-from test_sites import spec_of
+from tests.support.fake_machine import Data, Machine
 
 pytestmark = pytest.mark.slow
 

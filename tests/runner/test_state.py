@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from clikit import Desk, Settled, a_shop, released
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.host.errors import Failed
@@ -15,6 +14,7 @@ from holdfast.model.backup import STATE
 from holdfast.model.errors import Exit
 from holdfast.model.parts import Directory
 from holdfast.runner.onhost import state, storage
+from tests.support.cli import Desk, Settled, a_shop, released
 
 pytestmark = pytest.mark.slow
 

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from test_state import ELSEWHERE, KEY, another, recovery_key
 
-from clikit import Desk, Settled, a_shop, released
 from holdfast.cli import common
 from holdfast.design.load import load
 from holdfast.model.errors import Exit
 from holdfast.runner.releases import Releases, pack_to_bytes
 from holdfast.wire.base import Address, Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
-from machine import Data
-from test_state import ELSEWHERE, KEY, another, recovery_key
+from tests.support.cli import Desk, Settled, a_shop, released
+from tests.support.fake_machine import Data
 
 pytestmark = pytest.mark.slow
 

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from test_contract import probes as probes_of_component
+from test_converge import Lab
 
 from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, find_excused, objections_to_leave
 from holdfast.host import commands, probing
@@ -27,10 +29,8 @@ from holdfast.runner.errors import UnreachableError
 from holdfast.runner.onhost import act, connect, look, processes, survey
 from holdfast.runner.onhost.processes import Unanswered
 from holdfast.runner.onhost.protocol import Data
-from machine import Machine
-from test_contract import probes as probes_of_component
-from test_converge import Lab
-from toys import spec
+from tests.support.fake_machine import Machine
+from tests.support.toy_engines import spec
 
 LATE = {"exit_code": 124, "stdout": "", "stderr": "timed out after 3 s"}
 SILENT = Reading(State.UNKNOWN, timed_out=True)

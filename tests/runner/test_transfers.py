@@ -10,8 +10,8 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
+from test_transition import DATABASE, design, way
 
-from fake_wire import FakeWire
 from holdfast.design.layout import layout_from_json, layout_of
 from holdfast.design.transfers import layout_during_transfers
 from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
@@ -26,7 +26,7 @@ from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed,
 from holdfast.runner.transition import Transition
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
-from test_transition import DATABASE, design, way
+from tests.support.fake_wire import FakeWire
 
 LAYERS = f"{DATABASE}, backup: {{}}, logs: {{}}, metrics: {{}}"
 BUCKET = "{s3: {endpoint: store.example.org, bucket: far, access_key: me, secret_key: s3.key}}"

@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from test_converge import Lab
 
 from holdfast.components.watcher.service.protocol import decide
 from holdfast.components.watcher.service.values import HostIdentity, Observed, Snapshot, WatcherKey
@@ -22,9 +23,8 @@ from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.membership import forget_commands, non_interrupting_parts
 from holdfast.runner.plan import Change, parse_saved_plan
 from holdfast.runner.transition import read_layout
-from machine import Machine
-from test_converge import Lab
-from toys import STORE, TOYS, spec
+from tests.support.fake_machine import Machine
+from tests.support.toy_engines import STORE, TOYS, spec
 
 DATABASE = "database: {}"
 FILES = "app: {source: shop, command: shop, files: [uploads]}, uploads: {kind: files}"

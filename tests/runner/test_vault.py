@@ -10,7 +10,7 @@ import pytest
 from holdfast.design.design import make_design
 from holdfast.runner.authority import now
 from holdfast.runner.vault import Vault, VaultError
-from toys import TOYS, spec
+from tests.support.toy_engines import TOYS, spec
 
 DESIGN = make_design(spec(), TOYS)
 

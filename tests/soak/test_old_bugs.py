@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.soak.plan import plan_steps, unsupported_reason
 from holdfast.soak.till_source import write_code
-from lab.old_bugs import BUGS, OldBug
+from tests.support.lab.old_bugs import BUGS, OldBug
 
 each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda each: each.name)
 RENDER = """

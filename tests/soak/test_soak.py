@@ -18,8 +18,8 @@ from holdfast.soak.growth import Usage, find_leaks
 from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Kind, plan_steps
 from holdfast.soak.steps import STEP_ACTIONS
+from tests.support.project import ROOT
 
-ROOT = Path(__file__).parents[1]
 TWO_SITES = """name: shop
 sites: {north: {}, south: {standby: true, network: 10.2.0.0/16}}
 hosts: {a: 10.1.1.11, z: {address: 10.2.0.11, site: south}}

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 from ruamel.yaml import YAML
+from scripts.soak_matrix import all_features, as_toml, names, page, reported_run
+from test_docs import must_be_fresh
 
 import holdfast.cli
 from holdfast.cli.common import open_design, refuse_exits
@@ -25,10 +27,18 @@ from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Kind, plan_steps, unsupported_reason
 from holdfast.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
 from holdfast.soak.till_source import write_code
-from house import ROOT
-from lab.soak_files import CONTAINER, FILES, IMPOSSIBLE, NOWHERE, PLAIN, PROGRAM, ROUTED, SoakFile, file_of
-from soak_matrix import all_features, as_toml, names, page, reported_run
-from test_docs import must_be_fresh
+from tests.support.lab.soak_files import (
+    CONTAINER,
+    FILES,
+    IMPOSSIBLE,
+    NOWHERE,
+    PLAIN,
+    PROGRAM,
+    ROUTED,
+    SoakFile,
+    file_of,
+)
+from tests.support.project import ROOT
 
 RUN = SoakRun(7, "abc", "2026-01-01", ("galera", "PHP"), ("patch", "rotate"))
 

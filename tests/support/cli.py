@@ -14,8 +14,8 @@ from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.releases import Releases
 from holdfast.wire.base import Address, Wire, WireError
-from house import ROOT
-from machine import Data, Machine
+from tests.support.fake_machine import Data, Machine
+from tests.support.project import ROOT
 
 
 @dataclass

@@ -17,7 +17,7 @@ from holdfast.drills.record import (
     Verdict,
 )
 from holdfast.views.svg import topology_svg
-from picture_toys import make
+from tests.support.diagram_cluster import make
 
 NASTY = "</script><script>alert(1)</script> | `x` ]]> & \"q\" 'p' \x00\x1b[31m \ud800 <!-- **b** [a](http://e)"
 SPEEDS = {"read page": 0.012, "write order": 0.03, "sql write": 0.018, "cache write": 0.003}

@@ -7,9 +7,9 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from typing import Any
 
-from fake_wire import FakeWire
 from holdfast.model.probes import Output
 from holdfast.runner import agent
+from tests.support.fake_wire import FakeWire
 
 Data = dict[str, Any]
 LEDGER = {"files": {}, "units": {}, "owed": {}, "archives": [], "vault": "", "design": "", "state": {}}

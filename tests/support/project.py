@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
+DATA = ROOT / "tests" / "data"
 SRC = ROOT / "src" / "holdfast"
 COMPONENTS = SRC / "components"
 PACKAGE = "holdfast"

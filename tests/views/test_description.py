@@ -7,8 +7,8 @@ from math import inf
 from pathlib import Path
 
 import pytest
+from test_failures import design
 
-from clikit import Desk, a_shop
 from holdfast.cli.measurements import estimate_move
 from holdfast.design.design import weaknesses
 from holdfast.design.failures import cost_of, double_failures, single_failures
@@ -26,7 +26,7 @@ from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.topology import format_spread
-from test_failures import design
+from tests.support.cli import Desk, a_shop
 
 pytestmark = pytest.mark.slow
 

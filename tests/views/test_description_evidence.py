@@ -3,12 +3,12 @@
 from typing import Any
 
 import pytest
+from test_description import document, row, rows, subject
 
-import proofs
 from holdfast.drills.record_json import as_json
 from holdfast.runner.runs import RunSummary
 from holdfast.views.description.subject import Record
-from test_description import document, row, rows, subject
+from tests.support import drill_results
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +33,7 @@ def test_a_run_that_broke_off_is_not_hidden() -> None:
 
 
 def test_a_broken_drill_is_on_the_first_pages() -> None:
-    text = document("usual", "", ran("prove", as_json(proofs.proof()), lab=True))
+    text = document("usual", "", ran("prove", as_json(drill_results.proof()), lab=True))
     assert "FAILED on 2026-12-20 in a lab: other drills" in text.partition("## 1.")[0]
 
 

@@ -9,8 +9,8 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
+from test_alerts import design
 
-from clikit import Desk, a_shop
 from holdfast.audit.tls import Endpoint, Handshake
 from holdfast.design.cluster_status import Status, judge
 from holdfast.model.backup import Backup, Backups
@@ -25,7 +25,7 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.runs import RunSummary
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.go_live import ITEMS, MAX_AGE, Facts, evaluate_checklist
-from test_alerts import design
+from tests.support.cli import Desk, a_shop
 
 NOW = datetime(2027, 1, 2, tzinfo=UTC)
 OLD = NOW - MAX_AGE

@@ -15,7 +15,6 @@ from hypothesis import strategies as st
 from pydantic import TypeAdapter
 from rich.console import Console, RenderableType
 
-from effort import tries
 from holdfast.drills.record import CheckResult, DrillRecord, Proof, Verdict
 from holdfast.drills.record_json import as_json
 from holdfast.views.report import html, junit, markdown, matrix, summary
@@ -27,7 +26,8 @@ from holdfast.views.report.outcomes import (
     summarize_proof,
     worst_promises,
 )
-from proofs import EMPTY, PROOFS, failed_vip, kept, nasty, power_off, proof, split, vacuous
+from tests.support.drill_results import EMPTY, PROOFS, failed_vip, kept, nasty, power_off, proof, split, vacuous
+from tests.support.effort import tries
 
 
 def printed(what: RenderableType, width: int = 100) -> str:

@@ -14,7 +14,7 @@ from holdfast.views.report.axes import LEFT, RIGHT, TimeScale, nice_step
 from holdfast.views.report.latency import downsample, scale_for, time_slices
 from holdfast.views.report.style import css
 from holdfast.views.report.timeline import find_visible_gaps, place_notes
-from proofs import PROOFS, failed_vip, many, nasty, points, power_off, proof, split, vacuous
+from tests.support.drill_results import PROOFS, failed_vip, many, nasty, points, power_off, proof, split, vacuous
 
 # Elements that have no closing tag.
 VOID = {"meta", "link", "img", "br"}

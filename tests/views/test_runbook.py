@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 from markdown_it import MarkdownIt
+from scripts import alerts_page
+from test_alerts import TEXT, design, settings
 from typer.testing import CliRunner
 
-import house
-import pages_of_alerts
 from holdfast.cli import app
 from holdfast.cli.common import cluster_of
 from holdfast.cli.dispatch import load_command
@@ -21,7 +21,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
 from holdfast.views.runbook import DOCS, PAGES, runbook_page, sections
 from holdfast.views.status import problem_report
-from test_alerts import TEXT, design, settings
+from tests.support import project
 
 
 def commands(markdown: str) -> list[str]:
@@ -45,14 +45,14 @@ def test_every_command_parses(page: str) -> None:
 
 
 def test_the_messages_that_readers_look_up_exist() -> None:
-    source = "".join(path.read_text() for path in house.modules().values())
+    source = "".join(path.read_text() for path in project.modules().values())
     cells = re.findall(r"^\| (.+?) \|", (DOCS / "troubleshooting.md").read_text(), re.MULTILINE)
     quoted = {each for cell in cells for each in re.findall(r"`(.+?)`", cell) if " " in each}
     assert {each for each in quoted if each not in source} == {"avail Mem"}, "that one is top's"
 
 
 def test_every_alert_has_a_section() -> None:
-    assert set(pages_of_alerts.written()) == set(pages_of_alerts.alerts()), "see alerts.md of the component"
+    assert set(alerts_page.written()) == set(alerts_page.alerts()), "see alerts.md of the component"
 
 
 def test_every_warning_has_a_section_with_its_meaning_and_a_remedy() -> None:

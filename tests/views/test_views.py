@@ -22,7 +22,7 @@ from holdfast.views.page import Line, Page, columns, wrap_line
 from holdfast.views.status import StatusView
 from holdfast.views.tables import explain_lines, findings_lines, history_lines
 from holdfast.views.text import clean, counted, format_list
-from picture_toys import host_down, make, status_of
+from tests.support.diagram_cluster import host_down, make, status_of
 
 
 def shown(page: RenderableType, width: int = 100, terminal: bool = False) -> str:

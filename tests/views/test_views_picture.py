@@ -11,7 +11,7 @@ from holdfast.views.picture import row_components
 from holdfast.views.picture_layout import lay_out
 from holdfast.views.svg import topology_svg, topology_template
 from holdfast.views.topology import topology_text
-from picture_toys import host_down, make, status_of
+from tests.support.diagram_cluster import host_down, make, status_of
 
 
 def test_topology_as_text() -> None:

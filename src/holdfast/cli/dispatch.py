@@ -1,7 +1,7 @@
 """Find and run the verbs of the command line.
 
 `holdfast backup run` is the function `backup_run` in `backup.py`, and so on for every verb. A verb's module is
-imported on demand, which keeps startup fast. `tests/test_command_line.py` loads them all.
+imported on demand, which keeps startup fast. `tests/cli/test_command_line.py` loads them all.
 """
 
 import signal

@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from test_sites import FILE, design, spec_of
 
 from holdfast.components.announcer.build import settings
 from holdfast.components.announcer.service.announce import main
@@ -12,7 +13,6 @@ from holdfast.design.errors import SpecError
 from holdfast.host.hooks import last_words
 from holdfast.model.announce import Announce
 from holdfast.model.member import Member
-from test_sites import FILE, design, spec_of
 
 
 @pytest.mark.slow

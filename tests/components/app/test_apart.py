@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from test_applications import refused
 
 from holdfast.components.app.spec import ids_of
 from holdfast.components.firewall.build import OUTGOING
@@ -13,7 +14,6 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
 from holdfast.model.terms import LocalCacheTerms, LockTerms
-from test_applications import refused
 
 TEXT = """\
 name: office

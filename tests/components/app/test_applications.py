@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from test_contract import units
 
 from holdfast.components.app.readings import read_page
 from holdfast.design.design import Design, make_design, weaknesses
@@ -18,7 +19,6 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Archive, File, Package, Unit, User
 from holdfast.model.probes import Output
 from holdfast.runner.authority import new_authority
-from test_contract import units
 
 TEXT = """\
 name: office

@@ -10,9 +10,8 @@ from functools import cache, partial
 from pathlib import Path
 
 import pytest
+from test_applications import design, file, refused
 
-import house
-from fake_wire import FakeWire
 from holdfast.components.galera.service import relay as mariadb
 from holdfast.components.haproxy.readings import read_relays
 from holdfast.components.postgres.service import relay as postgres
@@ -28,9 +27,10 @@ from holdfast.runner.authority import issue, new_authority
 from holdfast.runner.journals import FIELDS, search_journal
 from holdfast.runner.log_excerpts import JournalLine, failure_line
 from holdfast.runner.vault import Vault
-from test_applications import design, file, refused
+from tests.support import project
+from tests.support.fake_wire import FakeWire
 
-EXAMPLE = house.ROOT / "examples/packages/cluster.yaml"
+EXAMPLE = project.ROOT / "examples/packages/cluster.yaml"
 TEXT = """\
 name: office
 hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}

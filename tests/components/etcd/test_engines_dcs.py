@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.components import etcd
 from holdfast.model.member import Member
-from sqlkit import apart, placed, reading, refused, script, spec, weaknesses_of
+from tests.support.databases import apart, placed, reading, refused, script, spec, weaknesses_of
 
 # etcd: place
 

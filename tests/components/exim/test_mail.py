@@ -10,7 +10,6 @@ from typing import cast
 
 import pytest
 
-import house
 from holdfast.cli.mail import select_for_retry
 from holdfast.components.exim.readings import read_relay
 from holdfast.components.exim.service import queues
@@ -31,6 +30,7 @@ from holdfast.runner.mail import find_mail_left_behind, find_stranded_mail
 from holdfast.runner.plan import Change, Plan
 from holdfast.views.mail import readable_mail
 from holdfast.wire.base import Wire
+from tests.support import project
 
 SERVICE = "mail: {server: smtp.example.org, sender: web@example.org, user: web, password: mail.key}\n"
 CLUSTER = """\
@@ -168,7 +168,7 @@ def test_a_copy_for_a_lab_catches_all_mail() -> None:
 
 
 def test_mail_that_has_not_left_is_a_warning_but_no_illness() -> None:
-    said = json.loads((house.COMPONENTS / "exim/samples/relay-stuck.json").read_text())["stdout"]
+    said = json.loads((project.COMPONENTS / "exim/samples/relay-stuck.json").read_text())["stdout"]
     reading = read_relay(Output(0, said))
     assert (reading.state, set(reading.warnings)) == (State.OK, {Code.MAIL_HELD, Code.MAIL_REFUSED, Code.MAIL_STUCK})
     assert reading.warnings[Code.MAIL_STUCK] == "2 mails of app stuck for up to 10 min: Connection refused"

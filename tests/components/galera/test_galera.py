@@ -7,7 +7,6 @@ from itertools import combinations, product
 
 import pytest
 
-from effort import tries
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service.decision import (
     BUSY,
@@ -30,6 +29,7 @@ from holdfast.components.galera.service.roles import (
 )
 from holdfast.components.galera.service.state import MemberState, state_from_answer
 from holdfast.model.probes import Output, State
+from tests.support.effort import tries
 
 ORDER = ("a", "b", "c")
 CLUSTER = "11111111-2222-3333-4444-555555555555"

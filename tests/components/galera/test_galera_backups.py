@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from test_galera_programs import member_a
 
 from holdfast.components.galera.service import archive
 from holdfast.components.galera.service.archive import describe_repository, due_repositories
@@ -31,7 +32,6 @@ from holdfast.components.galera.service.state import MemberState, RecoveryTarget
 from holdfast.components.restic.service.repository import Snapshot
 from holdfast.components.restic.service.retention import expired_streams
 from holdfast.model.backup_schedule import last_scheduled
-from test_galera_programs import member_a
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
 DAY = 86400.0

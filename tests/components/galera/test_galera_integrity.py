@@ -4,6 +4,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from test_galera import ORDER, ready, starters
+from test_galera_programs import REPLICA, WRITER, member_a
 
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import corruption, datadir, drift, run, switchover
@@ -16,8 +18,6 @@ from holdfast.host.errors import Failed
 from holdfast.model.probes import Output, State
 from holdfast.model.site_state import Report, Term
 from holdfast.model.warnings import Code
-from test_galera import ORDER, ready, starters
-from test_galera_programs import REPLICA, WRITER, member_a
 
 
 def crashed(name: str, position: int, members: str) -> Answer:

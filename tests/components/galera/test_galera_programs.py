@@ -12,6 +12,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from test_peers import certified, one_call
 
 from holdfast.components.galera.service import facts, force, guard, reload, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
@@ -19,7 +20,6 @@ from holdfast.components.galera.service.session import Disconnected, NotRunning,
 from holdfast.components.galera.service.state import MemberState, Restore, Seeding, dump_without_none
 from holdfast.host import peers, records
 from holdfast.host.errors import Failed, TimedOut
-from test_peers import certified, one_call
 
 WRITER = MemberState(RUNS, "writer", state=4, members=("a", "b", "c"))
 REPLICA = replace(WRITER, role="replica")

@@ -7,7 +7,6 @@ from itertools import chain
 import pytest
 from ruamel.yaml import YAML
 
-import house
 from holdfast.components.galera.activity import read_activity
 from holdfast.components.galera.alerts import ALERTS
 from holdfast.components.galera.archive import back_up, inventory
@@ -33,6 +32,7 @@ from holdfast.model.probes import Output
 from holdfast.model.task import Task
 from holdfast.runner import operation
 from holdfast.runner.diagnosis import diagnose
+from tests.support import project
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_a_server_that_does_not_answer_has_no_old_figures() -> None:
 
 def test_every_alert_has_figures_that_bring_it_about() -> None:
     """`tests/lab/test_alerts.py` puts them through the engine."""
-    cases = YAML(typ="safe").load(house.ROOT / "tests/data/galera-alerts.yml")["tests"]
+    cases = YAML(typ="safe").load(project.ROOT / "tests/data/galera-alerts.yml")["tests"]
     shown = {each["alertname"] for case in cases for each in case["alert_rule_test"] if "exp_alerts" in each}
     assert shown == {alert.name for alert in ALERTS}
 

@@ -7,7 +7,7 @@ from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.runner.drain import folder_users
-from lab.soak_files import PLAIN, PROGRAM, SoakFile
+from tests.support.lab.soak_files import PLAIN, PROGRAM, SoakFile
 
 
 def design(edge: str = "") -> Design:

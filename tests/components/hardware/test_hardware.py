@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from rich.console import Console
+from test_contract import design
 
-from devices import Json, ata, nvme, sas, write_sysfs
 from holdfast.components.hardware.readings import read_report
 from holdfast.components.hardware.service import history, smart, sysfs
 from holdfast.components.hardware.service.device import Device
@@ -15,7 +15,7 @@ from holdfast.components.prometheus.service.members import metrics
 from holdfast.design.cluster_status import Status, judge
 from holdfast.model.probes import Output, Reading, State
 from holdfast.views.status import StatusView
-from test_contract import design
+from tests.support.device_samples import Json, ata, nvme, sas, write_sysfs
 
 DISK = smart.parse_disk("sda", ata())
 

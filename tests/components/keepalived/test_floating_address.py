@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from test_sites import spec_of
 
 from holdfast.components.keepalived.build import INTERFACE, INTERFACE_FILE, RUN_DIR
 from holdfast.design.design import make_design
@@ -13,7 +14,6 @@ from holdfast.design.failures import cost_of, single_failures
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.spec import Spec
-from test_sites import spec_of
 
 PROVIDER = "vip: 192.0.2.7, announce: {provider: hetzner, key: k%s}"
 # Answers as on a server with three interfaces.

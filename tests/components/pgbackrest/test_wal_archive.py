@@ -12,7 +12,7 @@ from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, history_sta
 from holdfast.components.pgbackrest.storage import storage_settings
 from holdfast.host.errors import Failed
 from holdfast.model.storage import Sftp
-from lab.storage import USER, sftp_storage
+from tests.support.lab.storage import USER, sftp_storage
 
 CHECKSUM = "a" * 40
 

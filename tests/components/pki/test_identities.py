@@ -6,6 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from test_certificates import accepts
+from test_converge import Lab
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
@@ -14,9 +16,7 @@ from holdfast.model.contract import Component
 from holdfast.model.parts import Certificate, Effect, File, Part, value, values_in
 from holdfast.runner.authority import CertifiedKey, now
 from holdfast.runner.vault import Vault
-from test_certificates import accepts
-from test_converge import Lab
-from toys import STORE, TOYS
+from tests.support.toy_engines import STORE, TOYS
 
 # Three servers with databases, one with an application only, and one that keeps backups; every kind of layer.
 TEXT = """\

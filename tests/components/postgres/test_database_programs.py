@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from test_databases import design
 
 from holdfast.components.postgres.service import recovery_target, restore, roles, start
 from holdfast.components.postgres.service.configtest import quote_value, read_parameters
@@ -14,8 +15,7 @@ from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from sqlkit import Keys, facts
-from test_databases import design
+from tests.support.databases import Keys, facts
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ from holdfast.design.design import make_design
 from holdfast.model.parts import File, Package, Part, Step
 from holdfast.model.probes import Output
 from holdfast.model.warnings import Code
-from sqlkit import apart, facts, parsed, refused, spec
+from tests.support.databases import apart, facts, parsed, refused, spec
 
 DONE = b"-- PostgreSQL database dump complete\n"
 

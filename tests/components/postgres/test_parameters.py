@@ -17,7 +17,7 @@ from holdfast.model.parts import Effect, File
 from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, Problem
 from holdfast.runner.plan import Change, Plan, with_roles
-from sqlkit import apart, refused, spec
+from tests.support.databases import apart, refused, spec
 
 
 def problems(parameters: dict[str, Scalar], hosts: str = "abc") -> tuple[Problem, ...]:

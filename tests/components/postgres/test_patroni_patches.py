@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-import house
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.probes import Output, State
 from holdfast.model.templates import program_source
 from holdfast.model.warnings import Code
+from tests.support import project
 
 # What the patches touch, with the names and signatures of Patroni 4.0.7 and 4.1.4.
 API = """
@@ -217,7 +217,7 @@ def test_a_replica_is_readable_once_it_has_caught_up_unless_it_is_corrupt(tmp_pa
 
 @pytest.mark.parametrize("is_guarded", [True, False])
 def test_an_empty_dcs_promotes_only_with_the_election_patch(tmp_path: Path, is_guarded: bool) -> None:
-    script = (house.COMPONENTS / "postgres/golden/usr/local/lib/holdfast/postgres-leads").read_text()
+    script = (project.COMPONENTS / "postgres/golden/usr/local/lib/holdfast/postgres-leads").read_text()
     (leader_key,) = re.findall(r"read_key (L2[^)]+)", script)
     leads, missing = '{"header":{},"kvs":[{"value":"YQ=="}]}', '{"header":{}}'
     curl = f"curl() {{ case $* in *{leader_key}*) echo '{leads}' ;; *) echo '{missing}' ;; esac; }}\n"

@@ -20,7 +20,7 @@ from holdfast.components.postgres.service.start import find_written_lsn
 from holdfast.components.postgres.service.wal import Control
 from holdfast.host import disks, quarantine
 from holdfast.host.disks import MIB
-from sqlkit import Keys, facts
+from tests.support.databases import Keys, facts
 
 GIB = 1024 * MIB
 

@@ -22,7 +22,7 @@ from holdfast.host import commands, files, records
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.model.probes import Output
-from sqlkit import Keys, facts
+from tests.support.databases import Keys, facts
 
 NOTE = RestoreNote("latest", ("latest",), host="b", former="a", before=4)
 CONFIG = {"synchronous_mode": "quorum", "synchronous_mode_strict": False}

@@ -14,7 +14,7 @@ from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
 from holdfast.model import site_state
 from holdfast.model.site_state import Message, Report, SiteView, Term
-from sqlkit import Keys, facts
+from tests.support.databases import Keys, facts
 
 HISTORY = {"system": "7", "authors": {"1": "a"}, "forks": {}, "oldest": 100}
 REPLICA = Report(2, writes=False, fenced=False, follows=True, position=[1, 500], until=0.0, details=HISTORY)

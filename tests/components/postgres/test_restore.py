@@ -33,7 +33,7 @@ from holdfast.runner.operation import (
     plan_restored_copy,
     refuse_changed_leader,
 )
-from sqlkit import Keys, facts
+from tests.support.databases import Keys, facts
 
 NOW = datetime(2026, 12, 18, 15, 0, tzinfo=timezone(timedelta(hours=1)))
 CLUSTER = """\

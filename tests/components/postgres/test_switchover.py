@@ -16,7 +16,7 @@ import pytest
 
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.host.errors import Failed, TimedOut
-from sqlkit import facts, script
+from tests.support.databases import facts, script
 
 
 def cluster_of(**standbys: dict[str, Any]) -> dict[str, Any]:

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 from ruamel.yaml import YAML
+from test_contract import SAMPLES, home, probes
+from test_contract import probe_of as probe_of_sample
 
-import house
 from holdfast.components.prometheus.service.members import metrics
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
@@ -19,8 +20,7 @@ from holdfast.model.parts import File, readable
 from holdfast.model.probes import Output, Reading, State, reading_of
 from holdfast.model.programs import _serialize_probe, with_imports
 from holdfast.model.warnings import Code
-from test_contract import SAMPLES, home, probes
-from test_contract import probe_of as probe_of_sample
+from tests.support import project
 
 TEXT = """\
 name: shop
@@ -90,10 +90,12 @@ def test_a_server_understands_an_answer_as_the_operator_does(component: str, sam
 
 
 def test_readers_need_nothing_that_is_not_on_a_server() -> None:
-    readers = [f"holdfast.components.{path.parent.name}.readings" for path in house.COMPONENTS.glob("*/readings.py")]
+    readers = [
+        f"holdfast.components.{path.parent.name}.readings" for path in project.COMPONENTS.glob("*/readings.py")
+    ]
     shipped = {each for name in readers for each in with_imports(name)}
     for name in shipped:
-        needed = {each.target for each in house.imports(house.modules()[name])} - shipped
+        needed = {each.target for each in project.imports(project.modules()[name])} - shipped
         assert {each.split(".")[0] for each in needed} <= sys.stdlib_module_names, name
 
 
@@ -136,7 +138,7 @@ def test_every_alert_says_what_to_do() -> None:
 def test_every_alert_has_metrics_that_bring_it_about() -> None:
     """`tests/lab/test_alerts.py` puts them through the engine."""
     read = YAML(typ="safe").load
-    cases = [case for file in house.ROOT.glob("tests/data/alerts*.yml") for case in read(file)["tests"]]
+    cases = [case for file in project.ROOT.glob("tests/data/alerts*.yml") for case in read(file)["tests"]]
     shown = {each["alertname"] for case in cases for each in case["alert_rule_test"] if "exp_alerts" in each}
-    groups = read(house.COMPONENTS / "prometheus/golden/etc/prometheus/rules.yml")["groups"]
+    groups = read(project.COMPONENTS / "prometheus/golden/etc/prometheus/rules.yml")["groups"]
     assert shown | {"Heartbeat"} == {rule["alert"] for group in groups for rule in group["rules"] if "alert" in rule}

@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from test_all_lost import WITH_RESTIC, read, write
 
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import (
@@ -33,7 +34,6 @@ from holdfast.host.waiting import wait_until
 from holdfast.model.backup_schedule import DAY_S
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
-from test_all_lost import WITH_RESTIC, read, write
 
 pytestmark = pytest.mark.slow
 

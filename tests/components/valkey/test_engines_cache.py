@@ -17,7 +17,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms
-from sqlkit import weaknesses_of
+from tests.support.databases import weaknesses_of
 
 ZONES = {"a": "x", "b": "y", "c": "y", "d": "z", "e": "x"}
 

@@ -8,7 +8,6 @@ from typing import cast
 
 import pytest
 
-from fake_wire import FakeWire
 from holdfast.cli.logs import _parse_time_or_age, units_of
 from holdfast.components.victorialogs.search import read_lines, to_logsql
 from holdfast.components.victorialogs.service.upkeep import (
@@ -30,6 +29,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.logs import search
 from holdfast.views.logs import log_line
 from holdfast.wire.base import Wire
+from tests.support.fake_wire import FakeWire
 
 NOW = datetime(2026, 12, 18, 14, 3, tzinfo=UTC)
 TEXT = """\

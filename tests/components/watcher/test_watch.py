@@ -31,9 +31,9 @@ from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.host import records
 from holdfast.model.member import Member
-from house import COMPONENTS, ROOT
-from sqlkit import placed
-from watchkit import settings_of
+from tests.support.databases import placed
+from tests.support.project import COMPONENTS, ROOT
+from tests.support.watcher import settings_of
 
 ME = HostIdentity("b", ("a", "b", "c"))
 LEAD = LeaderKey("a", 40)

@@ -15,7 +15,7 @@ from holdfast.components.watcher.service.self_fencing import SelfFencing
 from holdfast.components.watcher.service.values import Fence, LeaderKey, Observed, Snapshot, SyncKey, Txn, WatcherKey
 from holdfast.host import commands
 from holdfast.host.dcs import DcsError
-from watchkit import HOSTS, settings_of
+from tests.support.watcher import HOSTS, settings_of
 
 DOUBTED = Snapshot(
     LeaderKey("a", 40), SyncKey("a", ("b", "c"), 1, 50), doubts=dict.fromkeys("bc", WatcherKey("a", 40, 60))

@@ -22,7 +22,7 @@ from holdfast.components.watcher.service.protocol import role_of
 from holdfast.components.watcher.service.values import DatabaseRole, HostIdentity, LeaderKey, Snapshot, SyncKey
 from holdfast.host import killing
 from holdfast.model.probes import Output, State
-from watchkit import settings_of
+from tests.support.watcher import settings_of
 
 NOW = 1000.0
 LEADER = DatabaseRole("a", leads=True, spare=True, at=NOW - 1)

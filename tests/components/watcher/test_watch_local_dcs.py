@@ -19,7 +19,7 @@ from holdfast.components.watcher.service.local_dcs import (
 from holdfast.components.watcher.service.settings import DcsSettings
 from holdfast.components.watcher.service.values import DatabaseRole
 from holdfast.host.errors import Failed
-from watchkit import settings_of
+from tests.support.watcher import settings_of
 
 B, C = ("10.78.3.12", 2379), ("10.78.3.13", 2379)
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode"

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from effort import tries
 from holdfast.components.watcher.service import protocol
 from holdfast.components.watcher.service.protocol import decide
 from holdfast.components.watcher.service.values import Decision, Fence, HostIdentity, Observed, Snapshot
-from watch_model import Bounds, along, explore, walk
+from tests.support.effort import tries
+from tests.support.watcher_model import Bounds, along, explore, walk
 
 # Four hosts of which a commit waits for two: here unfenced voters may vote, which three hosts cannot show.
 FOUR = Bounds(voters=("b", "c", "d"), numsync=2)

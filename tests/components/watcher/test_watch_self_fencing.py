@@ -10,7 +10,7 @@ from holdfast.components.watcher.service import self_fencing
 from holdfast.components.watcher.service.fencing import removal_rules
 from holdfast.components.watcher.service.heartbeats import GONE_S, NAMED_S, SUSPECT_S, Heartbeats
 from holdfast.components.watcher.service.self_fencing import ALONE_S, TABLE, SelfFencing, self_fence_rules
-from watchkit import settings_of
+from tests.support.watcher import settings_of
 
 NOW = 1000.0
 

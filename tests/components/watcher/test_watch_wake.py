@@ -16,7 +16,7 @@ import pytest
 
 from holdfast.components.watcher.service import crashes
 from holdfast.components.watcher.service.local import ApiConnection, LocalDatabase
-from watchkit import settings_of
+from tests.support.watcher import settings_of
 
 
 class Manager(BaseHTTPRequestHandler):

@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from test_converge import Lab
 
 from holdfast.audit import ports
 from holdfast.components import registry
@@ -30,9 +31,8 @@ from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
 from holdfast.runner.preflight.network import check_mtu_black_holes
 from holdfast.runner.transition import refuse_tunnel_switch
-from machine import Data, Machine
-from test_converge import Lab
-from toys import TOYS, spec
+from tests.support.fake_machine import Data, Machine
+from tests.support.toy_engines import TOYS, spec
 
 SITES = """
 name: shop

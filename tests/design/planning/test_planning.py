@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from clikit import Desk
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.design.planning.first_file import spec_of
@@ -17,7 +16,8 @@ from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.software import LAYOUTS, SOFTWARE
 from holdfast.model.errors import Exit
-from house import ROOT
+from tests.support.cli import Desk
+from tests.support.project import ROOT
 
 PRICES = read_prices()
 FILE = Path("cluster.yaml")

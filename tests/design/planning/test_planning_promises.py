@@ -3,14 +3,14 @@
 from pathlib import Path
 
 import pytest
+from test_planning import Keyboard
 
-from clikit import Desk
 from holdfast.design.planning.first_file import first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import propose
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.model.storage import repositories
-from test_planning import Keyboard
+from tests.support.cli import Desk
 
 PRICES = read_prices()
 

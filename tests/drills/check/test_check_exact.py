@@ -4,13 +4,12 @@ import random
 from collections import Counter
 from functools import cache
 
-import brute
-import checkkit
-from effort import tries
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import LedgerHistory, RegisterHistory
 from holdfast.drills.record import Verdict
+from tests.support import brute_force, histories
+from tests.support.effort import tries
 
 SETS = tries(6_000)
 REGISTERS = tries(5_000)
@@ -23,14 +22,14 @@ SEARCH = "register linearizable"
 def sets() -> tuple[tuple[LedgerHistory, set[str]], ...]:
     """Random histories, each with the rules that it breaks."""
     dice = random.Random(20260731)
-    made = [checkkit.small_ledger(dice) for _ in range(SETS)]
-    return tuple((each, checkkit.broken(check_ledger(each))) for each in made)
+    made = [histories.small_ledger(dice) for _ in range(SETS)]
+    return tuple((each, histories.broken(check_ledger(each))) for each in made)
 
 
 def test_rules_1_to_7_are_linearizability() -> None:
     seen: Counter[bool] = Counter()
     for history, broken in sets():
-        possible = brute.possible_set(history)
+        possible = brute_force.possible_set(history)
         assert possible == (not broken & EXACT), f"{broken} in {history}"
         assert not (possible and broken), f"a false alarm of {broken} in {history}"
         seen[possible] += 1
@@ -52,14 +51,14 @@ def test_whoever_breaks_a_session_breaks_the_order_too() -> None:
 @cache
 def registers() -> tuple[tuple[RegisterHistory, set[str]], ...]:
     dice = random.Random(20260801)
-    made = [checkkit.small_register(dice) for _ in range(REGISTERS)]
-    return tuple((each, checkkit.broken(check_register(each))) for each in made)
+    made = [histories.small_register(dice) for _ in range(REGISTERS)]
+    return tuple((each, histories.broken(check_register(each))) for each in made)
 
 
 def test_the_search_for_registers_is_exact_and_no_rule_gives_a_false_alarm() -> None:
     seen: Counter[bool] = Counter()
     for history, broken in registers():
-        possible = brute.possible_register(history)
+        possible = brute_force.possible_register(history)
         assert possible == (SEARCH not in broken), f"{broken} in {history}"
         assert not (possible and broken), f"a false alarm of {broken} in {history}"
         seen[possible] += 1
@@ -72,7 +71,7 @@ def test_the_local_rules_for_registers_find_most_of_it_without_a_search() -> Non
 
 
 def test_a_register_that_is_too_large_is_not_searched_and_that_is_said() -> None:
-    history = checkkit.register_run(1)
+    history = histories.register_run(1)
     found = {each.rule: each for each in check_register(history, searched=10)}
     assert found[SEARCH].verdict is Verdict.UNKNOWN
     assert "Too large" in found[SEARCH].text

@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-import checkkit
-from checkkit import DOUBT, FAIL, ledger, read, write
-from effort import tries
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.values import REPLICA, LedgerHistory
 from holdfast.drills.record import CheckResult, Verdict
+from tests.support import histories
+from tests.support.effort import tries
+from tests.support.histories import DOUBT, FAIL, ledger, read, write
 
 RULES = (
     "lost",
@@ -120,7 +120,7 @@ def test_there_is_one_finding_for_each_rule_in_their_order() -> None:
 def test_a_rule_is_kept(rule: str) -> None:
     found = result(KEPT[rule], rule)
     assert (found.verdict, found.examples) == (Verdict.KEPT, ())
-    assert not checkkit.broken(check_ledger(KEPT[rule])), "nor does it break another"
+    assert not histories.broken(check_ledger(KEPT[rule])), "nor does it break another"
 
 
 @pytest.mark.parametrize(("rule", "history", "example"), BROKEN)
@@ -163,12 +163,12 @@ def test_what_healthy_replicas_do_is_no_violation() -> None:
         final="ab",
         bound_s=0,
     )
-    assert not checkkit.broken(check_ledger(history))
+    assert not histories.broken(check_ledger(history))
 
 
 def test_equal_times_overlap() -> None:
     history = ledger(write("a", 0, 1, timeline=2), write("b", 1, 2, timeline=1), read("", 1, 1, "s1"), final="ab")
-    assert not checkkit.broken(check_ledger(history))
+    assert not histories.broken(check_ledger(history))
 
 
 @pytest.mark.parametrize(
@@ -187,16 +187,16 @@ def test_what_cannot_be_a_history_is_refused(history: LedgerHistory, words: str)
 
 @pytest.mark.parametrize("seed", range(tries(40)))
 def test_a_correct_store_keeps_every_rule(seed: int) -> None:
-    history = checkkit.run(seed)
+    history = histories.run(seed)
     assert len(history.writes) > 200
     assert len(history.reads) > 80
-    assert set(checkkit.verdicts(check_ledger(history)).values()) == {Verdict.KEPT}, "and there was enough to judge"
+    assert set(histories.verdicts(check_ledger(history)).values()) == {Verdict.KEPT}, "and there was enough to judge"
 
 
 @given(some.integers(0, 2**32), some.integers(0, 10**6))
 def test_neither_the_order_of_notes_nor_the_zero_of_the_clock_matters(seed: int, moved_s: int) -> None:
     dice = random.Random(seed)
-    history = checkkit.small_ledger(dice)
+    history = histories.small_ledger(dice)
     writes = [
         replace(each, started_s=each.started_s + moved_s, ended_s=each.ended_s + moved_s) for each in history.writes
     ]
@@ -206,13 +206,13 @@ def test_neither_the_order_of_notes_nor_the_zero_of_the_clock_matters(seed: int,
     dice.shuffle(writes)
     dice.shuffle(reads)
     again = replace(history, writes=tuple(writes), reads=tuple(reads))
-    assert checkkit.verdicts(check_ledger(again)) == checkkit.verdicts(check_ledger(history))
+    assert histories.verdicts(check_ledger(again)) == histories.verdicts(check_ledger(history))
 
 
 @given(some.integers(0, 2**32), some.data())
 def test_knowing_less_never_breaks_a_rule(seed: int, data: some.DataObject) -> None:
     """Without one of its reads, a possible history is still possible: so no rule breaks that was kept."""
-    history = checkkit.small_ledger(random.Random(seed))
+    history = histories.small_ledger(random.Random(seed))
     kept = data.draw(some.lists(some.sampled_from(history.reads), unique=True)) if history.reads else []
     fewer = replace(history, reads=tuple(kept))
-    assert checkkit.broken(check_ledger(fewer)) <= checkkit.broken(check_ledger(history))
+    assert histories.broken(check_ledger(fewer)) <= histories.broken(check_ledger(history))

@@ -10,9 +10,6 @@ from functools import cache
 
 import pytest
 
-import checkkit
-from checkkit import BOUND_S, DOUBT, FAIL, OK
-from effort import tries
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.register import check_register
 from holdfast.drills.check.values import (
@@ -25,10 +22,13 @@ from holdfast.drills.check.values import (
 )
 from holdfast.drills.history import Outcome, Request
 from holdfast.drills.record import Verdict
+from tests.support import histories
+from tests.support.effort import tries
+from tests.support.histories import BOUND_S, DOUBT, FAIL, OK
 
 SEEDS = range(tries(12))
-run = cache(checkkit.run)
-register_run = cache(checkkit.register_run)
+run = cache(histories.run)
+register_run = cache(histories.register_run)
 
 
 def writes_that(history: LedgerHistory, outcome: Outcome) -> list[Request]:
@@ -235,11 +235,11 @@ def test_a_spoiled_ledger_is_caught(rule: str, mutation: Mutation) -> None:
         good = run(seed)
         bad = mutation(random.Random(seed), good)
         assert bad != good
-        assert rule in checkkit.broken(check_ledger(bad)), f"seed {seed}"
+        assert rule in histories.broken(check_ledger(bad)), f"seed {seed}"
 
 
 def test_every_rule_of_the_ledger_has_a_mutation() -> None:
-    assert {rule for rule, _ in MUTATIONS} == {each.rule for each in check_ledger(checkkit.ledger())}
+    assert {rule for rule, _ in MUTATIONS} == {each.rule for each in check_ledger(histories.ledger())}
 
 
 def allow_a_replica_to_lag(dice: random.Random, good: LedgerHistory) -> LedgerHistory:
@@ -270,7 +270,7 @@ def doubt_an_acknowledgement(dice: random.Random, good: LedgerHistory) -> Ledger
 @pytest.mark.parametrize("change", [allow_a_replica_to_lag, leave_a_doubt_open, doubt_an_acknowledgement])
 def test_what_is_allowed_is_not_accused(change: Mutation) -> None:
     for seed in SEEDS:
-        assert not checkkit.broken(check_ledger(change(random.Random(seed), run(seed)))), f"seed {seed}"
+        assert not histories.broken(check_ledger(change(random.Random(seed), run(seed)))), f"seed {seed}"
 
 
 # Registers
@@ -374,7 +374,7 @@ SPOILS: list[tuple[str, Spoil]] = [
 def test_a_spoiled_register_is_caught(rule: str, spoil: Spoil) -> None:
     for seed in SEEDS:
         good = register_run(seed)
-        found = checkkit.broken(check_register(spoil(random.Random(seed), good)))
+        found = histories.broken(check_register(spoil(random.Random(seed), good)))
         assert rule in found, f"seed {seed}"
         assert "register linearizable" in found or spoil is end_without_a_register, f"seed {seed}"
 
@@ -386,4 +386,4 @@ def test_every_rule_of_registers_has_a_mutation() -> None:
 @pytest.mark.parametrize("seed", range(tries(20)))
 def test_correct_registers_keep_every_rule(seed: int) -> None:
     checks = check_register(register_run(seed))
-    assert set(checkkit.verdicts(checks).values()) == {Verdict.KEPT}
+    assert set(histories.verdicts(checks).values()) == {Verdict.KEPT}

@@ -6,8 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-import checkkit
-from checkkit import DOUBT, FAIL, OK, write
 from holdfast.drills.check.bank import check_bank
 from holdfast.drills.check.cache import check_cache
 from holdfast.drills.check.ledger import check_ledger
@@ -25,6 +23,8 @@ from holdfast.drills.check.values import (
 from holdfast.drills.check.verdict import overall_verdict
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult, Verdict
+from tests.support import histories
+from tests.support.histories import DOUBT, FAIL, OK, write
 
 # Bits
 
@@ -115,8 +115,8 @@ BAD = [
 
 @pytest.mark.parametrize("history", GOOD)
 def test_what_one_order_explains_is_kept(history: RegisterHistory) -> None:
-    assert not checkkit.broken(check_register(history))
-    assert checkkit.verdicts(check_register(history))["register linearizable"] is Verdict.KEPT
+    assert not histories.broken(check_register(history))
+    assert histories.verdicts(check_register(history))["register linearizable"] is Verdict.KEPT
 
 
 @pytest.mark.parametrize(("rule", "history", "words"), BAD)
@@ -134,7 +134,7 @@ def test_a_register_that_is_gone_is_a_violation() -> None:
 
 
 def test_registers_that_nobody_used_are_unknown() -> None:
-    assert set(checkkit.verdicts(check_register(register())).values()) == {Verdict.UNKNOWN}
+    assert set(histories.verdicts(check_register(register())).values()) == {Verdict.UNKNOWN}
 
 
 @pytest.mark.parametrize(
@@ -157,7 +157,7 @@ def test_a_search_gives_up_rather_than_guess() -> None:
     answer = find_linearization(("o", 0), there + back, (), ("o", 41))
     assert answer.explained is None, "all subsets of 20 doubtful pairs are too many"
     history = register(*there, *back, final=("o", 38))
-    assert "register linearizable" not in checkkit.broken(check_register(history))
+    assert "register linearizable" not in histories.broken(check_register(history))
 
 
 def test_doubtful_writes_that_do_the_same_are_no_riddle() -> None:
@@ -193,7 +193,7 @@ def test_a_bank_that_does_not(
     balances: tuple[int, ...], final: tuple[int, ...], rules: set[str], example: str
 ) -> None:
     checks = check_bank(BankHistory(100, 0, (BankRead("r", 1, 2, balances, "a"),), final))
-    assert checkkit.broken(checks) == rules
+    assert histories.broken(checks) == rules
     assert next(each.examples[0] for each in checks if each.examples) == example
 
 
@@ -210,7 +210,7 @@ def test_transfers_never_change_a_total_and_anything_else_does(start: list[int],
         now[giver], now[taker] = now[giver] - amount, now[taker] + amount
         reads.append(BankRead("r", number, number, tuple(now)))
     final = (now[0] + slip, *now[1:])
-    broken = checkkit.broken(check_bank(BankHistory(sum(start), 20, tuple(reads), final)))
+    broken = histories.broken(check_bank(BankHistory(sum(start), 20, tuple(reads), final)))
     assert ("bank total" in broken) == (slip != 0)
     assert ("bank negative" in broken) == (min(final) < 0)
 
@@ -322,7 +322,7 @@ def test_a_violation_counts_whatever_else_is_missing() -> None:
 
 
 def test_no_verdict_says_that_anything_is_proved() -> None:
-    texts = [each.text for each in check_ledger(checkkit.run(1))] + [
+    texts = [each.text for each in check_ledger(histories.run(1))] + [
         overall_verdict([KEPT], **ENOUGH, confirmed=True, final_read=True)[1]
     ]
     assert not [each for each in texts if "prove" in each.lower()]

@@ -5,15 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from fake_wire import FakeWire
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.drills.clients.endpoints import Server, Tunnels, cache_endpoints, sql_endpoints
 from holdfast.drills.clients.loads import Loads
 from holdfast.model.probes import Output
 from holdfast.wire.base import Wire, WireError
-
-ROOT = Path(__file__).parents[1]
+from tests.support.fake_wire import FakeWire
+from tests.support.project import ROOT
 
 
 @pytest.fixture(scope="module")

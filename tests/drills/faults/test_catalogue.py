@@ -3,14 +3,14 @@
 import re
 
 import pytest
+from scripts.pages import DISASTERS
+from test_contract import LAYOUTS, units
+from test_faults import design, faults
 
 from holdfast.drills.faults.catalogue import scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.drills.monitoring.journals import component_milestones
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
-from pages import DISASTERS
-from test_contract import LAYOUTS, units
-from test_faults import design, faults
 
 PHASES = {"detect", "elect", "promote", "route"}
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 
 import pytest
+from test_contract import LAYOUTS
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
@@ -13,7 +14,6 @@ from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.faults.targets import words
 from holdfast.model.fault import HYPERVISOR, Evidence, Fault, Injection, Targets
 from holdfast.model.probes import Output
-from test_contract import LAYOUTS
 
 # Words of the undoing commands that are there twice over: a second time they change nothing.
 IDEMPOTENT = {

@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 
-from fake_wire import FakeWire
 from holdfast.drills.faults.injector import InjectionError, Injector
 from holdfast.host.errors import Failed
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
@@ -25,6 +24,7 @@ from holdfast.runner import agent
 from holdfast.runner.onhost import fault, switch
 from holdfast.wire.base import Wire, WireError, single_chunk
 from holdfast.wire.local import LocalWire
+from tests.support.fake_wire import FakeWire
 
 Data = dict[str, Any]
 WITHIN_S = 10.0

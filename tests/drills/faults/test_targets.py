@@ -4,13 +4,13 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 
 import pytest
+from test_contract import LAYOUTS
 
 from holdfast.design.cluster_status import Status, judge
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve, words
 from holdfast.model.probes import Reading, State
-from test_contract import LAYOUTS
 
 FIVE = """
 name: five

@@ -15,7 +15,7 @@ from ruamel.yaml import YAML
 from holdfast.host.errors import Failed
 from holdfast.runner.onhost.canary import answer
 from holdfast.runner.onhost.protocol import Data
-from lab.storage import LIMITED, USER, s3_storage, sftp_storage
+from tests.support.lab.storage import LIMITED, USER, s3_storage, sftp_storage
 
 pytestmark = pytest.mark.slow
 

@@ -1,6 +1,6 @@
 """What strangers leave in the way of root: links, pipes, devices, second names of files, paths that lead elsewhere.
 
-Each function that writes on a server is tried with each of them; `tests/test_tidy.py` holds that there are no others.
+Each function that writes on a server is tried with each of them; `test_tidy.py` holds that there are no others.
 """
 
 import ast

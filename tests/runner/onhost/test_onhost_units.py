@@ -14,7 +14,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.model.templates import render
 from holdfast.runner.onhost import packages, units
-from house import ROOT
+from tests.support.project import ROOT
 
 Data = dict[str, Any]
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.lab.computer import command_environment, run_unchecked
-from lab.cluster import LabCluster
-from lab.edges import seconds_until
-from lab.listeners import self_signed
+from tests.support.lab.alert_receivers import self_signed
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.edges import seconds_until
 
 NAMED = """
 include "dns.key";

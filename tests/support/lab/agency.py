@@ -21,9 +21,9 @@ from urllib.parse import urlencode
 import pytest
 
 from holdfast.lab.plan import gateway
-from lab.cluster import LabCluster, own_cluster
-from lab.hosting import CLIENT
-from lab.mail_service import SENDER, USER, LabMailService
+from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.hosting import CLIENT
+from tests.support.lab.mail_service import SENDER, USER, LabMailService
 
 NETWORK = "10.86.11"
 HOSTS, VIP = {"a": f"{NETWORK}.11", "b": f"{NETWORK}.12", "c": f"{NETWORK}.13"}, f"{NETWORK}.100"

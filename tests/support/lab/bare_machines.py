@@ -19,6 +19,7 @@ from holdfast.model.probes import Output
 from holdfast.wire.base import Address, Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
+from tests.support.project import ROOT
 
 NETWORK = "10.79.203"
 FLOATING = f"{NETWORK}.10"
@@ -100,7 +101,7 @@ class Site:
 
 def plan_of_two(name: str, network: str, key: str) -> LabPlan:
     """Two machines from the image of the shared cluster: another one would have to be built."""
-    example = make_design(load(Path(__file__).parents[2] / "cluster.yaml"))
+    example = make_design(load(ROOT / "cluster.yaml"))
     return LabPlan(
         name=name,
         network=f"{network}.0/24",

@@ -28,10 +28,10 @@ from holdfast.soak.receipts import (
     upload_file,
 )
 from holdfast.wire.http import HttpDoor
-from lab.cluster import LabCluster
-from lab.customers import HASTY_S
-from lab.disks import COPY, contents, differing, lasting, unequal_copies
-from patience import LateError
+from tests.support.cpu_steal import LateError
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.customers import HASTY_S
+from tests.support.lab.disks import COPY, contents, differing, lasting, unequal_copies
 
 EVERY_S, SQL_S = 0.3, 60.0
 REPLICATED_WITHIN_S = 30.0

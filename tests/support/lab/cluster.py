@@ -26,10 +26,10 @@ from holdfast.lab.processes import machine_directory
 from holdfast.model.warnings import GRAVE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.symbols import LEADING_ROLES
-from lab.customers import HASTY_S, Customers
-from lab.traces import traces
+from tests.support.lab.customers import HASTY_S, Customers
+from tests.support.lab.traces import traces
+from tests.support.project import ROOT
 
-ROOT = Path(__file__).parents[2]
 CLI = (sys.executable, "-m", "holdfast")
 # A folder for those who write tests: the shared cluster stays there from one run to the next.
 KEPT_LAB = os.environ.get("HOLDFAST_KEEP_LAB", "")

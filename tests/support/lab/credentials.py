@@ -8,8 +8,8 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Part, Unit
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
-from lab.cluster import LabCluster
-from lab.measurements import Measured
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.measurements import Measured
 
 # By engine: the ports that want a certificate, and its purpose.
 DOORS = {

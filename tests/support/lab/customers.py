@@ -18,7 +18,7 @@ from holdfast.drills.history import History, Kind, Outcome, of_kind
 from holdfast.drills.priority import raise_priority
 from holdfast.drills.statistics import Gap, is_steady, longest_gap, success_times
 from holdfast.wire.http import HttpDoor
-from patience import LateError, LossError
+from tests.support.cpu_steal import LateError, LossError
 
 T = TypeVar("T")
 # Customers are content when nothing took longer than this.

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 
 def used_percent(site: LabCluster, host: str) -> float:

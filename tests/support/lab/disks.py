@@ -12,8 +12,8 @@ from typing import Any
 from holdfast.runner.sealing import unseal
 from holdfast.runner.vault import Vault
 from holdfast.soak.receipts import summarize_names
-from lab import inventory
-from lab.cluster import LabCluster
+from tests.support.lab import inventory
+from tests.support.lab.cluster import LabCluster
 
 # By name: SHA-256.
 Contents = Mapping[str, str]

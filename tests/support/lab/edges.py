@@ -14,8 +14,9 @@ from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.lab.computer import run_unchecked
 from holdfast.lab.lab import Lab
-from lab.cluster import ROOT, LabCluster
-from lab.traces import traces
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.traces import traces
+from tests.support.project import ROOT
 
 NAME = "shop.example.org"
 APP = f"{{source: mirror, command: python3 mirror.py, domains: [{NAME}]}}"

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from lab.cluster import LabCluster, made_healthy, own_cluster
-from sqlkit import ENGINES
+from tests.support.databases import ENGINES
+from tests.support.lab.cluster import LabCluster, made_healthy, own_cluster
 
 # only("galera", reason="…"): the exception, a test that is not run for the other engines.
 only = pytest.mark.one_engine

@@ -1,6 +1,6 @@
 """Damage to the files of a MariaDB member."""
 
-from lab.engines import Database
+from tests.support.lab.engines import Database
 
 QUARANTINE = "/var/lib/mysql/.copies/quarantine"
 PAGE_BYTES = 16384

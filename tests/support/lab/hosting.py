@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import pytest
 
-from lab.cluster import LabCluster, own_cluster
-from lab.edges import seconds_until
+from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.edges import seconds_until
 
 SHOP, WIKI, CHILDREN = "shop.test", "wiki.test", 8
 SPEC = f"""\

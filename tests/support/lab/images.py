@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from lab.cluster import LabCluster
-from lab.listeners import self_signed
+from tests.support.lab.alert_receivers import self_signed
+from tests.support.lab.cluster import LabCluster
 
 PORT = 5000
 USER, PASSWORD = "me", "not so secret"

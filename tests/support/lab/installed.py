@@ -5,7 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from lab.cluster import ROOT, short
+from tests.support.lab.cluster import short
+from tests.support.project import ROOT
 
 
 def run(folder: Path, *argv: str | Path, expect: int = 0, **variables: str) -> str:

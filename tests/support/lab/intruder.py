@@ -2,7 +2,7 @@
 
 import shlex
 
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 # Where clouds tell every program the keys of the machine. Whoever reaches it reaches sshd there.
 METADATA = "169.254.169.254"

@@ -22,7 +22,7 @@ from holdfast.drills.record import Verdict
 from holdfast.runner import authority
 from holdfast.wire.base import RefusedError
 from holdfast.wire.sql import SqlSession
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 # How a row is changed: in one statement, or by reading it and writing it back, without or with a lock.
 STYLES = APPEND, REWRITE, LOCKED = ("append", "read-modify-write", "for update")

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import SMTP, AuthResult, Envelope, LoginPassword
 
-from lab.listeners import self_signed
+from tests.support.lab.alert_receivers import self_signed
 
 # The password has every sign that means something to the relay. A hyphen in the sender's domain has crashed it.
 PORT, USER, PASSWORD, SENDER = 587, "agency@mail.example", 'pass:$word^\\"of-the-service', "web@my-shop.example"

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from holdfast.drills.statistics import round_up
-from patience import PATIENCE, SLOW, UNJUDGED, slowness
+from tests.support.cpu_steal import PATIENCE, SLOW, UNJUDGED, slowness
 
 Figure = tuple[str, str, str]
 FIGURES = pytest.StashKey[list[Figure]]()

@@ -9,7 +9,7 @@ import holdfast
 from holdfast.runner.operation import NO_BACKUPS
 from holdfast.soak.plan import Disturbance, Kind
 from holdfast.soak.record import RECORD_FILE
-from lab.soak_files import PLAIN, PROGRAM, ROUTED, SoakFile
+from tests.support.lab.soak_files import PLAIN, PROGRAM, ROUTED, SoakFile
 
 PACKAGE = Path(holdfast.__file__).parent
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from lab.engines import Database
+from tests.support.lab.engines import Database
 
 DATA = "/var/lib/postgresql/17/intact"
 VICTIM = """

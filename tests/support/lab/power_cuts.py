@@ -14,8 +14,8 @@ import pytest
 
 from holdfast.runner.runs import runs_folder
 from holdfast.soak.receipts import Rewind
-from lab.cluster import LabCluster, short
-from lab.tills import TILLS, Till
+from tests.support.lab.checkout import TILLS, Till
+from tests.support.lab.cluster import LabCluster, short
 
 COMMANDS = ("release", "apply", "backup", "restore", "patch")
 HOSTS = ("a", "b", "c")

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import IGNORED, KEPT_LAB, ROOT, LabCluster, a_shop
-from lab.traces import traces
+from tests.support.lab.cluster import IGNORED, KEPT_LAB, LabCluster, a_shop
+from tests.support.lab.traces import traces
+from tests.support.project import ROOT
 
 EXAMPLE = ROOT / "examples/packages"
 # The layers of the applications. Their databases and owners are called app_NAME.

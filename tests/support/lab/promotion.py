@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 # What PostgreSQL would sleep for, and what the promotion may take: it starts with a psql, and is woken each 0.1 s.
 RETRY_S = 30

@@ -8,8 +8,9 @@ from pathlib import Path
 
 from holdfast.lab.plan import Topology
 from holdfast.lab.topology import ENDPOINT
-from lab.cluster import CLI, IGNORED, ROOT, LabCluster
-from lab.traces import traces
+from tests.support.lab.cluster import CLI, IGNORED, LabCluster
+from tests.support.lab.traces import traces
+from tests.support.project import ROOT
 
 PAGES = {
     Topology.ROUTED: "hetzner-cloud.md",

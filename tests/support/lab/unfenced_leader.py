@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from checkkit import write
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.values import PRIMARY, LedgerHistory, SetRead
 from holdfast.drills.check.verdict import overall_verdict
@@ -23,7 +22,8 @@ from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult, Verdict
 from holdfast.model.fault import Injection, Targets
 from holdfast.model.probes import Output
-from lab.cluster import LabCluster
+from tests.support.histories import write
+from tests.support.lab.cluster import LabCluster
 
 WATCH = "holdfast-watch.service"
 DROP_IN = "/run/systemd/system/patroni.service.d/zz-hole.conf"

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from holdfast.soak.updates import PUBLISH_UPDATE_SCRIPT
-from lab.cluster import LabCluster
+from tests.support.lab.cluster import LabCluster
 
 KERNEL = "mkdir -p boot; date > boot/vmlinuz-lab"
 

@@ -16,10 +16,10 @@ from urllib.request import urlopen
 from uuid import uuid4
 
 from holdfast.drills.history import Kind, of_kind
-from lab.cluster import LabCluster
-from lab.customers import Customers
-from lab.edges import seconds_until
-from lab.engines import Database
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.customers import Customers
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.engines import Database
 
 CALM_S, SHOWN_WITHIN_S = 3.0, 120.0
 # Saves the time, again and again, and notes each that was acknowledged, and when.

@@ -1,4 +1,4 @@
-"""Pure rules for a database at two sites. `tests/test_galera_sites.py` tries them in every order of events.
+"""Pure rules for a database at two sites. `test_galera_sites.py` tries them in every order of events.
 
 The site in charge writes a heartbeat, which reaches the other site in order with all data. The last heartbeat is
 marked as final. A site that has received the final heartbeat has all data, and may write next.

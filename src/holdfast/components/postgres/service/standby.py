@@ -1,4 +1,4 @@
-"""Pure rules for a database at two sites. `tests/test_sites_model.py` checks them in every order of events."""
+"""Pure rules for a database at two sites. `test_sites_model.py` checks them in every order of events."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field

@@ -1,4 +1,4 @@
-"""Whether a host may serve. `tests/test_sites_model.py` checks this rule in every order of events."""
+"""Whether a host may serve. `tests/components/test_sites_model.py` checks this rule in every order of events."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,6 +1,6 @@
 """Early failover by peer fencing: a host's next step, as a pure function of its observations.
 
-This module does no input or output. The service and the model checker (tests/test_watch_model.py) run the same
+This module does no input or output. The service and the model checker (test_watch_model.py) run the same
 functions. docs/explanation/early-failover.md explains why the protocol is safe. In short:
 
 - A voter first cuts its own database off from the leader's host (*fence*), then records a *promise* in the dcs.
