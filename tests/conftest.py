@@ -9,14 +9,23 @@ import signal
 import socket
 from collections.abc import Generator
 from functools import cache
+from pathlib import Path
 
 import pytest
 
 from holdfast.lab.lab import lab_obstacle
 from tests.support import effort
+from tests.support.cli import Desk, a_shop
 from tests.support.cpu_steal import PATIENCE, UNJUDGED, patience
 
 IN_CI = os.environ.get("CI", "").lower() in ("1", "true", "yes")
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
+    """The command line in a folder with the example cluster, whose servers are fakes."""
+    a_shop(tmp_path)
+    return Desk(tmp_path, monkeypatch, capsys)
 
 
 @pytest.hookimpl(trylast=True)

@@ -24,12 +24,10 @@ from holdfast.audit.result import (
 )
 from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabilities
 from holdfast.audit.versions import version_sort_key
-from holdfast.design.design import Design, make_design
-from holdfast.design.load import load
-from holdfast.design.parse import parse
+from holdfast.design.design import Design
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 from holdfast.views.description.page import render_description_html
-from tests.support.project import ROOT
+from tests.support.cluster_files import build_design, example_design
 
 NOW = datetime(2026, 12, 24, 21, tzinfo=UTC)
 KEY = {"kind": "ssh-ed25519", "bits": 0, "fingerprint": "SHA256:abc", "comment": "anna@laptop"}
@@ -81,7 +79,7 @@ LISTS = VulnerabilityLists(
 
 @pytest.fixture(scope="module")
 def design() -> Design:
-    return make_design(load(ROOT / "cluster.yaml"))
+    return example_design()
 
 
 def facts(**changes: Any) -> Facts:
@@ -218,7 +216,7 @@ def test_a_port_for_load_balancers_must_take_nobody_else() -> None:
     edge = "{proxy_protocol: true, trusted_proxies: [10.5.0.8/29, 'fd00::/64']}"
     layers = f"{{edge: {edge}, app: {{source: app, command: x}}}}"
     text = f"name: shop\nhosts: {{a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.10}}\nlayers: {layers}\n"
-    design = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    design = build_design(text)
 
     def found(source: str, here: str = "192.0.2.1") -> list[Severity]:
         taken = ports.PortScan({}, {source: frozenset({("10.5.0.1", 7443)})}, frozenset({here}))

@@ -23,16 +23,10 @@ from holdfast.cli.verbs import VERBS
 from holdfast.model.errors import Exit
 from holdfast.wire.local import LocalWire
 from tests.support import project
-from tests.support.cli import Desk, a_shop
+from tests.support.cli import Desk
 
 CLI = (sys.executable, "-m", "holdfast")
 BROKEN = "name: Shop\nhosts: {a: 10.0.0.1}\nlayers:\n  database: {hosts: [b]}\n"
-
-
-@pytest.fixture
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
-    a_shop(tmp_path)
-    return Desk(tmp_path, monkeypatch, capsys)
 
 
 @pytest.fixture

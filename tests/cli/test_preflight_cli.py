@@ -1,20 +1,13 @@
 """The preflight on the command line: which findings stop a command, and how an operator overrules them."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from holdfast.cli import preflight as verb
 from holdfast.model.errors import Exit
 from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, refusal, warning
-from tests.support.cli import Desk, a_shop
-
-
-@pytest.fixture
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
-    a_shop(tmp_path)
-    return Desk(tmp_path, monkeypatch, capsys)
+from tests.support.cli import Desk
 
 
 def finding(desk: Desk, *obstacles: Obstacle) -> None:

@@ -14,21 +14,20 @@ from ruamel.yaml import YAML
 
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
 from holdfast.design.render import describe_part
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Part, Unit
 from holdfast.model.probes import Output, Probe, State, reading_of
-from holdfast.model.spec import Spec
 from holdfast.model.staging import Staging
 from holdfast.model.templates import program_source
 from tests.support import project
+from tests.support.cluster_files import build_design
 
 EXAMPLE = project.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
-# The golden files must not change with every line of the example shop, or of a program that services share.
-SOURCE_DIGEST, PROGRAM_DIGEST = "0" * 64, re.compile('(?<="program": ")[0-9a-f]{12}')
+# The golden files must not change with every line of a program that services share.
+PROGRAM_DIGEST = re.compile('(?<="program": ")[0-9a-f]{12}')
 # Units of the operating system that every machine has; a file may reload or restart them.
 OF_THE_SYSTEM = {"ssh.service", "systemd-journald.service", "systemd-sysctl.service", "systemd-networkd.service"}
 
@@ -59,13 +58,8 @@ layers:
 LAYOUTS = {"three": EXAMPLE.read_text(), "nine": LARGE, "data": DATA_ONLY}
 
 
-def read(text: str) -> Spec:
-    return parse(text, "cluster.yaml", lambda *_: SOURCE_DIGEST)
-
-
-@cache
 def design(layout: str) -> Design:
-    return make_design(read(LAYOUTS[layout]))
+    return build_design(LAYOUTS[layout])
 
 
 def members(layout: str) -> Iterator[tuple[Member, tuple[Part, ...]]]:
@@ -121,7 +115,7 @@ def home(component: str) -> Design:
         data["layers"]["edge"]["acme"] = "ops@example.org"
         if component == "announcer":
             data["layers"]["edge"]["announce"] = {"command": "move-ip", "dry_run": "show-ip", "key": "token"}
-    return make_design(read(json.dumps(data)))
+    return build_design(json.dumps(data))
 
 
 def context(component: str) -> Context:

@@ -12,11 +12,12 @@ from typing import Any
 
 import pytest
 from ruamel.yaml import YAML
-from test_contract import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, SOURCE_DIGEST, design, members, read
+from test_contract import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, design, members
 
 from holdfast.design.design import make_design, problems
 from holdfast.design.load import load
 from holdfast.model.parts import GENERATION, OWN_NAMES, Archive, Effect, File, Link, Secret, Unit, key_of, values_in
+from tests.support.cluster_files import SOURCE_DIGEST, build_design
 from tests.support.effort import tries
 
 
@@ -98,7 +99,7 @@ def test_the_order_of_keys_does_not_matter() -> None:
         for seed in range(tries(10)):
             out = StringIO()
             yaml.dump(shuffled(yaml.load(text), random.Random(seed)), out)
-            assert make_design(read(out.getvalue())).digest == design(layout).digest, f"{layout}, seed {seed}"
+            assert build_design(out.getvalue()).digest == design(layout).digest, f"{layout}, seed {seed}"
 
 
 DIGEST_PROGRAM = """

@@ -12,11 +12,11 @@ from holdfast.components.firewall.build import sanitize_comment
 from holdfast.components.keepalived.build import CHECK_COST, HOLDER_BONUS, priority, router_id
 from holdfast.components.keepalived.probes import violations as address_violations
 from holdfast.design.design import Design, make_design, problems
-from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, Secret, User
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.spec import Spec
+from tests.support.cluster_files import build_design, build_spec
 
 HOSTS = "hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}\n"
 APP = "  app: {hosts: [a, b, c], source: web, command: python3 -m web}\n"
@@ -24,7 +24,7 @@ APP = "  app: {hosts: [a, b, c], source: web, command: python3 -m web}\n"
 
 def spec(*layers: str, hosts: str = HOSTS) -> Spec:
     text = "name: test\n" + hosts + "layers:\n" + "".join(layers)
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
+    return build_spec(text)
 
 
 def design(*layers: str, hosts: str = HOSTS) -> Design:
@@ -92,7 +92,7 @@ def test_every_flow_has_its_rule_and_nothing_else_is_let_in() -> None:
 
 
 def test_ssh_stays_open_on_its_own_port() -> None:
-    made = make_design(parse(f"name: t\n{HOSTS}ssh: {{port: 2222}}\nlayers:\n{APP}", "x", lambda *_: "0" * 64))
+    made = build_design(f"name: t\n{HOSTS}ssh: {{port: 2222}}\nlayers:\n{APP}")
     ssh = [line for line in rules(made, "b") if "2222" in line]
     assert ssh == ['tcp dport 2222 accept comment "SSH is always reachable"']
 
@@ -141,7 +141,7 @@ def test_a_wrong_edge_is_refused(options: str, message: str) -> None:
     # Whole files are refused as they are read, so the engine's own check is asked directly.
     from_file = "name: test\n" + HOSTS + "layers:\n" + edge(options) + APP
     with pytest.raises(Exception, match=re.escape(message.split(": ", 1)[1])):
-        parse(from_file, "cluster.yaml", lambda *_: "0" * 64)
+        build_spec(from_file)
 
 
 def test_a_right_edge_is_accepted() -> None:

@@ -14,11 +14,10 @@ from holdfast.components.postgres.service import sizing as postgres
 from holdfast.components.valkey.service import sizing as valkey
 from holdfast.components.valkey.service.cache import Cache, CacheSettings
 from holdfast.components.valkey.service.server import read_saved_maxmemory
-from holdfast.design.design import make_design
-from holdfast.design.parse import parse
 from holdfast.host import memory, records
 from holdfast.model.memory_budget import CLAIMS_FILE, Claim, divide
 from holdfast.model.parts import File
+from tests.support.cluster_files import build_design
 
 MIB, GIB = 2**20, 2**30
 CLUSTER = """\
@@ -35,7 +34,7 @@ CLAIMS = {"app": Claim("app", 25, 0), "cache": Claim("cache", 6, 256), "database
 
 def render_files(host: str, database: str = "", cache: str = "") -> dict[str, str]:
     text = CLUSTER.replace("DATABASE", database).replace("CACHE", cache)
-    design = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    design = build_design(text)
     parts = (part for member in design.on(host) for part in design.parts[member])
     return {part.path: part.content for part in parts if isinstance(part, File)}
 

@@ -11,7 +11,6 @@ from holdfast.components import registry
 from holdfast.design.cluster_status import HEALTHY, Status, judge
 from holdfast.design.design import make_design, weaknesses
 from holdfast.design.failures import cost_of, single_failures
-from holdfast.design.parse import parse
 from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank
 from holdfast.drills.clients.base import LoadPace
@@ -30,6 +29,7 @@ from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
 from holdfast.wire.base import RefusedError, Wire, WireError
 from holdfast.wire.sql import Rows, SqlSession
+from tests.support.cluster_files import build_spec
 from tests.support.toy_database import DIALECT, DUMPS, component, read_role
 
 KNOWN = {**registry(), "quill": component}
@@ -42,7 +42,7 @@ layers:
   database: {engine: quill}
   backup: {}
 """
-SPEC = parse(TEXT, "cluster.yaml", lambda *_: "0" * 64, KNOWN)
+SPEC = build_spec(TEXT, KNOWN)
 DESIGN = make_design(SPEC, KNOWN)
 HOSTS = ("a", "b", "c")
 
@@ -114,7 +114,7 @@ def test_beside_the_default_engine_each_has_backups_of_its_own_kind() -> None:
     text = TEXT.replace(
         "{engine: quill}", "{hosts: [a, b]}\n  news: {kind: database, engine: quill, hosts: [c]}"
     ).replace("m shop}", "m shop, database: news}")
-    made = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64, KNOWN), KNOWN)
+    made = make_design(build_spec(text, KNOWN), KNOWN)
     kept = {
         (each.client.component, each.server.name)
         for each in made.bindings

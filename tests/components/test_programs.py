@@ -9,10 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
 from holdfast.model.parts import Directory, File
 from holdfast.model.programs import LIBRARY, host_library, with_imports
+from tests.support.cluster_files import build_design
 
 TEXT = """\
 name: shop
@@ -42,15 +41,11 @@ for name in sys.argv[2:]:
 """
 
 
-def design() -> Design:
-    return make_design(parse(TEXT, "cluster.yaml", lambda *_: "0" * 64))
-
-
 def programs(host: str) -> dict[str, str]:
     """Return the text of each program in Python on a host, by its path below the library."""
     files = [
         part
-        for member, parts in design().parts.items()
+        for member, parts in build_design(TEXT).parts.items()
         for part in parts
         if isinstance(part, File) and member.host == host
     ]
@@ -110,7 +105,7 @@ def imported(text: str) -> list[set[str]]:
 
 @pytest.mark.parametrize("text", [TEXT, *OTHERS.values()], ids=["all", *OTHERS])
 def test_what_a_program_imports_is_on_its_host_and_in_its_path(text: str) -> None:
-    whole = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    whole = build_design(text)
     for host in whole.spec.hosts:
         there = {p.path: p for member in whole.on(host.name) for p in whole.parts[member] if isinstance(p, File)}
         assert there[f"{LIBRARY}/holdfast/host/files.py"].early, "a timer may start a program as soon as it is there"
@@ -127,7 +122,7 @@ def test_what_a_program_imports_is_on_its_host_and_in_its_path(text: str) -> Non
 
 
 def test_the_cache_has_its_new_programs_before_an_upgrade_switches_it_over() -> None:
-    whole = design()
+    whole = build_design(TEXT)
     early = {part.path for part in whole.parts[whole.of("cache.shop")[0]] if isinstance(part, File) and part.early}
     assert {f"{LIBRARY}/cache_tool/{name}.py" for name in ("handover", "cache")} <= early
 

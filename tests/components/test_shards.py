@@ -8,7 +8,6 @@ from holdfast.components import registry
 from holdfast.design.cluster_status import judge
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.faults.targets import resolve
 from holdfast.model.component import Declaration, Flow, Offer
@@ -17,6 +16,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 from holdfast.model.spec import ShardedOptions
 from holdfast.model.terms import CacheShardTerms
+from tests.support.cluster_files import build_spec
 
 TOY = Component(
     name="toy",
@@ -37,7 +37,7 @@ layers:
 
 
 def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64, KNOWN), KNOWN)
+    return make_design(build_spec(text, KNOWN), KNOWN)
 
 
 def environment(made: Design) -> str:

@@ -11,9 +11,8 @@ import pytest
 from holdfast.components.pgbackrest.service.backups import Progress, Upkeep, progress_in_term
 from holdfast.components.postgres.service.lineage import Heartbeat, check_lineage, lineage_options
 from holdfast.components.postgres.service.recovery_target import find_other_site_timelines, find_timeline_at
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.layout import layout_of
-from holdfast.design.parse import parse
 from holdfast.design.site_transition import remaining_site_layout, removal_phase, site_obstacles
 from holdfast.design.transition import plan_phases
 from holdfast.host.errors import Failed
@@ -26,6 +25,7 @@ from holdfast.runner.site_switch import build_backup_start_commands
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import forget_layout, read_layout, write_layout
 from holdfast.soak.steps import find_missing_backups
+from tests.support.cluster_files import build_design
 
 BOTH = "sites: {north: {}, south: {standby: true}}\nhosts: {a: 10.0.0.1, z: {address: 10.1.0.1, site: south}}"
 SOUTH = "site_number: 2\nhosts: {z: 10.1.0.1}"
@@ -34,7 +34,7 @@ SOUTH = "site_number: 2\nhosts: {z: 10.1.0.1}"
 def design(hosts: str, engine: str = "postgres", more: str = "") -> Design:
     to = ", ".join(f"{{sftp: {{server: {each}, user: u, path: /box, key: {each}, known_hosts: h}}}}" for each in "pq")
     text = f"name: shop\n{hosts}\nlayers: {{database: {{engine: {engine}}}, backup: {{to: [{to}{more}]}}}}\n"
-    return make_design(parse(text, "cluster.yaml", lambda _name, _layer: "0" * 64, None))
+    return build_design(text)
 
 
 def folders(made: Design, host: str) -> set[str]:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
-from holdfast.design.parse import parse
+from tests.support.cluster_files import build_design
 
 TEXT = """\
 name: shop
@@ -19,7 +19,7 @@ NO_LEADER = "the database has no quorum"
 
 
 def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(text)
 
 
 def costs(made: Design) -> dict[str, dict[str, str]]:

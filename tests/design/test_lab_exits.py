@@ -8,17 +8,17 @@ from lab import test_acme, test_provider, test_site_traffic
 from holdfast.cli.common import open_cluster
 from holdfast.cli.lab import lab_up
 from holdfast.design.lab_exits import find_lab_exits
-from holdfast.design.parse import parse
 from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
+from tests.support.cluster_files import build_spec
 from tests.support.lab.providers import PAGES, furnished, spec_on_page
 
 OWN = "acme_server: 'https://10.90.45.1:14000/dir'"
 
 
 def found(text: str) -> list[str]:
-    return [each.split()[0] for each in find_lab_exits(parse(text, "f", lambda *_: "0" * 64), lambda _: "secret")]
+    return [each.split()[0] for each in find_lab_exits(build_spec(text), lambda _: "secret")]
 
 
 def test_the_files_of_the_lab_s_own_tests_stay_inside() -> None:
@@ -79,7 +79,7 @@ layers:
 
 @pytest.mark.parametrize(("server", "count"), [("10.0.0.1", 0), ("10.0.1.1", 8), ("10.0.0.1.example.org", 8)])
 def test_every_service_must_be_in_the_lab(server: str, count: int) -> None:
-    spec = parse(SERVICES.replace("SERVER", server), "f", lambda *_: "0" * 64)
+    spec = build_spec(SERVICES.replace("SERVER", server))
     texts = {"k": "secret", "url": f"https://10.0.0.1@{server}/secret\n"}
     objections = list(find_lab_exits(spec, texts.__getitem__))
     assert len(objections) == count

@@ -15,12 +15,12 @@ from holdfast.components.firewall.build import render_incoming_table, render_out
 from holdfast.components.keepalived.build import PEER_PORT
 from holdfast.components.keepalived.service.peers import PeerSockets
 from holdfast.design.design import make_design
-from holdfast.design.parse import parse
 from holdfast.lab import provider_rules, topology
 from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.runner.errors import RunError
+from tests.support.cluster_files import build_design, build_spec
 from tests.support.lab.providers import spec_on_page
 
 KEYS = [base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2, 3)]
@@ -28,15 +28,13 @@ KEYS = [base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2, 3)]
 
 def test_the_address_of_a_host_counts_only_on_the_interface_that_leads_there() -> None:
     text = "name: shop\nhosts: {a: 10.0.0.2, b: 10.0.0.3, c: 10.0.0.4}\nlayers: {database: {}}\n"
-    table = render_incoming_table(
-        make_design(parse(text, "f", lambda *_: "0" * 64)).contexts[Member("firewall", "a")]
-    )
+    table = render_incoming_table(build_design(text).contexts[Member("firewall", "a")])
     assert "ip saddr { 10.0.0.3, 10.0.0.4 } fib saddr . iif oif missing counter drop" in table
 
 
 def outgoing_of(text: str) -> str:
     layers = "layers: {edge: {vip: 10.0.0.9}, app: {source: shop, command: run}, database: {}}\n"
-    design = make_design(parse(f"name: shop\n{text}\n{layers}", "f", lambda *_: "0" * 64))
+    design = build_design(f"name: shop\n{text}\n{layers}")
     return render_outgoing_table(design.contexts[Member("firewall", "a")])
 
 
@@ -61,7 +59,7 @@ def test_an_application_sends_no_datagram_to_an_engine_and_reads_no_metadata_ove
 
 def test_the_tunnel_s_own_packets_pass_the_rules_for_applications() -> None:
     text = "name: shop\nwireguard: true\nhosts: {a: 203.0.113.2, b: 203.0.113.3}\n"
-    spec = parse(text + "layers: {edge: {}, app: {source: shop, command: run}}\n", "f", lambda *_: "0" * 64)
+    spec = build_spec(text + "layers: {edge: {}, app: {source: shop, command: run}}\n")
     table = render_outgoing_table(make_design(spec).contexts[Member("firewall", "a")])
     assert elements(table, "members") == [host.address for host in spec.hosts]
     assert "51820" not in table
@@ -92,8 +90,8 @@ def test_the_words_of_a_server_do_not_steer_the_terminal(capsys: pytest.CaptureF
 
 def test_a_lab_runs_no_command_that_moves_a_real_address() -> None:
     text = spec_on_page(Topology.NAT)
-    vip = parse(text, "f", lambda *_: "0" * 64).entry.vip or ""
-    real = parse(text.replace(vip, "192.88.99.1"), "f", lambda *_: "0" * 64)
+    vip = build_spec(text).entry.vip or ""
+    real = build_spec(text.replace(vip, "192.88.99.1"))
     with pytest.raises(UsageError, match="is a real address"):
         _check_topology(Path("f"), real, Topology.NAT)
 

@@ -3,24 +3,22 @@
 import json
 import re
 from dataclasses import asdict, replace
-from functools import cache
 
 import pytest
 
 from holdfast.components.haproxy.build import CONFIG, SESSIONS_PROGRAM, build
 from holdfast.components.postgres.service import standby
 from holdfast.design.cluster_status import judge
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.site_state import Message, Report, SiteView, Term
-from holdfast.model.spec import Spec
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.site_switch import find_term_keepers, list_removal_obstacles, plan_site_switch
+from tests.support.cluster_files import build_design, build_spec
 
 FILE = """
 name: shop
@@ -34,13 +32,8 @@ layers:
 """
 
 
-def spec_of(text: str) -> Spec:
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
-
-
-@cache
 def design() -> Design:
-    return make_design(spec_of(FILE))
+    return build_design(FILE)
 
 
 def test_a_member_sees_its_own_site_as_the_cluster() -> None:
@@ -79,7 +72,7 @@ def test_checks_of_the_other_site_have_a_second_to_connect_and_local_ones_stay_f
 )
 def test_what_cannot_be_two_sites_is_refused(old: str, new: str, said: str) -> None:
     with pytest.raises(SpecError, match=said):
-        spec_of(FILE.replace(old, new))
+        build_spec(FILE.replace(old, new))
 
 
 def test_the_dcs_and_the_cache_never_leave_their_site() -> None:

@@ -16,10 +16,9 @@ from holdfast.components.galera.service import survivor as galera
 from holdfast.components.galera.service.catalog import Entry
 from holdfast.components.gluster.service.survivor import find_last_write
 from holdfast.components.postgres.service import survivor as postgres
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import make_design
 from holdfast.design.layout import layout_of
 from holdfast.design.load import load
-from holdfast.design.parse import parse
 from holdfast.design.survivor_file import rewrite_for_survivor
 from holdfast.host import peers
 from holdfast.model.parts import File
@@ -28,6 +27,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.survivor import make_departure_phase, refuse_missing_copies
 from holdfast.runner.transition import refuse_layout, write_layout
 from holdfast.runner.vault import Vault
+from tests.support.cluster_files import build_design
 
 PLAIN = "name: shop\nhosts: {a: 10.0.0.11, b: 10.0.0.12, c: 10.0.0.13}\nlayers: {database: {}}\n"
 DEMANDING = """\
@@ -49,18 +49,14 @@ promises: {durability: protection}
 """
 
 
-def design_of(text: str) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
-
-
 def rewrite(text: str, survivor: str) -> str:
-    return rewrite_for_survivor(text, design_of(text).spec, survivor, 2)
+    return rewrite_for_survivor(text, build_design(text).spec, survivor, 2)
 
 
 def test_the_survivor_keeps_its_address_and_gets_a_backup_folder_of_its_own() -> None:
     text = rewrite(DEMANDING, "a")
-    spec = design_of(text).spec
-    assert spec.hosts == design_of(DEMANDING).spec.hosts[:1]
+    spec = build_design(text).spec
+    assert spec.hosts == build_design(DEMANDING).spec.hosts[:1]
     assert folder_of(spec) == "shop.site2"
     assert [repository.host for repository in repositories(spec, spec.layers["backup"])] == ["a", ""]
     assert "# ours" in text
@@ -68,15 +64,15 @@ def test_the_survivor_keeps_its_address_and_gets_a_backup_folder_of_its_own() ->
 
 
 def test_a_survivor_without_a_copy_of_a_database_is_refused() -> None:
-    design = design_of(DEMANDING)
+    design = build_design(DEMANDING)
     layout = layout_of(design)
-    refuse_missing_copies(design, make_departure_phase(layout, design_of(rewrite(DEMANDING, "a"))))
+    refuse_missing_copies(design, make_departure_phase(layout, build_design(rewrite(DEMANDING, "a"))))
     with pytest.raises(RunError, match="c has no complete copy of layer mariadb"):
-        refuse_missing_copies(design, make_departure_phase(layout, design_of(rewrite(DEMANDING, "c"))))
+        refuse_missing_copies(design, make_departure_phase(layout, build_design(rewrite(DEMANDING, "c"))))
 
 
 def test_nothing_is_applied_to_a_half_detached_survivor(tmp_path: Path) -> None:
-    design = design_of(PLAIN)
+    design = build_design(PLAIN)
     write_layout(tmp_path, replace(layout_of(design), survivor="a"))
     with pytest.raises(RunError, match="restore --survivor a was interrupted"):
         refuse_layout(tmp_path, design)
@@ -110,7 +106,7 @@ def test_a_published_token_locks_out_the_lost_machine_and_not_its_successor(tmp_
     file, now = tmp_path / "cluster.yaml", datetime.now(UTC)
     file.write_text(PLAIN)
     vault = Vault.beside(file)
-    lost_token = vault.values_for(design_of(PLAIN), now)["lockout/b"]
+    lost_token = vault.values_for(build_design(PLAIN), now)["lockout/b"]
     vault.give_up("b", "10.0.0.12", now.timestamp())
     vault.save()
     design = make_design(load(file))

@@ -5,15 +5,15 @@ from ipaddress import IPv4Address
 import pytest
 
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.model.spec import Spec
+from tests.support.cluster_files import build_spec
 
 THREE = "a: 203.0.113.2, b: 198.51.100.7, c: {public: 203.0.113.90, zone: west}"
 SITES = "sites: {north: {}, south: {standby: true}}"
 
 
 def read(hosts: str, more: str = "wireguard: true") -> Spec:
-    return parse(f"name: shop\nhosts: {{{hosts}}}\nlayers: {{database: {{}}}}\n{more}\n", "f", lambda *_: "0" * 64)
+    return build_spec(f"name: shop\nhosts: {{{hosts}}}\nlayers: {{database: {{}}}}\n{more}\n")
 
 
 def test_a_bare_address_is_the_public_one_and_the_other_follows_from_the_name() -> None:
@@ -79,4 +79,4 @@ def test_one_fault_is_told_with_its_place(hosts: str, more: str, words: str) -> 
 def test_a_floating_address_inside_the_tunnel_is_refused() -> None:
     layers = "edge: {vip: 10.213.0.100}, app: {source: shop, command: shop}"
     with pytest.raises(SpecError, match=r"^f:4:\d+: vip 10.213.0.100 lies inside the tunnel.*$"):
-        parse(f"name: shop\nwireguard: true\nhosts: {{{THREE}}}\nlayers: {{{layers}}}\n", "f", lambda *_: "0" * 64)
+        build_spec(f"name: shop\nwireguard: true\nhosts: {{{THREE}}}\nlayers: {{{layers}}}\n")

@@ -15,7 +15,6 @@ from holdfast.components.postgres.probes import read_leading
 from holdfast.components.valkey.probes import read_accepts_writes
 from holdfast.design.cluster_status import Status, judge, unreachable_readings
 from holdfast.design.design import Design, make_design
-from holdfast.design.load import load
 from holdfast.drills.monitoring import monitor
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_status
 from holdfast.drills.monitoring.clocks import make_clock_reading
@@ -30,7 +29,7 @@ from holdfast.model.probes import Held, Output, Probe, Reading, State, Watch
 from holdfast.runner.onhost import neighbours
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.local import LocalWire
-from tests.support.project import ROOT
+from tests.support.cluster_files import example_design
 from tests.support.toy_engines import STORE, TOYS, read_store, spec
 
 PERIOD_S = 0.1
@@ -365,7 +364,7 @@ def test_a_cache_says_whether_it_accepts_writes(answer: str, held: Held | None) 
 
 
 def test_a_question_is_one_line() -> None:
-    made = make_design(load(ROOT / "cluster.yaml"))
+    made = example_design()
     (database,) = postgres.component.drills.watches(made.contexts[Member("postgres", "a")])
     assert "\n" not in database.question
     assert any(word.endswith("/17/bin/psql") for word in database.argv)

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from holdfast.design.parse import parse
 from holdfast.drills.monitoring.clocks import make_clock_reading
 from holdfast.drills.monitoring.host_monitor import StreamLog
 from holdfast.drills.monitoring.invariants import Sample, find_violations, role_moments
@@ -12,6 +11,7 @@ from holdfast.drills.monitoring.monitor import ADDRESS_ROLE, address_roles
 from holdfast.drills.monitoring.samples import SampleContext, extract_samples
 from holdfast.lab.plan import Topology
 from holdfast.runner.onhost import watch
+from tests.support.cluster_files import build_spec
 from tests.support.lab.providers import spec_on_page
 
 
@@ -32,7 +32,7 @@ def test_a_host_speaks_for_itself(address: str, here: bool, monkeypatch: pytest.
 
 
 def test_holders_are_named_and_two_at_once_are_shown_but_break_nothing() -> None:
-    roles = address_roles(parse(spec_on_page(Topology.ROUTED), "f", lambda *_: "0" * 64))
+    roles = address_roles(build_spec(spec_on_page(Topology.ROUTED)))
     samples = (*said("a", 0, 8), *said("b", 2, 10))
     assert [each.text for each in role_moments(roles, samples, 0, 10)] == [
         f"{host} holds the floating address" for host in "ab"

@@ -1,9 +1,8 @@
 """What the drills of two sites forgive, and what `check` says of such a file."""
 
 import pytest
-from test_sites import FILE, design, spec_of
+from test_sites import FILE, design
 
-from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.failures import remedy
 from holdfast.design.site_findings import site_findings
@@ -14,6 +13,7 @@ from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.judgement import judge_recovery_point
 from holdfast.drills.record import Verdict
 from holdfast.model.spec import SitePromises
+from tests.support.cluster_files import build_design, build_spec
 from tests.support.histories import ledger, read, write
 
 GONE_S = 10.0
@@ -48,9 +48,9 @@ def test_nothing_else_is_forgiven() -> None:
 @pytest.mark.slow
 def test_the_promise_for_sites_needs_sites() -> None:
     promise = "promises: {site: {rto: 2m}}"
-    assert spec_of(FILE + promise).site_promises == SitePromises(120, 5)
+    assert build_spec(FILE + promise).site_promises == SitePromises(120, 5)
     with pytest.raises(SpecError, match="no second site"):
-        spec_of("name: x\nhosts: {a: 10.0.0.1}\nlayers: {cache: {}}\n" + promise)
+        build_spec("name: x\nhosts: {a: 10.0.0.1}\nlayers: {cache: {}}\n" + promise)
 
 
 @pytest.mark.slow
@@ -61,13 +61,13 @@ def test_check_names_what_each_site_lacks() -> None:
     assert "site north: one server" not in said
     assert "5432/tcp" in said
     assert "2379" not in said
-    assert "without backups" not in str(list(site_findings(make_design(spec_of(FILE + "  backup: {}")))))
+    assert "without backups" not in str(list(site_findings(build_design(FILE + "  backup: {}"))))
     assert remedy(design().spec) == ""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["postgres", "galera"])
 def test_a_second_site_adds_three_drills(engine: str) -> None:
-    made = make_design(spec_of(FILE.replace("database: {", f"database: {{engine: {engine}, ")))
+    made = build_design(FILE.replace("database: {", f"database: {{engine: {engine}, "))
     assert engine in made.components
     assert {"site-switch", "site-lost", "site-cut", "leader-crash"} <= {each.name for each in scenarios(made)}

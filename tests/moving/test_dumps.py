@@ -18,7 +18,7 @@ from holdfast.model.dump import Answer, DumpContents, DumpError, Query, Refusal,
 from holdfast.model.errors import Exit
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import Size, examine, open_uploads
-from tests.support.cli import Desk, a_shop
+from tests.support.cli import Desk
 from tests.support.project import ROOT
 
 DATA = ROOT / "tests/data/dumps"
@@ -282,12 +282,6 @@ def test_a_transaction_ends_only_when_all_is_loaded() -> None:
 
 
 # The command
-
-
-@pytest.fixture
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
-    a_shop(tmp_path)
-    return Desk(tmp_path, monkeypatch, capsys)
 
 
 def test_nobody_is_asked_for_a_dump_that_cannot_be_loaded(desk: Desk) -> None:

@@ -16,7 +16,6 @@ import pytest
 from holdfast.cli.run import print_lines
 from holdfast.components.staging.build import find_obstacle
 from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
 from holdfast.host import disks, files
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, values_in
@@ -28,6 +27,7 @@ from holdfast.moving.promotion import Change, Listing
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import build_dump_commands
 from holdfast.views.staging import change_lines
+from tests.support.cluster_files import build_spec
 
 FILE = """
 name: bakery
@@ -46,7 +46,7 @@ ENGINES = pytest.mark.parametrize("engine", ["galera", "postgres"])
 
 
 def spec_of(text: str) -> Spec:
-    return replace(parse(text, "cluster.yaml", lambda *_: "0" * 64), given={"app": ("STRIPE_KEY",)})
+    return replace(build_spec(text), given={"app": ("STRIPE_KEY",)})
 
 
 @cache

@@ -14,7 +14,7 @@ from scripts.databases_page import databases_page
 
 import holdfast.components
 from holdfast.components import registry
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.design.parse import parse
 from holdfast.design.render import render_design
@@ -23,6 +23,7 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from holdfast.views.go_live import ITEMS
 from tests.support import project
+from tests.support.cluster_files import example_design
 from tests.support.project import ROOT
 
 UPDATE = os.environ.get("UPDATE_DOCS") == "1"
@@ -41,10 +42,6 @@ def must_be_fresh(path: Path, wanted: str) -> None:
         path.write_text(wanted)
     present = path.read_text() if path.exists() else ""
     assert present == wanted, f"{project.name(path)} is stale: `make docs` writes it anew"
-
-
-def design() -> Design:
-    return make_design(load(EXAMPLE))
 
 
 def test_the_page_of_verbs_is_fresh() -> None:
@@ -70,7 +67,7 @@ def test_the_page_of_databases_is_fresh() -> None:
 
 
 def test_the_page_of_faults_is_fresh() -> None:
-    must_be_fresh(ROOT / "docs/reference/faults.md", pages.faults_page(design()))
+    must_be_fresh(ROOT / "docs/reference/faults.md", pages.faults_page(example_design()))
 
 
 def test_the_page_of_alerts_is_fresh() -> None:

@@ -9,13 +9,12 @@ from benchmarks import plan
 from benchmarks.false_failovers import DISTURBANCES, SPEC
 from benchmarks.plan import PACKAGES
 
-from holdfast.design.design import make_design
-from holdfast.design.parse import parse
 from holdfast.drills.faults.catalogue import faults_of
+from tests.support.cluster_files import build_design
 
 
 def test_the_disturbances_are_faults_of_a_cluster_with_early_failover() -> None:
-    made = make_design(parse(SPEC.replace("PACKAGES", PACKAGES), "cluster.yaml", lambda *_: "0" * 64))
+    made = build_design(SPEC.replace("PACKAGES", PACKAGES))
     assert "watcher" in made.components
     known = [fault.name for fault in faults_of(made)]
     for disturbance in DISTURBANCES:

@@ -26,8 +26,8 @@ from holdfast.runner.preflight.examine import judge_hosts, judge_network
 from holdfast.runner.preflight.findings import Check, Obstacle, merge_obstacles
 from holdfast.runner.preflight.machine import GB, MB
 from holdfast.wire.local import LocalWire
+from tests.support.cluster_files import example_design
 from tests.support.fake_wire import FakeWire
-from tests.support.project import ROOT
 
 ADDRESSES = {"a": "10.77.0.11", "b": "10.77.0.12", "c": "10.77.0.13"}
 VIP = "10.77.0.100"
@@ -63,7 +63,7 @@ FIT = Facts(
 
 @cache
 def shop() -> Design:
-    return make_design(load(ROOT / "cluster.yaml"))
+    return example_design()
 
 
 def identity(host: str, *addresses: str, mtu: int = 1500, **other: Any) -> Identity:

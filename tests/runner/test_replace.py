@@ -11,8 +11,7 @@ from holdfast.components.gluster import component as gluster
 from holdfast.components.gluster.readings import read_folder
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.design.cluster_status import replacement_obstacles
-from holdfast.design.design import Design, make_design
-from holdfast.design.load import load
+from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
@@ -23,14 +22,15 @@ from holdfast.runner.rebuild import find_member, plan_rebuild
 from holdfast.wire.base import Address
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import HostKey
-from tests.support.project import COMPONENTS, ROOT
+from tests.support.cluster_files import example_design
+from tests.support.project import COMPONENTS
 
 ROLES = {"etcd": ("leader", "follower"), "postgres": ("leader", "replica"), "valkey": ("primary", "replica")}
 
 
 @pytest.fixture(scope="module")
 def design() -> Design:
-    return make_design(load(ROOT / "cluster.yaml"))
+    return example_design()
 
 
 def readings(design: Design, leads: str = "a", down: tuple[str, ...] = ("c",)) -> dict[Member, Reading]:

@@ -14,15 +14,9 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.runner.manifest import content
 from holdfast.runner.vault import Vault, VaultError
-from tests.support.cli import Desk, a_shop
+from tests.support.cli import Desk
 
 KEY = 'sk_"live$\\ %i x`y'
-
-
-@pytest.fixture
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
-    a_shop(tmp_path)
-    return Desk(tmp_path, monkeypatch, capsys)
 
 
 def environment(folder: Path) -> str:

@@ -8,10 +8,9 @@ from pathlib import Path
 from typing import NoReturn
 
 import pytest
-from test_sites import spec_of
 
 from holdfast.components.galera.sites import domain_of
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.layout import layout_from_json, layout_of
 from holdfast.design.site_transition import (
     describe_removal,
@@ -28,6 +27,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import read_layout, write_layout
 from holdfast.wire.known_keys import KnownKeys
+from tests.support.cluster_files import build_design, build_spec
 from tests.support.fake_machine import Data, Machine
 
 pytestmark = pytest.mark.slow
@@ -42,7 +42,7 @@ def design(hosts: str, top: str = SITES, layers: str = "") -> Design:
     named = {each: {"address": f"10.{91 + (each >= 'u')}.0.{ord(each)}"} for each in hosts}
     for name, entry in named.items() if "sites" in top else ():
         entry["site"] = "south" if name >= "u" else "north"
-    return make_design(spec_of(f"name: x\n{top}\nhosts: {json.dumps(named)}\nlayers: {{database: {{}}, {layers}}}"))
+    return build_design(f"name: x\n{top}\nhosts: {json.dumps(named)}\nlayers: {{database: {{}}, {layers}}}")
 
 
 @pytest.mark.parametrize(
@@ -109,8 +109,8 @@ def test_the_layout_of_an_earlier_version_allows_the_unchanged_file_only() -> No
 
 def test_the_second_site_keeps_its_tunnel_addresses_and_its_gtid_domain_alone() -> None:
     rest = "name: x\nwireguard: true\nlayers: {database: {engine: galera}}\n"
-    both = spec_of(f"{rest}{SITES}\nhosts: {{a: 198.51.100.1, z: {{public: 203.0.113.1, site: south}}}}")
-    for south in (both.at("south"), spec_of(f"{rest}{SECOND}\nhosts: {{z: 203.0.113.1}}")):
+    both = build_spec(f"{rest}{SITES}\nhosts: {{a: 198.51.100.1, z: {{public: 203.0.113.1, site: south}}}}")
+    for south in (both.at("south"), build_spec(f"{rest}{SECOND}\nhosts: {{z: 203.0.113.1}}")):
         assert (str(south.network), domain_of(south)) == ("10.214.0.0/16", 101)
 
 

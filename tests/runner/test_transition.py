@@ -10,9 +10,8 @@ from test_converge import Lab
 
 from holdfast.components.watcher.service.protocol import decide
 from holdfast.components.watcher.service.values import HostIdentity, Observed, Snapshot, WatcherKey
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.layout import layout_of
-from holdfast.design.parse import parse
 from holdfast.design.transition import Phase, describe_transition, plan_phases, transition_obstacles
 from holdfast.model.contract import Membership
 from holdfast.model.event import Event
@@ -23,6 +22,7 @@ from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.membership import forget_commands, non_interrupting_parts
 from holdfast.runner.plan import Change, parse_saved_plan
 from holdfast.runner.transition import read_layout
+from tests.support.cluster_files import build_design
 from tests.support.fake_machine import Machine
 from tests.support.toy_engines import STORE, TOYS, spec
 
@@ -35,7 +35,7 @@ def design(hosts: str, layers: str = DATABASE) -> Design:
     """Each letter is a host, at an address of its own; a capital is the same machine by another name."""
     named = (f"{each if each.islower() else f'new-{each.lower()}'}: 10.0.0.{ord(each.lower())}" for each in hosts)
     text = f"name: x\nhosts: {{{', '.join(named)}}}\nlayers: {{{layers}}}\n"
-    return make_design(parse(text, "cluster.yaml", lambda _name, _layer: "0" * 64, None))
+    return build_design(text)
 
 
 def way(old: str, new: str, dead: str = "", layers: str = DATABASE) -> tuple[Phase, ...]:

@@ -12,13 +12,13 @@ from holdfast.components.postgres.service.dcs import Dcs
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design import bind
-from holdfast.design.parse import parse
 from holdfast.host.dcs import DcsError
 from holdfast.model.contract import Component, Instance
 from holdfast.model.guarantees import Guarantees
 from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, Finding, Host, Layer, Options, Problem, Promises, Spec
 from holdfast.model.ssh import Ssh
+from tests.support.cluster_files import build_spec
 
 # Every engine that can serve a database, the default first. A new one meets the whole suite of promises by this.
 ENGINES = tuple(
@@ -30,7 +30,7 @@ def parsed(engine: str, hosts: str = "abc", more: str = "", layers: str = "") ->
     """A file with a database on all hosts; ``more``: further keys, ``layers``: further layers. Raises SpecError."""
     named = ", ".join(f"{name}: 10.0.0.{number}" for number, name in enumerate(hosts, 11))
     text = f"name: shop\nhosts: {{{named}}}\nlayers: {{database: {{engine: {engine}}}, {layers}}}\n{more}"
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
+    return build_spec(text)
 
 
 def guarantees_of(engine: str) -> Guarantees:

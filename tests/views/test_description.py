@@ -4,7 +4,6 @@ import re
 from dataclasses import replace
 from functools import cache
 from math import inf
-from pathlib import Path
 
 import pytest
 from test_failures import design
@@ -26,7 +25,7 @@ from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.topology import format_spread
-from tests.support.cli import Desk, a_shop
+from tests.support.cli import Desk
 
 pytestmark = pytest.mark.slow
 
@@ -116,12 +115,6 @@ def modelled(name: str, pattern: str) -> dict[str, float]:
         )
         for cost in costs
     }
-
-
-@pytest.fixture
-def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
-    a_shop(tmp_path)
-    return Desk(tmp_path, monkeypatch, capsys)
 
 
 # Every design against the failure model

@@ -4,15 +4,15 @@ import json
 from pathlib import Path
 
 import pytest
-from test_sites import FILE, design, spec_of
+from test_sites import FILE, design
 
 from holdfast.components.announcer.build import settings
 from holdfast.components.announcer.service.announce import main
-from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
 from holdfast.host.hooks import last_words
 from holdfast.model.announce import Announce
 from holdfast.model.member import Member
+from tests.support.cluster_files import build_design, build_spec
 
 
 @pytest.mark.slow
@@ -55,7 +55,7 @@ def test_a_hook_that_prints_its_key_does_not_get_it_into_the_status() -> None:
 )
 def test_a_hook_that_cannot_work_is_refused(announce: str, said: str) -> None:
     with pytest.raises(SpecError, match=said):
-        spec_of(FILE.replace("vip: 10.91.0.100", f"announce: {announce}"))
+        build_spec(FILE.replace("vip: 10.91.0.100", f"announce: {announce}"))
 
 
 def test_a_hook_that_can_ask_moves_only_what_is_elsewhere(tmp_path: Path) -> None:
@@ -74,7 +74,7 @@ def test_a_hook_that_can_ask_moves_only_what_is_elsewhere(tmp_path: Path) -> Non
 @pytest.mark.parametrize(("south", "by_term"), [("203.0.113.7", True), ("203.0.113.8", False)])
 def test_sites_take_turns_only_at_an_address_that_they_share(south: str, by_term: bool) -> None:
     text = FILE.replace("vip: 10.91.0.100", "vip: 203.0.113.7, announce: {provider: hetzner, key: k}")
-    context = make_design(spec_of(text.replace("standby: true", f"standby: true, vip: {south}"))).contexts[
+    context = build_design(text.replace("standby: true", f"standby: true, vip: {south}")).contexts[
         Member("announcer", "z")
     ]
     assert context.spec.entry.announce
@@ -90,6 +90,6 @@ layers:
   edge: {announce: {dns: 192.0.2.53, key: k}}
   app: {source: shop, command: serve, domains: [shop.example.org]}
 """
-    context = make_design(spec_of(text)).contexts[Member("announcer", "a")]
+    context = build_design(text).contexts[Member("announcer", "a")]
     assert context.spec.entry.announce
     assert settings(context, context.spec.entry.announce)["addresses"] == ["203.0.113.11", "203.0.113.12"]

@@ -14,6 +14,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
 from holdfast.model.terms import LocalCacheTerms, LockTerms
+from tests.support.cluster_files import build_spec
 
 TEXT = """\
 name: office
@@ -92,7 +93,7 @@ def test_an_application_may_name_one_cache_or_none() -> None:
 )
 def test_a_queue_in_a_cache_that_drops_any_key_is_foreseen(more: str, told: bool) -> None:
     text = TEXT.replace("python3 -m news}\n", f"python3 -m news{WORKERS}") + more
-    spec = parse(text, "cluster.yaml", lambda *_: "0" * 64)
+    spec = build_spec(text)
     found = [each.what for each in weaknesses(spec) if "jobs" in each.what]
     assert found == ["cache drops any key when it is full, also jobs that workers of news find there"] * told
 
@@ -118,7 +119,7 @@ def test_a_cache_says_that_jobs_may_be_gone_or_find_no_room(facts: str, told: st
 def test_who_shares_a_cache_without_passwords_is_told() -> None:
     text = TEXT.replace("cache: {}", "cache: {engine: memcached}")
     shared = "app, news share cache, which asks for no password: each reads and changes what others keep"
-    assert shared in [each.what for each in weaknesses(parse(text, "cluster.yaml", lambda *_: "0" * 64))]
+    assert shared in [each.what for each in weaknesses(build_spec(text))]
     apart = with_news(cache="none").replace("  cache: {}", "  cache: {engine: memcached}")
     made = design(apart)
     assert "share" not in " ".join(each.what for each in weaknesses(made.spec))

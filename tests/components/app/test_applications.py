@@ -19,6 +19,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Archive, File, Package, Unit, User
 from holdfast.model.probes import Output
 from holdfast.runner.authority import new_authority
+from tests.support.cluster_files import build_spec
 
 TEXT = """\
 name: office
@@ -39,7 +40,7 @@ def design(text: str = TEXT) -> Design:
 
 def refused(text: str) -> str:
     with pytest.raises(SpecError) as caught:
-        parse(text, "cluster.yaml", lambda *_: "0" * 64)
+        build_spec(text)
     return str(caught.value)
 
 
@@ -263,7 +264,7 @@ def test_a_php_site_needs_no_command() -> None:
     assert "session.save_handler = redis\n" in sessions.content
     assert (sessions.mode, sessions.sensitive) == (0o640, True)
     with pytest.raises(SpecError, match="both php and command are given"):
-        parse(PHP.replace("php: public", "php: ., command: php x.php"), "cluster.yaml", lambda *_: "0" * 64)
+        build_spec(PHP.replace("php: public", "php: ., command: php x.php"))
 
 
 @pytest.mark.parametrize(("edge", "size"), [("", "64M"), ("  edge: {max_body_size: 2g}\n", "2G")])

@@ -9,9 +9,9 @@ from holdfast.components.app.service.htaccess import find_htaccess_files, ini, t
 from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.weaknesses import weaknesses
 from holdfast.components.app.written import written_folders
-from holdfast.design.parse import parse
 from holdfast.model.spec import Spec
 from holdfast.model.tree import Tree
+from tests.support.cluster_files import build_spec
 
 TEXT = """\
 name: blog
@@ -23,11 +23,7 @@ layers:
 """
 
 
-def spec(text: str = TEXT) -> Spec:
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
-
-
-PLAIN = spec()
+PLAIN = build_spec(TEXT)
 
 
 def found(files: dict[str, str], cluster: Spec = PLAIN) -> list[str]:
@@ -120,14 +116,14 @@ def test_a_fault_is_named_once_with_its_place(name: str, text: str, said: str) -
 
 
 def test_the_cures_cure() -> None:
-    cured = spec(f"{TEXT}  cache: {{}}\nmail: {{server: smtp.example.org, sender: web@example.org}}\n")
+    cured = build_spec(f"{TEXT}  cache: {{}}\nmail: {{server: smtp.example.org, sender: web@example.org}}\n")
     assert not found({"a.php": "<?php session_start(); mail($to);"}, cured)
 
 
 def test_folders_that_each_host_has_for_itself_are_named() -> None:
-    apart = spec(TEXT.replace("  uploads: {kind: files}\n", ""))
+    apart = build_spec(TEXT.replace("  uploads: {kind: files}\n", ""))
     assert any("up is missing on the others" in each.what for each in weaknesses(apart, apart.layers["app"]))
-    local = spec(TEXT.replace("[up]", "[up, wp-content/cache], local: [wp-content/cache]"))
+    local = build_spec(TEXT.replace("[up]", "[up, wp-content/cache], local: [wp-content/cache]"))
     assert "the others show the old page" in found({}, local)[0]
 
 
@@ -183,5 +179,5 @@ def test_no_file_is_read_that_a_visitor_may_have_brought(tmp_path: Path) -> None
     ],
 )
 def test_a_private_folder_in_the_document_root_is_named(options: str, rules: str, is_named: bool) -> None:
-    findings = found({f"{rules}.htaccess": ""}, spec(TEXT.replace("php: ., files: [up]", options)))
+    findings = found({f"{rules}.htaccess": ""}, build_spec(TEXT.replace("php: ., files: [up]", options)))
     assert any("visitors can download" in finding for finding in findings) == is_named

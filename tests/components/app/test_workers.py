@@ -12,13 +12,13 @@ import pytest
 from holdfast.components.app.readings import read_single, read_workers
 from holdfast.components.app.service import single
 from holdfast.components.app.service.single import ended, next_due, start_record
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 from holdfast.model.probes import Output, State
+from tests.support.cluster_files import build_design
 
 TEXT = """\
 name: shop
@@ -33,7 +33,7 @@ layers:
 
 
 def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(text)
 
 
 def files(made: Design) -> dict[str, str]:

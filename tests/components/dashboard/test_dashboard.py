@@ -12,9 +12,9 @@ from holdfast.components.dashboard.service.forecast import forecast_exhaustion
 from holdfast.components.dashboard.service.history import deduplicate_actions, find_host_outages, find_leader_changes
 from holdfast.components.dashboard.service.login import SESSION_LIFETIME_S, Login
 from holdfast.components.dashboard.service.web import MAX_CONNECTIONS, ConsoleHandler, Server
-from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
+from holdfast.design.design import Design
 from holdfast.model.monitoring import PAGE_PORT
+from tests.support.cluster_files import build_design
 
 NOW_S = 1_800_000_000.0
 USERS = {"anna": "long and random", "ben": "another one"}
@@ -136,7 +136,7 @@ layers:
   database: {{}}
   metrics: {{page: {page}}}
 """
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(text)
 
 
 def test_the_page_is_open_to_everybody_only_when_the_file_says_so() -> None:

@@ -39,6 +39,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, put_values
 from holdfast.runner import authority as pki
 from holdfast.runner.vault import Vault
+from tests.support.cluster_files import build_design
 
 SHOP, WWW, DAY_S = "shop.example.org", "www.example.org", 86400
 ADDRESSES = {"a": "127.0.45.1", "b": "127.0.45.2", "c": "127.0.45.3"}
@@ -314,7 +315,7 @@ def test_the_edge_hosts_of_both_sites_know_and_reach_each_other() -> None:
             },
         }
     )
-    design = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    design = build_design(text)
     parts = design.parts[Member("dehydrated", "z")]
     found = records.parse(Settings, next(p.content for p in parts if isinstance(p, File) and p.path == SETTINGS))
     assert (found.peers, found.names) == ({"a": "10.5.0.1"}, ("*.example.org",))

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import subprocess
-from functools import cache
 from ipaddress import IPv4Network
 from pathlib import Path, PurePath
 from typing import cast
@@ -13,7 +12,7 @@ import pytest
 from holdfast.cli.mail import select_for_retry
 from holdfast.components.exim.readings import read_relay
 from holdfast.components.exim.service import queues
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.lab_copy import rewrite_for_lab
 from holdfast.design.load import load, private_files
@@ -31,6 +30,7 @@ from holdfast.runner.plan import Change, Plan
 from holdfast.views.mail import readable_mail
 from holdfast.wire.base import Wire
 from tests.support import project
+from tests.support.cluster_files import build_design
 
 SERVICE = "mail: {server: smtp.example.org, sender: web@example.org, user: web, password: mail.key}\n"
 CLUSTER = """\
@@ -68,19 +68,14 @@ RCPT TO:<nobody@bakery.example>: 550 no such mailbox
 """
 
 
-@cache
-def design(text: str) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
-
-
 def files_on(text: str, host: str) -> dict[str, File]:
-    parts = (part for member in design(text).on(host) for part in design(text).parts[member])
+    parts = (part for member in build_design(text).on(host) for part in build_design(text).parts[member])
     return {part.path: part for part in parts if isinstance(part, File)}
 
 
 def test_only_hosts_of_applications_with_mail_have_a_relay() -> None:
-    assert [each.host for each in design(CLUSTER + SERVICE).of("exim")] == ["a", "b"]
-    assert [each.host for each in design(CLUSTER).of("exim")] == ["b"]
+    assert [each.host for each in build_design(CLUSTER + SERVICE).of("exim")] == ["a", "b"]
+    assert [each.host for each in build_design(CLUSTER).of("exim")] == ["b"]
     assert "driver = smtp" not in files_on(CLUSTER, "b")["/etc/exim4/exim4.conf"].content
 
 
@@ -158,7 +153,9 @@ def test_what_cannot_work_is_refused(tmp_path: Path, text: str, words: str) -> N
 def test_the_password_goes_into_no_release(tmp_path: Path) -> None:
     (tmp_path / "mail.key").write_text("secret\n")
     found = (tmp_path / "mail.key").stat()
-    assert (found.st_dev, found.st_ino) in private_files(tmp_path / "cluster.yaml", design(CLUSTER + SERVICE).spec)
+    assert (found.st_dev, found.st_ino) in private_files(
+        tmp_path / "cluster.yaml", build_design(CLUSTER + SERVICE).spec
+    )
 
 
 def test_a_copy_for_a_lab_catches_all_mail() -> None:
@@ -202,7 +199,7 @@ def test_a_host_does_not_leave_with_mail_to_send(state: MailState, exit_code: in
             return Output(exit_code, records.text(QueuedMail("ID", "app", state, 0.0, (), "", "")))
 
     fleet = Fleet(dict.fromkeys("abc", cast(Wire, Relay())), {})
-    before, after = design(CLUSTER + SERVICE), design(CLUSTER.replace("[a, b]", "[b]") + SERVICE)
+    before, after = build_design(CLUSTER + SERVICE), build_design(CLUSTER.replace("[a, b]", "[b]") + SERVICE)
     assert [each.split()[0] for each in asyncio.run(find_stranded_mail(before, after, fleet))] == refused
     removal = Plan("shop", "", (Change(Member("exim", "a"), f"file:{PROGRAM}", "-", Effect.NONE, ""),))
     assert [each.split()[0] for each in asyncio.run(find_mail_left_behind(removal, fleet))] == refused

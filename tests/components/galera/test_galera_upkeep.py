@@ -33,6 +33,7 @@ from holdfast.model.task import Task
 from holdfast.runner import operation
 from holdfast.runner.diagnosis import diagnose
 from tests.support import project
+from tests.support.cluster_files import build_spec
 
 
 @pytest.mark.parametrize(
@@ -95,7 +96,7 @@ def test_what_it_refuses_or_the_cluster_suffers_from_is_told(
 def test_a_wrong_parameter_is_named_with_its_line() -> None:
     text = "name: shop\nhosts: {a: 10.5.0.1}\nlayers:\n  database: {engine: galera, parameters: {port: 1, Port: 2}}\n"
     with pytest.raises(SpecError) as refused:
-        parse(text, "cluster.yaml", lambda *_: "0" * 64)
+        build_spec(text)
     assert "port is set by Holdfast" in str(refused.value)
     assert "Port is given twice" in str(refused.value)
 

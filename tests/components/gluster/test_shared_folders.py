@@ -16,18 +16,17 @@ from holdfast.components.gluster.readings import read_folder
 from holdfast.components.gluster.service.healing import INDEX, index_marked
 from holdfast.components.restic.service import restoring
 from holdfast.components.restic.service.settings import Application
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.host.errors import Failed
 from holdfast.model.errors import KnownError
 from holdfast.model.folders import application_uid, shared
 from holdfast.model.member import Member
 from holdfast.model.parts import File, User
 from holdfast.model.probes import Output, State
-from holdfast.model.spec import Spec
 from holdfast.model.terms import KeptFilesTerms
 from holdfast.moving.uploads import find_upload_folders
+from tests.support.cluster_files import build_design, build_spec
 
 TEXT = """\
 name: shop
@@ -39,13 +38,9 @@ layers:
 """
 
 
-def spec(text: str = TEXT) -> Spec:
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
-
-
 @pytest.fixture(scope="module")
 def design() -> Design:
-    return make_design(spec())
+    return build_design(TEXT)
 
 
 def text_of(made: Design, member: Member, path: str) -> str:
@@ -67,7 +62,7 @@ def test_the_application_starts_when_its_folder_is_there(design: Design) -> None
 
 def test_a_php_site_finds_it_among_its_own_files() -> None:
     text = TEXT.replace("command: app", "php: .").replace("[uploads, keys]", "[wp-content/uploads, a/b, keys]")
-    unit = text_of(make_design(spec(text)), Member("app", "d"), "/etc/systemd/system/app.service")
+    unit = text_of(build_design(text), Member("app", "d"), "/etc/systemd/system/app.service")
     assert "BindPaths=/srv/files/uploads/app:/opt/holdfast/app/current/wp-content/uploads\n" in unit
     assert "BindPaths=/srv/files/uploads/app+a+b:/opt/holdfast/app/current/a/b\n" in unit
     assert "BindPaths=-/run/app-folders/app/keys.d:/opt/holdfast/app/current/keys\n" in unit
@@ -83,7 +78,7 @@ def test_a_shared_folder_is_saved_by_one_host_and_all_others_by_each(design: Des
         if isinstance(offer.terms, KeptFilesTerms)
     }
     assert saved == {"b": (own, "/srv/files/uploads/app"), "d": (own,)}
-    alone = make_design(spec(TEXT.replace(", keys], local: [keys", "")))
+    alone = build_design(TEXT.replace(", keys], local: [keys", ""))
     kept = {each.host: alone.contexts[each].bound(KeptFilesTerms) for each in alone.of("restic")}
     uploads = ("/srv/files/uploads/app",)
     found = {
@@ -113,7 +108,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
 )
 def test_what_cannot_be_shared_safely_is_refused(before: str, after: str, message: str) -> None:
     with pytest.raises(SpecError, match=message):
-        spec(TEXT.replace(before, after))
+        build_spec(TEXT.replace(before, after))
 
 
 def test_two_applications_whose_users_would_be_one_are_refused(design: Design) -> None:
@@ -127,8 +122,8 @@ def test_two_applications_whose_users_would_be_one_are_refused(design: Design) -
     news = f"  {twin}: {{kind: app, source: news, command: news, domains: [news.example.org], hosts: [a]}}\n"
     text = TEXT.replace("command: app,", "command: app, domains: [example.org],")
     with pytest.raises(SpecError, match=f"the system users of {twin} and app would have the same number"):
-        spec(text + news)
-    spec(text + news.replace(twin, "news"))
+        build_spec(text + news)
+    build_spec(text + news.replace(twin, "news"))
 
 
 @pytest.mark.parametrize(
@@ -248,7 +243,7 @@ def test_an_sqlite_file_is_never_shared(design: Design, place: Path) -> None:
 
 def test_a_folder_does_not_leave_its_files_behind(place: Path) -> None:
     """Of two folders that are called like the layer, the first one has the plain name."""
-    both = spec(TEXT.replace("[uploads, keys]", "[uploads, old/uploads, keys]"))
+    both = build_spec(TEXT.replace("[uploads, keys]", "[uploads, old/uploads, keys]"))
     assert list(shared(both, both.layers["app"]).values()) == [
         f"/srv/files/uploads/app{end}" for end in ("", "+old+uploads")
     ]
@@ -262,9 +257,9 @@ def test_a_folder_does_not_leave_its_files_behind(place: Path) -> None:
 @pytest.mark.parametrize("how", ["php: .", "command: php artisan serve"])
 def test_write_behind_is_refused_with_php(how: str) -> None:
     text = TEXT.replace("[a, b, c]}", "[a, b, c], write_behind: true}")
-    spec(text)
+    build_spec(text)
     with pytest.raises(KnownError, match="app runs PHP"):
-        spec(text.replace("command: app", how))
+        build_spec(text.replace("command: app", how))
 
 
 def test_an_import_goes_into_the_only_shared_folder(design: Design) -> None:
@@ -272,7 +267,7 @@ def test_an_import_goes_into_the_only_shared_folder(design: Design) -> None:
 
 
 def test_a_backup_from_before_sharing_brings_missing_files_and_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
-    made = spec(TEXT.replace("[uploads, keys]", "[web/uploads, web/pictures, new, keys]"))
+    made = build_spec(TEXT.replace("[uploads, keys]", "[web/uploads, web/pictures, new, keys]"))
     folders = tuple(shared(made, made.layers["app"]).values())
     paths = tuple(f"/var/lib/some-app/{each}" for each in ("web/uploads", "web/pictures", "pictures"))
     monkeypatch.setattr(restoring, "restic", restic := Mock())

@@ -3,17 +3,16 @@
 import re
 
 from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.runner.drain import folder_users
+from tests.support.cluster_files import build_design, cluster_file
 from tests.support.lab.soak_files import PLAIN, PROGRAM, SoakFile
 
 
 def design(edge: str = "") -> Design:
-    hosts = "hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}\n"
-    layers = f"layers:\n  edge: {{{edge}}}\n  app: {{source: web, command: x}}\n  database: {{}}\n"
-    return make_design(parse(f"name: test\n{hosts}{layers}", "cluster.yaml", lambda *_: "0" * 64))
+    layers = f"edge: {{{edge}}}, app: {{source: web, command: x}}, database: {{}}"
+    return build_design(cluster_file(layers, name="test"))
 
 
 def file(made: Design, member: str, path: str) -> str:

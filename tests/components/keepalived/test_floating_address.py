@@ -5,7 +5,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from test_sites import spec_of
 
 from holdfast.components.keepalived.build import INTERFACE, INTERFACE_FILE, RUN_DIR
 from holdfast.design.design import make_design
@@ -14,6 +13,7 @@ from holdfast.design.failures import cost_of, single_failures
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.spec import Spec
+from tests.support.cluster_files import build_spec
 
 PROVIDER = "vip: 192.0.2.7, announce: {provider: hetzner, key: k%s}"
 # Answers as on a server with three interfaces.
@@ -27,7 +27,7 @@ esac
 
 
 def cluster(edge: str) -> Spec:
-    return spec_of(f"""
+    return build_spec(f"""
 name: shop
 hosts: {{a: {{address: 10.0.0.2, public: 203.0.113.2}}, b: {{address: 10.0.0.3, public: 203.0.113.3}}}}
 layers:

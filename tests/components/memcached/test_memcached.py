@@ -4,13 +4,13 @@ import pytest
 
 from holdfast.components.memcached.faults import read_flushed
 from holdfast.design.cluster_status import DEGRADED, judge
-from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output, Reading, State
+from tests.support.cluster_files import build_design
 
 TEXT = """\
 name: office
@@ -22,10 +22,6 @@ layers:
 """
 
 
-def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
-
-
 def settings(made: Design, member: Member) -> list[str]:
     parts = made.parts[member]
     text = next(part.content for part in parts if isinstance(part, File) and part.path == "/etc/memcached.conf")
@@ -33,23 +29,23 @@ def settings(made: Design, member: Member) -> list[str]:
 
 
 def test_it_listens_on_its_own_address_with_the_memory_it_was_given() -> None:
-    told = settings(design(), Member("pages", "c"))
+    told = settings(build_design(TEXT), Member("pages", "c"))
     assert {"-l 10.5.0.3", "-p 11211", "-U 0", "-m 2048"} <= set(told)
 
 
 def test_memory_is_a_size() -> None:
     with pytest.raises(SpecError, match="maxmemory of layer pages must be a size such as 256mb"):
-        design(TEXT.replace("2gb", "2tb"))
+        build_design(TEXT.replace("2gb", "2tb"))
 
 
 def test_check_says_what_a_server_takes_with_it() -> None:
-    (found,) = (each for each in weaknesses(design().spec) if "no copies" in each.what)
+    (found,) = (each for each in weaknesses(build_design(TEXT).spec) if "no copies" in each.what)
     assert "loses 1/2 of the keys" in found.what
     assert found.where == "b, c"
 
 
 def test_a_cluster_without_it_is_degraded_and_not_down() -> None:
-    made = design()
+    made = build_design(TEXT)
     readings = {
         each: Reading(State.DOWN if each.component == "pages" else State.OK, reason="killed") for each in made.members
     }
@@ -57,7 +53,7 @@ def test_a_cluster_without_it_is_degraded_and_not_down() -> None:
 
 
 def test_the_drill_empties_every_server_and_no_other_host() -> None:
-    made = design()
+    made = build_design(TEXT)
     (drill,) = (each for each in scenarios(made) if each.name == "pages-flush")
     assert [(each.fault, each.target) for each in drill.faults] == [("pages-flush", "everyone")]
 

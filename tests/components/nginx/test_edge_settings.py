@@ -8,20 +8,19 @@ import pytest
 from holdfast.components.firewall.build import render_incoming_table
 from holdfast.components.nginx.build import max_concurrent_uploads, routes
 from holdfast.components.nginx.spec import NginxOptions
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.terms import HttpTerms
+from tests.support.cluster_files import build_design, cluster_file
 
 SITE = "domains: [shop.example, news.example], "
 
 
 def design(edge: str = "", site: str = "") -> Design:
-    hosts = "hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}\n"
-    layers = f"layers:\n  edge: {{{edge}}}\n  app: {{{site}source: web, command: x}}\n"
-    return make_design(parse(f"name: test\n{hosts}{layers}", "cluster.yaml", lambda *_: "0" * 64))
+    layers = f"edge: {{{edge}}}, app: {{{site}source: web, command: x}}"
+    return build_design(cluster_file(layers, name="test"))
 
 
 def file(made: Design, path: str) -> str:

@@ -16,9 +16,8 @@ from holdfast.components.pgbackrest.service.engine import extract_error
 from holdfast.components.pgbackrest.service.listing import unrestorable_periods
 from holdfast.components.pgbackrest.service.restore_test import restored_until
 from holdfast.components.pgbackrest.service.wal import gaps
-from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, least_recently_tested
 from holdfast.model.backup import Backup, Backups, merge_inventories
@@ -27,6 +26,7 @@ from holdfast.model.parts import File
 from holdfast.model.probes import Output, State
 from holdfast.model.storage import repositories
 from holdfast.model.warnings import Code
+from tests.support.cluster_files import build_design
 
 TEXT = """\
 name: shop
@@ -42,12 +42,8 @@ layers:
 NOW = datetime(2026, 12, 18, 12, 0, tzinfo=UTC)
 
 
-def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
-
-
 def homes(text: str) -> list[str]:
-    spec = design(text).spec
+    spec = build_design(text).spec
     return [each.host for each in repositories(spec, spec.layers["backup"])]
 
 
@@ -70,7 +66,7 @@ def test_a_web_server_apart_from_the_database_is_the_last_choice(
 ) -> None:
     text = TEXT.replace("database: {}", f"database: {{hosts: [{databases}]}}\n  app: {{source: s, command: x}}")
     assert homes(text) == kept
-    found = (each.what for each in weaknesses(design(text).spec) if "trust the hosts that keep" in each.what)
+    found = (each.what for each in weaknesses(build_design(text).spec) if "trust the hosts that keep" in each.what)
     assert [what.split()[2] for what in found] == warned
 
 
@@ -79,7 +75,7 @@ def test_they_are_in_two_zones_where_there_are_some() -> None:
 
 
 def test_a_repository_has_the_same_number_on_every_host() -> None:
-    made = design()
+    made = build_design(TEXT)
     assert "repo2-host=c" in settings(made, "a", "pgbackrest.conf")
     assert "repo2-path=/var/lib/pgbackrest" in settings(made, "c", "repository.conf")
     assert not [line for line in settings(made, "c", "repository.conf") if line.startswith("repo1-")]
@@ -87,7 +83,7 @@ def test_a_repository_has_the_same_number_on_every_host() -> None:
 
 def test_the_database_hands_its_log_over_only_where_somebody_keeps_it() -> None:
     def restarting(text: str) -> str:
-        parts = design(text).parts[Member("postgres", "a")]
+        parts = build_design(text).parts[Member("postgres", "a")]
         return next(part.content for part in parts if isinstance(part, File) and part.path.endswith("restart.json"))
 
     assert '"archive_mode": "on"' in restarting(TEXT)
@@ -97,8 +93,8 @@ def test_the_database_hands_its_log_over_only_where_somebody_keeps_it() -> None:
 def test_nobody_else_gets_the_log_that_the_backups_need() -> None:
     own = "database: {parameters: {archive_mode: on, archive_command: cp %p /srv}}"
     with pytest.raises(SpecError, match="archive_command is set by Holdfast: the backups need WAL"):
-        design(TEXT.replace("database: {}", own))
-    assert design(TEXT.replace("database: {}", own).replace("  backup: {}\n", ""))
+        build_design(TEXT.replace("database: {}", own))
+    assert build_design(TEXT.replace("database: {}", own).replace("  backup: {}\n", ""))
 
 
 @pytest.mark.parametrize(
@@ -110,19 +106,19 @@ def test_nobody_else_gets_the_log_that_the_backups_need() -> None:
 )
 def test_places_are_hosts_of_the_file_each_once(to: str, message: str) -> None:
     with pytest.raises(SpecError, match=message):
-        design(TEXT.replace("backup: {}", f"backup: {{to: {to}}}"))
+        build_design(TEXT.replace("backup: {}", f"backup: {{to: {to}}}"))
 
 
 def test_check_says_when_one_failure_takes_all_backups() -> None:
-    one = design(TEXT.replace("backup: {}", "backup: {to: [{hosts: [c]}]}"))
+    one = build_design(TEXT.replace("backup: {}", "backup: {to: [{hosts: [c]}]}"))
     assert "all backups are on c" in " ".join(each.what for each in weaknesses(one.spec))
-    same = design(TEXT.replace("rack3", "rack2").replace("backup: {}", "backup: {to: [{hosts: [b, c]}]}"))
+    same = build_design(TEXT.replace("rack3", "rack2").replace("backup: {}", "backup: {to: [{hosts: [b, c]}]}"))
     assert "all backups are in zone rack2" in " ".join(each.what for each in weaknesses(same.spec))
 
 
 def test_check_reminds_that_the_store_elsewhere_has_to_keep_what_a_thief_deletes() -> None:
     box = 'sftp: {server: "box:23", user: me, path: /b, key: k, known_hosts: h}'
-    found = weaknesses(design(TEXT.replace("backup: {}", f"backup: {{to: [{{hosts: [c]}}, {{{box}}}]}}")).spec)
+    found = weaknesses(build_design(TEXT.replace("backup: {}", f"backup: {{to: [{{hosts: [c]}}, {{{box}}}]}}")).spec)
     (reminder,) = (each for each in found if "sftp:box:23" in each.what)
     assert (reminder.severity, "snapshots" in reminder.remedy) == ("info", True)
 
@@ -179,7 +175,7 @@ def test_each_host_knows_its_own_proofs_and_the_newest_counts() -> None:
 
 
 def test_every_host_tries_backups_on_a_night_of_its_own() -> None:
-    made = design()
+    made = build_design(TEXT)
     days = [settings(made, host, "pgbackrest-proof.timer")[5] for host in "abc"]
     assert days == [f"OnCalendar={day} 04:30 UTC" for day in ("Mon", "Wed", "Fri")]
 

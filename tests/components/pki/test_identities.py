@@ -10,12 +10,12 @@ from test_certificates import accepts
 from test_converge import Lab
 
 from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
 from holdfast.model.component import Context
 from holdfast.model.contract import Component
 from holdfast.model.parts import Certificate, Effect, File, Part, value, values_in
 from holdfast.runner.authority import CertifiedKey, now
 from holdfast.runner.vault import Vault
+from tests.support.cluster_files import build_design
 from tests.support.toy_engines import STORE, TOYS
 
 # Three servers with databases, one with an application only, and one that keeps backups; every kind of layer.
@@ -44,7 +44,7 @@ TRUST = re.compile(
 
 @pytest.fixture(scope="module")
 def design() -> Design:
-    return make_design(parse(TEXT, "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(TEXT)
 
 
 def files(made: Design) -> dict[str, dict[str, File]]:

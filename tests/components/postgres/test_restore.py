@@ -14,8 +14,6 @@ from holdfast.components.postgres.operations import read_recovery_targets
 from holdfast.components.postgres.service import recovery_target, start
 from holdfast.components.postgres.service.partial_restore import resolve_table_name
 from holdfast.components.postgres.service.restore_note import RestoreNote
-from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
 from holdfast.host import records
 from holdfast.host.errors import Failed
 from holdfast.model.backup import Backup, Backups
@@ -33,6 +31,7 @@ from holdfast.runner.operation import (
     plan_restored_copy,
     refuse_changed_leader,
 )
+from tests.support.cluster_files import build_design
 from tests.support.databases import Keys, facts
 
 NOW = datetime(2026, 12, 18, 15, 0, tzinfo=timezone(timedelta(hours=1)))
@@ -145,10 +144,6 @@ def test_undo_is_the_last_moment_before_the_last_restore() -> None:
 # The operation
 
 
-def design() -> Design:
-    return make_design(parse(CLUSTER, "cluster.yaml", lambda *_: "0" * 64))
-
-
 def moment(begun: datetime | None = None, **more: Any) -> RecoveryTarget:
     return RecoveryTarget(NOW, "", begun, json.dumps({"to": ["latest"], "wanted": "latest", "leads": "", **more}))
 
@@ -158,7 +153,7 @@ def member(host: str) -> Member:
 
 
 def readings(**members: Reading) -> dict[Member, Reading]:
-    made = {each: Reading(State.OK, facts={"newest_backup": "0"}) for each in design().contexts}
+    made = {each: Reading(State.OK, facts={"newest_backup": "0"}) for each in build_design(CLUSTER).contexts}
     return made | {member(host): reading for host, reading in members.items()}
 
 
@@ -172,7 +167,7 @@ BEFORE = readings(a=runs("leader", 4), b=runs("sync standby", 4), c=runs("replic
 
 
 def planned(now: dict[Member, Reading], *moments: RecoveryTarget) -> tuple[RecoveryTarget, Operation]:
-    return plan_restore(design(), "postgres", "restore", moments, now, frozenset())
+    return plan_restore(build_design(CLUSTER), "postgres", "restore", moments, now, frozenset())
 
 
 def test_the_leader_stops_last_and_keeps_the_former_data_until_the_end() -> None:
@@ -211,9 +206,9 @@ def test_a_failover_before_all_have_stopped_is_not_taken_for_the_restore() -> No
 
 @pytest.mark.parametrize("now", [{"a": runs("replica", 5), "b": runs("leader", 5)}, {"a": Reading(State.DOWN)}])
 def test_a_restore_is_refused_if_the_lead_has_moved_since_it_was_planned(now: dict[str, Reading]) -> None:
-    refuse_changed_leader(design(), "postgres", BEFORE, BEFORE | {member("c"): Reading(State.DOWN)})
+    refuse_changed_leader(build_design(CLUSTER), "postgres", BEFORE, BEFORE | {member("c"): Reading(State.DOWN)})
     with pytest.raises(RunError, match="nothing was changed"):
-        refuse_changed_leader(design(), "postgres", BEFORE, readings(**now))
+        refuse_changed_leader(build_design(CLUSTER), "postgres", BEFORE, readings(**now))
 
 
 def test_without_a_leader_every_member_must_have_tried_to_archive_its_wal() -> None:
@@ -266,7 +261,7 @@ def test_a_search_on_a_host_with_older_programs_says_to_apply_first() -> None:
 
 
 def test_a_restore_test_runs_on_a_healthy_replica_whatever_else_the_hosts_lead() -> None:
-    whole = make_design(parse(f"{CLUSTER}  cache: {{}}\n", "cluster.yaml", lambda *_: "0" * 64))
+    whole = build_design(f"{CLUSTER}  cache: {{}}\n")
     now = BEFORE | {
         each: Reading(State.OK, whole.components["valkey"].leading.roles[0]) for each in whole.of("valkey")
     }
@@ -282,7 +277,7 @@ def test_a_restore_test_runs_on_a_healthy_replica_whatever_else_the_hosts_lead()
 
 def test_a_copy_is_made_where_nobody_leads() -> None:
     wanted = RecoveryTarget(NOW, "", None, "", ("time", "2026-12-18 14:00:00+00"))
-    copy = plan_restored_copy(design(), "postgres", wanted, NOW, BEFORE, frozenset({"b"}))
+    copy = plan_restored_copy(build_design(CLUSTER), "postgres", wanted, NOW, BEFORE, frozenset({"b"}))
     assert copy.task.member == Member("pgbackrest", "c")
     assert copy.task.argv[1:] == ("open", "postgres", "time", "2026-12-18 14:00:00+00")
     assert copy.enter[-1] == "/var/run/postgresql/shop-copy"

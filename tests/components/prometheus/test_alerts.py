@@ -10,9 +10,8 @@ from test_contract import SAMPLES, home, probes
 from test_contract import probe_of as probe_of_sample
 
 from holdfast.components.prometheus.service.members import metrics
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.host.probing import probe_of
 from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
@@ -21,6 +20,7 @@ from holdfast.model.probes import Output, Reading, State, reading_of
 from holdfast.model.programs import _serialize_probe, with_imports
 from holdfast.model.warnings import Code
 from tests.support import project
+from tests.support.cluster_files import build_design
 
 TEXT = """\
 name: shop
@@ -35,7 +35,7 @@ layers:
 
 
 def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(text)
 
 
 def settings(made: Design, host: str, name: str) -> Any:

@@ -10,9 +10,8 @@ from holdfast.components.restic.service import repository
 from holdfast.components.restic.service.repository import Listing, Snapshot
 from holdfast.components.restic.service.restoring import find_best_backup
 from holdfast.components.restic.service.settings import Repository, ResticSettings
-from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.host.commands import Result
 from holdfast.host.errors import Failed
 from holdfast.model.backup import Backups
@@ -20,6 +19,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
 from holdfast.runner.fleet import find_unlisted_backups
+from tests.support.cluster_files import build_design
 
 TEXT = """\
 name: shop
@@ -34,7 +34,7 @@ layers:
 
 
 def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(text)
 
 
 def settings(made: Design, host: str) -> dict[str, Any]:

@@ -10,13 +10,13 @@ from holdfast.components.valkey.build import USERS
 from holdfast.components.valkey.probes import violations
 from holdfast.components.valkey.spec import min_replicas, quorum, sentinel_hosts
 from holdfast.design.design import make_design
-from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms
+from tests.support.cluster_files import build_spec
 from tests.support.databases import weaknesses_of
 
 ZONES = {"a": "x", "b": "y", "c": "y", "d": "z", "e": "x"}
@@ -26,7 +26,7 @@ def cached(data: str) -> Spec:
     hosts = [f"  {name}: {{address: 10.5.0.{i}, zone: {zone}}}" for i, (name, zone) in enumerate(ZONES.items(), 1)]
     app = "  app: {hosts: [a, b, c, d, e], source: web, command: x}"
     text = "\n".join(["name: test", "hosts:", *hosts, "layers:", app, f"  cache: {{hosts: [{data}]}}"])
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
+    return build_spec(text)
 
 
 @pytest.mark.parametrize(

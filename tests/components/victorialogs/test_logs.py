@@ -17,8 +17,6 @@ from holdfast.components.victorialogs.service.upkeep import (
     parse_timestamp,
     span_condition,
 )
-from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
 from holdfast.model.errors import KnownError, UsageError
 from holdfast.model.event import Event
 from holdfast.model.logs import LEVELS, LogLine, LogQuery
@@ -29,6 +27,7 @@ from holdfast.runner.fleet import Fleet
 from holdfast.runner.logs import search
 from holdfast.views.logs import log_line
 from holdfast.wire.base import Wire
+from tests.support.cluster_files import build_design
 from tests.support.fake_wire import FakeWire
 
 NOW = datetime(2026, 12, 18, 14, 3, tzinfo=UTC)
@@ -41,10 +40,6 @@ layers:
   database: {}
   logs: {keep: 90d, room: 2tb}
 """
-
-
-def design() -> Design:
-    return make_design(parse(TEXT, "cluster.yaml", lambda *_: "0" * 64))
 
 
 @pytest.mark.parametrize(
@@ -81,7 +76,7 @@ def test_an_answer_is_read_to_the_microsecond() -> None:
 
 
 def test_two_hosts_keep_what_every_host_sends() -> None:
-    made = design()
+    made = build_design(TEXT)
     assert [member.host for member in made.of("victorialogs")] == ["b", "c"]
     for host in "abc":
         parts = {part.path: part for part in made.parts[Member("syslogng", host)] if isinstance(part, File)}
@@ -94,14 +89,14 @@ def test_two_hosts_keep_what_every_host_sends() -> None:
 
 
 def test_the_image_of_a_lab_has_the_server_built() -> None:
-    made = design()
+    made = build_design(TEXT)
     (command,) = made.commands_ahead()
     steps = [part for part in made.parts[Member("victorialogs", "b")] if isinstance(part, Step)]
     assert [step.argv for step in steps] == [command]
 
 
 def test_lines_are_found_by_layer_component_or_not_at_all() -> None:
-    made = design()
+    made = build_design(TEXT)
     assert units_of(made, "shop") == units_of(made, made.serving("shop")) == ("app-shop.service",)
     assert "patroni.service" in units_of(made, "database")
     with pytest.raises(UsageError, match="--app shoop: no layer or component has that name"):
@@ -146,15 +141,15 @@ class Answering:
 
 def test_what_one_server_cannot_tell_the_other_one_does() -> None:
     fleet = Fleet(cast(dict[str, Wire], {"b": Silent(), "c": Answering()}), {})
-    (line,) = asyncio.run(search(design(), fleet, LogQuery(), print))
+    (line,) = asyncio.run(search(build_design(TEXT), fleet, LogQuery(), print))
     assert line.text == "hello"
     nobody = Fleet(cast(dict[str, Wire], {"b": Silent()}), {"c": "c: no answer on port 22"})
     with pytest.raises(KnownError, match="c: no answer on port 22; b: curl"):
-        asyncio.run(search(design(), nobody, LogQuery(), print))
+        asyncio.run(search(build_design(TEXT), nobody, LogQuery(), print))
 
 
 def test_without_a_layer_the_journals_answer_and_a_missing_one_is_named() -> None:
-    plain = make_design(parse(TEXT.partition("  logs:")[0], "cluster.yaml", lambda *_: "0" * 64))
+    plain = build_design(TEXT.partition("  logs:")[0])
     line = Output(0, '{"__REALTIME_TIMESTAMP":"1","MESSAGE":"hello"}\n')
     # Where no line has the words, journalctl ends with 1.
     wires = {"a": FakeWire("a", lambda *_: line), "b": FakeWire("b", lambda *_: Output(1))}

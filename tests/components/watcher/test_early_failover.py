@@ -2,12 +2,12 @@
 
 import pytest
 
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
 from holdfast.design.layout import layout_of
-from holdfast.design.parse import parse
 from holdfast.design.transition import plan_phases
 from holdfast.model.parts import File
+from tests.support.cluster_files import build_design
 
 WANTED, OFF = "early_failover: true", "early_failover: false"
 
@@ -17,7 +17,7 @@ def design(hosts: str, options: str = "", promises: str = "", standby: str = "")
     text += "".join(f"  {it}: {{address: 10.5.0.{ord(it)}{', site: north' if standby else ''}}}\n" for it in hosts)
     text += "".join(f"  {it}: {{address: 10.6.0.{ord(it)}, site: south}}\n" for it in standby)
     text += "sites: {north: {}, south: {standby: true}}" if standby else ""
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(text)
 
 
 def watched(made: Design) -> str:

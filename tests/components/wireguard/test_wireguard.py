@@ -5,7 +5,6 @@ import base64
 import json
 import os
 from dataclasses import dataclass, field, replace
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -17,9 +16,7 @@ from holdfast.components.firewall.build import render_incoming_table
 from holdfast.components.wireguard.build import FOLLOWER, PROGRAM, SETTINGS
 from holdfast.components.wireguard.readings import read_tunnel
 from holdfast.components.wireguard.service import tunnel
-from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
-from holdfast.design.parse import parse
 from holdfast.design.site_findings import site_findings
 from holdfast.host import records
 from holdfast.model.member import Member
@@ -31,6 +28,7 @@ from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
 from holdfast.runner.preflight.network import check_mtu_black_holes
 from holdfast.runner.transition import refuse_tunnel_switch
+from tests.support.cluster_files import build_design
 from tests.support.fake_machine import Data, Machine
 from tests.support.toy_engines import TOYS, spec
 
@@ -44,21 +42,16 @@ layers: {database: {}}
 SWITCH = "step:use the new key"
 
 
-@cache
-def sites() -> Design:
-    return make_design(parse(SITES, "f", lambda *_: "0" * 64))
-
-
 def test_only_the_tunnel_is_open_to_the_public_addresses_of_hosts() -> None:
-    table = render_incoming_table(sites().contexts[Member("firewall", "z")]).splitlines()
+    table = render_incoming_table(build_design(SITES).contexts[Member("firewall", "z")]).splitlines()
     assert [line.split()[:6] for line in table if "203.0.113." in line] == [
         ["ip", "saddr", f"203.0.113.{number}", "udp", "dport", "51820"] for number in (2, 3, 4)
     ]
-    assert "they connect to each other at 51820/udp" in [each.what for each in site_findings(sites())]
+    assert "they connect to each other at 51820/udp" in [each.what for each in site_findings(build_design(SITES))]
 
 
 def test_an_audit_tries_public_addresses_and_expects_there_what_everybody_gets() -> None:
-    design, a = sites(), sites().spec.host("a")
+    design, a = build_design(SITES), build_design(SITES).spec.host("a")
     attempts = ports.scan_targets(design, {"a": {22}, "b": {22}})
     assert {address for address, _ in attempts[""]} == {host.public for host in design.spec.hosts}
     assert {(a.address, 2379), (a.public, 2379)} <= set(attempts["b"])
@@ -242,10 +235,10 @@ def test_a_running_cluster_cannot_leave_its_tunnel(mesh: Mesh) -> None:
 
 def test_a_running_cluster_cannot_get_a_tunnel() -> None:
     with pytest.raises(RunError, match="cannot be switched on"):
-        refuse_tunnel_switch(replace(layout_of(sites()), wireguard=False), sites())
+        refuse_tunnel_switch(replace(layout_of(build_design(SITES)), wireguard=False), build_design(SITES))
 
 
 @pytest.mark.parametrize(("passes_bytes", "refuses"), [(1400, False), (1380, True)])
 def test_the_preflight_refuses_only_a_way_too_narrow_for_the_tunnel(passes_bytes: int, refuses: bool) -> None:
     reaches = {"a": Reach((), (Route("z", 1500, passes_bytes, 0.02, 30, 0),))}
-    assert [each.refuses for each in check_mtu_black_holes(sites().spec, reaches)] == [refuses]
+    assert [each.refuses for each in check_mtu_black_holes(build_design(SITES).spec, reaches)] == [refuses]

@@ -11,13 +11,13 @@ from holdfast.drills.clients.endpoints import Server, Tunnels, cache_endpoints, 
 from holdfast.drills.clients.loads import Loads
 from holdfast.model.probes import Output
 from holdfast.wire.base import Wire, WireError
+from tests.support.cluster_files import example_design
 from tests.support.fake_wire import FakeWire
-from tests.support.project import ROOT
 
 
 @pytest.fixture(scope="module")
 def design() -> Design:
-    return make_design(load(ROOT / "cluster.yaml"))
+    return example_design()
 
 
 def test_the_routes_and_the_members_come_from_the_design(design: Design) -> None:

@@ -8,12 +8,12 @@ from functools import cache
 import pytest
 from test_contract import LAYOUTS
 
-from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
+from holdfast.design.design import Design
 from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.faults.targets import words
 from holdfast.model.fault import HYPERVISOR, Evidence, Fault, Injection, Targets
 from holdfast.model.probes import Output
+from tests.support.cluster_files import build_design
 
 # Words of the undoing commands that are there twice over: a second time they change nothing.
 IDEMPOTENT = {
@@ -28,9 +28,8 @@ IDEMPOTENT = {
 }
 
 
-@cache
 def design(layout: str) -> Design:
-    return make_design(parse(LAYOUTS[layout], "cluster.yaml", lambda *_: "0" * 64))
+    return build_design(LAYOUTS[layout])
 
 
 class FakeHypervisor:
@@ -220,7 +219,7 @@ def test_every_unit_with_processes_can_be_killed_hung_restarted_and_kept_down(la
 
 def test_our_own_way_in_stays_open() -> None:
     text = LAYOUTS["three"].replace("name: shop", "name: shop\nssh: {port: 2222}")
-    made = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    made = build_design(text)
     for fault in faults_of(made):
         if fault.name.startswith("inside-only"):
             for injection in fault.injections(Targets(("a", "b"), ("a", "b", "c")), None):

@@ -1,16 +1,15 @@
 """Words for hosts mean what they say, on statuses made by hand; and say why when they mean nobody."""
 
 from collections.abc import Mapping, Sequence
-from functools import cache
 
 import pytest
 from test_contract import LAYOUTS
 
 from holdfast.design.cluster_status import Status, judge
-from holdfast.design.design import Design, make_design
-from holdfast.design.parse import parse
+from holdfast.design.design import Design
 from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve, words
 from holdfast.model.probes import Reading, State
+from tests.support.cluster_files import build_design
 
 FIVE = """
 name: five
@@ -26,13 +25,8 @@ ROLES = {
 }
 
 
-@cache
-def design(text: str) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
-
-
-THREE = design(LAYOUTS["three"])
-NINE = design(LAYOUTS["nine"])
+THREE = build_design(LAYOUTS["three"])
+NINE = build_design(LAYOUTS["nine"])
 
 
 def status(made: Design, roles: Mapping[str, Sequence[str]]) -> Status:
@@ -133,7 +127,7 @@ def test_a_silent_host_has_no_role() -> None:
 
 
 def test_words_of_layers_that_are_not_there() -> None:
-    data = design(LAYOUTS["data"])
+    data = build_design(LAYOUTS["data"])
     roles = {"postgres": ROLES["postgres"], "etcd": ROLES["etcd"]}
     for word, why in (
         ("vip_holder", "no floating address"),
@@ -146,7 +140,7 @@ def test_words_of_layers_that_are_not_there() -> None:
 
 @pytest.mark.parametrize("leader", range(5))
 def test_the_minority_has_the_leader_and_the_majority_the_quorum(leader: int) -> None:
-    made = design(FIVE)
+    made = build_design(FIVE)
     sql = ["replica"] * 5
     sql[leader] = "leader"
     dcs = ["leader", *["follower"] * 4]
@@ -164,7 +158,7 @@ def test_without_the_database_the_leader_of_the_dcs_is_in_the_minority() -> None
 
 
 def test_a_dcs_of_one_has_no_minority() -> None:
-    made = design("name: one\nhosts: {x: 10.84.0.1}\nlayers:\n  database: {hosts: [x]}\n")
+    made = build_design("name: one\nhosts: {x: 10.84.0.1}\nlayers:\n  database: {hosts: [x]}\n")
     with pytest.raises(TargetError, match="the dcs has 1 members: it can do without none"):
         resolve("minority", made, status(made, {"postgres": ("leader",), "etcd": ("leader",)}), first)
 
