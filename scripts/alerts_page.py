@@ -4,13 +4,12 @@ import re
 import textwrap
 from functools import cache
 
-from test_contract import home
-
 from holdfast.components import registry
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import MetricsTerms
 from scripts.pages import FRESH
 from tests.support import project
+from tests.support.layouts import home
 
 INTRODUCTION = """\
 Each alert that a cluster can send has a section here, to which its message leads

@@ -10,7 +10,6 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from test_contract import home
 from typer.core import TyperArgument
 
 from holdfast.cli.dispatch import load_command
@@ -33,6 +32,7 @@ from holdfast.model.fault import Fault
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.subject import Subject
 from tests.support import project
+from tests.support.layouts import home
 
 FRESH = "<!-- Written by tests/repository/test_docs.py: `make docs` after a change. -->"
 # What a page would repeat so often, it says once.

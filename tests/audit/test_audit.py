@@ -3,14 +3,12 @@
 import json
 import zlib
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 import pytest
-from test_views import shown
 
 from holdfast.audit import access, packages, ports
-from holdfast.audit.facts import Facts, read_facts
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE, VulnerabilityLists
 from holdfast.audit.result import (
     SERVERS,
@@ -27,50 +25,9 @@ from holdfast.audit.versions import version_sort_key
 from holdfast.design.design import Design
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 from holdfast.views.description.page import render_description_html
+from tests.support.audit import KEY, NOW, TRACKER, facts, packed
 from tests.support.cluster_files import build_design, example_design
-
-NOW = datetime(2026, 12, 24, 21, tzinfo=UTC)
-KEY = {"kind": "ssh-ed25519", "bits": 0, "fingerprint": "SHA256:abc", "comment": "anna@laptop"}
-ANSWER: dict[str, Any] = {
-    "failed": {},
-    "listening": [{"protocol": "tcp", "port": 22, "program": "sshd"}],
-    "ssh": {"passwordauthentication": "no"},
-    "secrets": {},
-    "open_keys": [],
-    "searched": True,
-    "accounts": [{"user": "root", "uid": 0, "password": False, "no_password": False, "keys": [KEY]}],
-    "packages": [
-        {
-            "source": "openssl",
-            "source_version": "3.5.4-1~deb13u1",
-            "name": "libssl3t64",
-            "version": "3.5.4-1~deb13u1",
-        },
-        {"source": "hello", "source_version": "2.10-5", "name": "hello", "version": "2.10-5+b1"},
-    ],
-    "kernel": "6.12.57+deb13-amd64",
-    "lists_s": NOW.timestamp(),
-    "updates": [],
-    "debians": ["libssl3t64", "hello"],
-}
-# The form that the tracker gives to debsecan: vulnerabilities, sources, and what is built from them.
-TRACKER = """VERSION 1
-CVE-2026-1,,a vulnerability, with a comma
-CVE-2026-2,,a local one
-CVE-2026-3,,nobody mends it
-
-openssl,0, HRF,3.5.5-1,3.0.18-1~deb12u1 3.5.4-1~deb13u2
-openssl,1, L F,3.5.5-1,3.5.4-1~deb13u2
-hello,2,  ? ,,
-
-openssl,libssl3t64 openssl
-"""
-
-
-def packed(text: str) -> bytes:
-    """A list as the tracker gives it."""
-    return zlib.compress(text.encode())
-
+from tests.support.views import shown
 
 LISTS = VulnerabilityLists(
     read_vulnerabilities(packed(TRACKER)), frozenset(), {TRACKER_FILE: NOW, EXPLOITED_FILE: NOW}
@@ -80,10 +37,6 @@ LISTS = VulnerabilityLists(
 @pytest.fixture(scope="module")
 def design() -> Design:
     return example_design()
-
-
-def facts(**changes: Any) -> Facts:
-    return read_facts(ANSWER | changes)
 
 
 # As `dpkg --compare-versions` has them.

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from test_audit import ANSWER, NOW, TRACKER, packed
 
 from holdfast.audit import ports, tls
 from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE
 from holdfast.model.errors import Exit
 from holdfast.runner.onhost.connect import OPEN, REFUSED, Target
 from holdfast.wire.base import NotSentError
+from tests.support.audit import ANSWER, NOW, TRACKER, packed
 from tests.support.cli import Desk, a_shop
 
 

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
@@ -11,8 +10,6 @@ from threading import Event
 from typing import Any
 
 import pytest
-from test_files import design, settings
-from test_galera_backups import full, log
 
 from holdfast.components.galera import names
 from holdfast.components.galera.readings import read_member
@@ -31,6 +28,8 @@ from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, put_values
 from holdfast.model.probes import Output, Reading, State
+from tests.support.backups import full, log
+from tests.support.file_backups import WITH_RESTIC, design, read, settings, write
 from tests.support.lab.storage import sftp_storage
 
 TEXT = """\
@@ -45,10 +44,6 @@ layers:
 SFTP = '{sftp: {server: "box:23", user: me, path: /b, key: k, known_hosts: h}}'
 S3 = '{s3: {endpoint: "store:9000", bucket: blog, access_key: me, secret_key: s}}'
 BLOG = TEXT.replace("PLACES", f"{SFTP}, {S3}")
-# Debian 12's restic is too old: it lacks this option, and `--retry-lock`.
-WITH_RESTIC = pytest.mark.skipif(
-    "sftp.args" not in subprocess.getoutput("restic options"), reason="no recent restic on this computer"
-)
 
 
 # The design
@@ -208,17 +203,6 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> It
         monkeypatch.setattr(restoring, "start_upkeep", lambda: None)
         repository.restic(restic_settings.read_settings().places[0], "init")
         yield text
-
-
-def write(folder: Path, **contents: str) -> None:
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir()
-    for name, text in contents.items():
-        (folder / name).write_text(text)
-
-
-def read(folder: Path) -> dict[str, str]:
-    return {path.name: path.read_text() for path in folder.iterdir()}
 
 
 def fetched(text: str, folder: Path) -> dict[str, str]:

@@ -3,9 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from test_files import design, settings
-from test_galera_backups import full, log
-from test_last_copies import KEEP_S, NOW, gone, made
 
 from holdfast.components.galera.service.catalog import last_backup
 from holdfast.components.pgbackrest.service.backups import due_kind
@@ -13,6 +10,8 @@ from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, is_due, retention_start
 from holdfast.model.member import Member
 from holdfast.model.parts import File
+from tests.support.backups import KEEP_S, NOW, full, gone, log, made
+from tests.support.file_backups import design, settings
 
 APART = """\
 name: blog

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 from ruamel.yaml import YAML
-from test_contract import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, design, members
 
 from holdfast.design.design import make_design, problems
 from holdfast.design.load import load
 from holdfast.model.parts import GENERATION, OWN_NAMES, Archive, Effect, File, Link, Secret, Unit, key_of, values_in
 from tests.support.cluster_files import SOURCE_DIGEST, build_design
 from tests.support.effort import tries
+from tests.support.layouts import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, design, members
 
 
 @pytest.mark.parametrize("layout", list(LAYOUTS))

@@ -5,29 +5,16 @@ import re
 
 import pytest
 
-from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.drills.clients.endpoints import sql_endpoints
 from holdfast.drills.faults.catalogue import faults_of, scenarios
 from holdfast.drills.monitoring.journals import failover_milestones
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Step, Unit
+from tests.support.several_databases import TEXT, design
 
-TEXT = """\
-name: office
-hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
-layers:
-  shop: {kind: app, domains: [shop.example.org], source: shop, command: python3 -m shop, database: database}
-  news: {kind: app, domains: [news.example.org], package: miniflux, command: miniflux, database: newsdb}
-  database: {}
-  newsdb: {kind: database}
-"""
 ALONE = re.sub("  (news|newsdb): .*\n", "", TEXT)
-
-
-def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda path, _layer: path[0] * 64))
 
 
 def written(made: Design, member: str) -> dict[str, str]:

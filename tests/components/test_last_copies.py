@@ -23,17 +23,7 @@ from holdfast.components.restic.service.settings import Repository, ResticSettin
 from holdfast.model.backup_schedule import DAY_S, HOUR_S
 from holdfast.model.probes import Output
 from holdfast.model.warnings import Code
-
-NOW, KEEP_S = 1000 * DAY_S, 7 * DAY_S
-
-
-def made(name: str, age_s: float, **more: object) -> Snapshot:
-    return replace(Snapshot(name, "a", NOW - age_s, NOW - age_s, application="app"), **more)  # type: ignore[arg-type]
-
-
-def gone(true: list[Snapshot], forged: list[Snapshot], *, is_store: bool = False) -> list[str]:
-    arrived = {each.id: each.ended for each in true} | {each.id: NOW for each in forged}
-    return find_expired([*true, *forged], arrived, NOW, KEEP_S, is_store=is_store)
+from tests.support.backups import KEEP_S, NOW, gone, made
 
 
 def test_files_are_kept_hourly_then_daily_and_the_newest_always() -> None:

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from test_onhost_files import let_everybody_in
 
 from holdfast.components.base.service import reserve
 from holdfast.components.pki.service import renew
@@ -17,6 +16,7 @@ from holdfast.components.restic.service import placing
 from holdfast.host import files
 from holdfast.host.errors import Failed
 from holdfast.model.templates import render
+from tests.support.archives import let_everybody_in
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 NOBODY = 65534

@@ -7,7 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_galera_programs import member_a
 
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import guard, run, stuck
@@ -20,6 +19,7 @@ from holdfast.components.postgres.service.start import remove_temporary_files
 from holdfast.host import disks
 from holdfast.host.waiting import holds_within
 from holdfast.model.probes import Output, State
+from tests.support.galera import member_a
 
 WELL = MemberState("runs", "replica", state=4, members=("a", "b", "c"))
 SLEEP = (sys.executable, "-c", "import time; time.sleep(30)")

@@ -4,22 +4,9 @@ import pytest
 
 from holdfast.design.design import Design
 from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
-from tests.support.cluster_files import build_design
+from tests.support.failures import TEXT, design
 
-TEXT = """\
-name: shop
-hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
-layers:
-  edge: {vip: 10.5.0.100}
-  app: {source: shop, command: python3 -m shop}
-  database: {}
-  cache: {}
-"""
 NO_LEADER = "the database has no quorum"
-
-
-def design(text: str = TEXT) -> Design:
-    return build_design(text)
 
 
 def costs(made: Design) -> dict[str, dict[str, str]]:

@@ -3,7 +3,6 @@
 from pathlib import Path
 
 import pytest
-from lab import test_acme, test_provider, test_site_traffic
 
 from holdfast.cli.common import open_cluster
 from holdfast.cli.lab import lab_up
@@ -12,6 +11,7 @@ from holdfast.lab.plan import Topology
 from holdfast.model.errors import UsageError
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from tests.support.cluster_files import build_spec
+from tests.support.lab import acme, command_provider, site_traffic
 from tests.support.lab.providers import PAGES, furnished, spec_on_page
 
 OWN = "acme_server: 'https://10.90.45.1:14000/dir'"
@@ -22,7 +22,7 @@ def found(text: str) -> list[str]:
 
 
 def test_the_files_of_the_lab_s_own_tests_stay_inside() -> None:
-    for text in (test_acme.SPEC, test_provider.SPEC, test_site_traffic.SPEC, *map(spec_on_page, PAGES)):
+    for text in (acme.SPEC, command_provider.SPEC, site_traffic.SPEC, *map(spec_on_page, PAGES)):
         assert found(text) == []
 
 
@@ -41,7 +41,7 @@ def test_the_files_of_the_lab_s_own_tests_stay_inside() -> None:
     ],
 )
 def test_what_leads_outside_is_named(options: str, refused: list[str]) -> None:
-    assert found(test_acme.SPEC.replace(OWN, options)) == refused
+    assert found(acme.SPEC.replace(OWN, options)) == refused
 
 
 def test_it_is_refused_before_a_lab_is_made_and_when_it_is_added_later(tmp_path: Path) -> None:

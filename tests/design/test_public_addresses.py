@@ -6,8 +6,6 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from test_lab_provider import VIP, a_plan
-from test_wireguard import Mesh, meshed
 
 from holdfast.cli import terminal
 from holdfast.cli.lab import _check_topology
@@ -22,6 +20,8 @@ from holdfast.model.member import Member
 from holdfast.runner.errors import RunError
 from tests.support.cluster_files import build_design, build_spec
 from tests.support.lab.providers import spec_on_page
+from tests.support.lab_plans import VIP, a_plan
+from tests.support.wireguard import Mesh, meshed
 
 KEYS = [base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2, 3)]
 

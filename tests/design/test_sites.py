@@ -9,7 +9,6 @@ import pytest
 from holdfast.components.haproxy.build import CONFIG, SESSIONS_PROGRAM, build
 from holdfast.components.postgres.service import standby
 from holdfast.design.cluster_status import judge
-from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -18,22 +17,8 @@ from holdfast.model.site_state import Message, Report, SiteView, Term
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.site_switch import find_term_keepers, list_removal_obstacles, plan_site_switch
-from tests.support.cluster_files import build_design, build_spec
-
-FILE = """
-name: shop
-sites: {north: {}, south: {standby: true}}
-hosts: {a: 10.91.0.11, b: 10.91.0.12, c: 10.91.0.13, z: {address: 10.92.0.11, site: south}}
-layers:
-  edge: {vip: 10.91.0.100, hosts: [a, b]}
-  app: {source: shop, command: shop}
-  database: {}
-  cache: {}
-"""
-
-
-def design() -> Design:
-    return build_design(FILE)
+from tests.support.cluster_files import build_spec
+from tests.support.sites import FILE, design
 
 
 def test_a_member_sees_its_own_site_as_the_cluster() -> None:

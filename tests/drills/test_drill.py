@@ -6,8 +6,6 @@ from pathlib import Path
 from typing import cast
 
 import pytest
-from test_clients_customers import Site
-from test_monitor import Machines
 
 from holdfast.design.cluster_status import judge
 from holdfast.drills import drill
@@ -21,6 +19,8 @@ from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Reading, State
 from holdfast.wire.http import HttpDoor
+from tests.support.fake_monitoring import Machines
+from tests.support.fake_site import Site
 
 OUT_S = 1.5
 

@@ -3,8 +3,6 @@
 import asyncio
 import json
 import time
-from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +12,7 @@ from holdfast.components import postgres, valkey
 from holdfast.components.postgres.probes import read_leading
 from holdfast.components.valkey.probes import read_accepts_writes
 from holdfast.design.cluster_status import Status, judge, unreachable_readings
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import make_design
 from holdfast.drills.monitoring import monitor
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_status
 from holdfast.drills.monitoring.clocks import make_clock_reading
@@ -23,66 +21,16 @@ from holdfast.drills.monitoring.invariants import MAX_SAMPLE_GAP_S, find_violati
 from holdfast.drills.monitoring.monitor import Monitor, Observations
 from holdfast.drills.monitoring.samples import SampleContext, extract_samples, max_clock_error_s
 from holdfast.lab.processes import read_cmdline, read_process_table
-from holdfast.model.contract import Drills
 from holdfast.model.member import Member
-from holdfast.model.probes import Held, Output, Probe, Reading, State, Watch
+from holdfast.model.probes import Held, Reading, State, Watch
 from holdfast.runner.onhost import neighbours
-from holdfast.wire.base import Wire, WireError
-from holdfast.wire.local import LocalWire
 from tests.support.cluster_files import example_design
-from tests.support.toy_engines import STORE, TOYS, read_store, spec
+from tests.support.fake_monitoring import Machines, read_role
+from tests.support.toy_engines import TOYS, spec
 
 PERIOD_S = 0.1
 # Longer than anything takes on any computer, whatever else goes on there.
 LIMIT_S = 30
-# Answers from a file, one line for every question: what the machine's engine would say.
-ANSWERS = "import sys\nfor line in sys.stdin: print(open(sys.argv[1]).read().strip(), flush=True)\n"
-
-
-def read_role(answer: str) -> Held | None:
-    role, _, mark = answer.partition(" ")
-    return Held(role == "leader", mark) if role in ("leader", "replica") else None
-
-
-class Machines:
-    """Three machines that are this computer; what their engines answer lies in files."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.down: set[str] = set()
-        self.wires: dict[str, LocalWire] = {}
-        for host in "abc":
-            self.say(host, "replica")
-            (folder / f"{host}.probe").write_text("replica")
-
-    def say(self, host: str, answer: str) -> None:
-        (self.folder / host).write_text(answer)
-
-    def component(self, host: str) -> tuple[Watch, ...]:
-        argv = ("python3", "-c", ANSWERS, str(self.folder / host))
-        return (Watch("leader", "leads the store", argv, "?", read_role),)
-
-    def design(self) -> Design:
-        store = replace(
-            STORE,
-            drills=Drills(watches=lambda context: self.component(context.host.name)),
-            probes=lambda context: (
-                Probe("role", ("cat", str(self.folder / f"{context.host.name}.probe")), read_store),
-            ),
-        )
-        return make_design(spec(), TOYS | {"store": store})
-
-    async def connect(self, host: str) -> Wire:
-        if host in self.down:
-            raise WireError(f"{host}: no answer on port 22")
-        return Quiet()
-
-
-class Quiet(LocalWire):
-    """This computer without its journal."""
-
-    async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
-        return Output(0)
 
 
 def monitor_of(machines: Machines) -> Monitor:

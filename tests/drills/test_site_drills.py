@@ -1,7 +1,6 @@
 """What the drills of two sites forgive, and what `check` says of such a file."""
 
 import pytest
-from test_sites import FILE, design
 
 from holdfast.design.errors import SpecError
 from holdfast.design.failures import remedy
@@ -15,6 +14,7 @@ from holdfast.drills.record import Verdict
 from holdfast.model.spec import SitePromises
 from tests.support.cluster_files import build_design, build_spec
 from tests.support.histories import ledger, read, write
+from tests.support.sites import FILE, design
 
 GONE_S = 10.0
 WRITES = (write("a", 1, 2), write("b", 7, 7.5), write("c", 8, 8.5), write("d", 9.5, 20))

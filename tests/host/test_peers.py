@@ -1,42 +1,16 @@
 """The exchange between peers: records over TLS, only among holders of a certificate, also across a renewal."""
 
-import socket
 import ssl
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from threading import Thread
 
 import pytest
 
 from holdfast.host import peers, records
 from holdfast.host.errors import Failed
-from holdfast.model.parts import Certificate
 from holdfast.model.site_state import Term
-from holdfast.runner import authority
+from tests.support.tls import certified, one_call
 
 TERM = Term(2, "south")
-
-
-def certified(folder: Path) -> Path:
-    """Fill a folder with a new authority, and a certificate of it for host a."""
-    root = authority.new_authority("shop", authority.now())
-    own = authority.issue(root, Certificate("a", "a", dns=("a",), addresses=("127.0.0.1",)), authority.now())
-    folder.mkdir(exist_ok=True)
-    for name, text in (("ca.crt", root.certificate), ("host.crt", own.certificate), ("host.key", own.key)):
-        (folder / name).write_text(text)
-    return folder
-
-
-@contextmanager
-def one_call(server: peers.Server) -> Iterator[peers.Address]:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        thread = Thread(target=lambda: server.answer(listener.accept()[0]))
-        thread.start()
-        try:
-            yield listener.getsockname()
-        finally:
-            thread.join()
 
 
 def heard(server: peers.Server, context: ssl.SSLContext, name: str = "a") -> Term:

@@ -7,21 +7,12 @@ from pathlib import Path
 import pytest
 
 from holdfast.lab.computer import run, run_unchecked
-from tests.support.lab.acme import Authority, authority, name_server
+from tests.support.lab.acme import HERE, SPEC, VIP, Authority, authority, name_server
 from tests.support.lab.cluster import LabCluster
-from tests.support.lab.edges import APP, NAME, machines, seconds_until
+from tests.support.lab.edges import NAME, machines, seconds_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
-NETWORK = "10.90.45"
-HERE, VIP = f"{NETWORK}.1", f"{NETWORK}.100"
-SPEC = f"""
-name: public
-hosts: {{a: {NETWORK}.11, b: {NETWORK}.12, c: {NETWORK}.13}}
-layers:
-  edge: {{vip: {VIP}, acme: ops@example.org, acme_server: 'https://{HERE}:14000/dir'}}
-  app: {APP}
-"""
 SHORT_S = 360
 RECORDS = f"shop A {VIP}\n_acme-challenge.www.blog CNAME proofs\n"
 

@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_alerts import TEXT, design, settings
 
 from holdfast.lab.plan import gateway
 from tests.support import project
+from tests.support.alerts import TEXT, design, settings
 from tests.support.lab.alert_receivers import Messages, mail_server, self_signed, web_server
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured

@@ -11,11 +11,11 @@ from itertools import permutations, product
 from typing import Any
 
 import pytest
-from lab.test_drills import played
 
 from holdfast.components.galera.names import STATUS_UNIT, tool
 from holdfast.host.waiting import wait_until
 from tests.support.lab.cluster import LabCluster
+from tests.support.lab.drills import played
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from tests.support.lab.measurements import Measured

@@ -9,10 +9,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from lab.test_database_site_backups import FOLLOWS_S, restore
-from lab.test_database_site_changes import assert_gone, left_of_sites
-from lab.test_history import assert_metrics, write_block, write_lines, writers
-from lab.test_hosts import apply, cut_apply, trusted_ca
 
 from holdfast.components.valkey.names import names_of
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
@@ -24,6 +20,10 @@ from tests.support.lab.checkout import requests
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for
+from tests.support.lab.history import assert_metrics, write_block, write_lines, writers
+from tests.support.lab.host_changes import apply, cut_apply, trusted_ca
+from tests.support.lab.site_backups import FOLLOWS_S, restore
+from tests.support.lab.site_removal import assert_gone, left_of_sites
 from tests.support.lab.storage import s3_storage
 from tests.support.lab.workloads import ASK
 

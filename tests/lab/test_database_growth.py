@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from uuid import uuid4
 
 import pytest
-from lab.test_durable_uploads import failed_create
-from lab.test_hosts import APPLY_S, apply, customers_of, name_hosts, start_machines
 
 from holdfast.components.gluster.build import BRICKS, PROGRAM, SCRUB
 from tests.support.lab.cluster import LabCluster, spec_of
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.host_changes import APPLY_S, apply, customers_of, name_hosts, start_machines
 from tests.support.lab.measurements import Measured
+from tests.support.lab.shared_folders import failed_create
 from tests.support.lab.workloads import Orders, Uploads, Workload, Write, repeated
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -3,14 +3,22 @@
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any
 
 import pytest
 
 from holdfast.host.waiting import holds_within, wait_until
 from holdfast.model.warnings import Code
 from tests.support.lab import galera_damage, postgres_damage
-from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.engines import (
+    GALERA,
+    NOTICED_WITHIN_S,
+    POSTGRES,
+    Database,
+    Engine,
+    machines_for,
+    only,
+    wait_for_warning,
+)
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -22,7 +30,6 @@ layers:
   app: {{source: well, command: python3 well.py, hosts: [a]}}
   database: {{engine: {engine}}}
 """
-NOTICED_WITHIN_S = 90.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,17 +80,6 @@ def lab(request: pytest.FixtureRequest, engine: Engine) -> Iterator[Database]:
     with machines_for(request, spec, "well") as cluster:
         cluster.holdfast("apply", "-y", timeout_s=600)
         yield Database(cluster, engine, "app")
-
-
-def wait_for_warning(database: Database, host: str, code: Code) -> dict[str, Any]:
-    """Return the status of a member as soon as it runs and has a warning."""
-
-    def read_member() -> dict[str, Any] | None:
-        members = {member["name"]: member for member in database.cluster.status()["members"]}
-        member: dict[str, Any] = members[f"{database.engine.name}@{host}"]
-        return member if code.name in member["warnings"] and member["state"] in ("ok", "degraded") else None
-
-    return wait_until(f"{code.name} on {host}", read_member, NOTICED_WITHIN_S, 1.0)
 
 
 def test_a_corrupt_member_is_degraded_and_avoided_until_it_is_rebuilt(database: Database) -> None:

@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 import pytest
 
 from holdfast.lab.plan import gateway
-from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.site_backups import FOLLOWS_S, restore
 from tests.support.lab.storage import sftp_storage
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
@@ -28,7 +28,6 @@ ALBUM = """\
 """
 SETUPS = {POSTGRES: f"name: heir\n{SITES}  database: {{}}\n", GALERA: f"name: heiress\n{SITES}{ALBUM}"}
 UPLOADS = "/srv/files/uploads/album"
-FOLLOWS_S = 240.0
 
 
 @pytest.fixture(scope="module")
@@ -61,10 +60,6 @@ def before(database: Database) -> tuple[str, str]:
     cluster.power("off", "a")
     cluster.holdfast("site", "switch", "south", "--lost", "north", "-y")
     return moment, mark
-
-
-def restore(cluster: LabCluster, *words: str, expect: int = 0) -> str:
-    return " ".join(cluster.holdfast("restore", *words, "-y", expect=expect, timeout_s=600).stderr.split())
 
 
 def test_the_second_site_backs_up_elsewhere_and_restores_the_first_ones_backups(

@@ -3,20 +3,18 @@
 import json
 import time
 from collections.abc import Iterator
-from typing import NamedTuple
 
 import pytest
-from lab.test_database_site_backups import restore
-from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
 
 from holdfast.components.restic.build import PROGRAM as RESTIC_FILES
-from holdfast.components.wireguard.build import PROGRAM
 from holdfast.lab.plan import gateway
-from holdfast.model.component import TUNNEL
 from holdfast.model.site_state import IN_CHARGE, KEPT
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.edges import seconds_until
-from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from tests.support.lab.engines import Database, Engine, machines_for, only
+from tests.support.lab.host_changes import APPLY_S, apply, cut_apply
+from tests.support.lab.site_backups import restore
+from tests.support.lab.site_removal import SETUPS, SHARED_FOLDER, assert_gone, left_of_sites
 from tests.support.lab.storage import s3_storage
 from tests.support.lab.workloads import ticks
 
@@ -24,46 +22,12 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 ADDRESSES = {host: f"10.{91 + (host > 'c')}.4.{ord(host)}" for host in "abcxyz"}
 PUBLIC = {host: f"{'203.0.113' if host > 'c' else '198.51.100'}.{ord(host)}" for host in ADDRESSES}
-SHARED_FOLDER = "/srv/files/uploads"
 PHOTO = f"{SHARED_FOLDER}/album/photo"
 MORE_LAYERS = """\
   edge: {}
   album: {kind: app, source: album, command: python3 album.py, packages: [python3-pymysql], files: [uploads]}
   uploads: {kind: files}
 """
-LEFT_ON_HOST = f"""
-systemctl list-units --all --no-legend '*-site*' '*-mirror*'
-ls -d /etc/systemd/system/*-site* {KEPT} {IN_CHARGE} {SHARED_FOLDER}/.mirror.*
-"""
-
-
-class Setup(NamedTuple):
-    """An engine's test database, and its queries: for ``max_connections``, and for what a second site has left.
-
-    WireGuard and S3 need no particular database, so each lab has one of them.
-    """
-
-    database: str
-    limit: str
-    leftovers: str
-    wireguard: bool = False
-    s3: bool = False
-
-
-SETUPS = {
-    POSTGRES: Setup(
-        "app",
-        "SHOW max_connections",
-        "SELECT slot_name FROM pg_replication_slots WHERE slot_name = 'other_site'",
-        wireguard=True,
-    ),
-    GALERA: Setup(
-        "holdfast_drill",
-        "SELECT @@max_connections",
-        "SELECT user FROM mysql.user WHERE user = 'holdfast_site'; SHOW DATABASES LIKE 'holdfast_site'",
-        s3=True,
-    ),
-}
 
 
 def spec_of(engine: Engine, storage: str | None, number: int = 1, **sites: str) -> str:
@@ -112,23 +76,6 @@ def storage(database: Database) -> Iterator[str]:
 def refusal(cluster: LabCluster, spec: str) -> str:
     cluster.file.write_text(spec)
     return " ".join(cluster.holdfast("apply", "-y", expect=1).stderr.split())
-
-
-def left_of_sites(database: Database, host: str) -> str:
-    on_host = database.cluster.inside(host, "sh", "-c", LEFT_ON_HOST, check=False)
-    return on_host + database.sql(SETUPS[database.engine].leftovers, host)
-
-
-def assert_gone(cluster: LabCluster, gone: str) -> None:
-    """A host is cleared, and only those of the file are let into the tunnel."""
-    assert_cleared(cluster, gone)
-    cluster.inside(gone, "test", "!", "-e", KEPT)
-    assert TUNNEL not in cluster.inside(gone, "ip", "link")
-    if not cluster.design.spec.wireguard:
-        return
-    keys = {host: cluster.inside(host, PROGRAM, "show").strip() for host in cluster.hosts}
-    for host, own in keys.items():
-        assert {own, *cluster.inside(host, "wg", "show", TUNNEL, "peers").split()} == set(keys.values())
 
 
 def assert_follows(database: Database, standby: str, leader: str) -> None:

@@ -6,18 +6,23 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
 import pytest
-from lab.test_tls import renew_all
 
-from holdfast.drills.history import Kind, of_kind
 from holdfast.model.site_state import IN_CHARGE
+from tests.support.lab.certificates import renew_all
 from tests.support.lab.cluster import HEALTHY_WITHIN_S, LabCluster
-from tests.support.lab.customers import Customers
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from tests.support.lab.measurements import Measured
+from tests.support.lab.sites import (
+    APPLY_S,
+    FOLLOWS_S,
+    assert_loss_as_announced,
+    follow_and_take_over,
+    hosts_at,
+    switch,
+)
 from tests.support.lab.workloads import Workload, orders, uploads
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
@@ -55,7 +60,6 @@ layers:
   uploads: {kind: files}
   backup: {}
 """
-APPLY_S, FOLLOWS_S = 900.0, 240.0
 DATA = "/var/lib/postgresql/17/sites"
 DIVERGED = "lost_with_north"
 
@@ -135,18 +139,9 @@ def database(request: pytest.FixtureRequest, engine: Engine) -> Iterator[Databas
         yield Database(cluster, engine, setup.database)
 
 
-def hosts_at(cluster: LabCluster, site: str) -> list[str]:
-    return [host.name for host in cluster.design.spec.at(site).hosts]
-
-
 def working(cluster: LabCluster) -> list[str]:
     """Return the hosts on which the application's worker runs."""
     return [host for host in cluster.hosts if cluster.inside(host, "pgrep", "-xf", "sleep 86400", check=False)]
-
-
-def switch(cluster: LabCluster, *words: str) -> str:
-    done = cluster.holdfast("site", "switch", *words, "-y")
-    return " ".join((done.stdout + done.stderr).split())
 
 
 def apart(cluster: LabCluster) -> AbstractContextManager[None]:
@@ -182,14 +177,6 @@ def return_alone(database: Database) -> None:
             cluster.inside(host, "test", "!", "-e", IN_CHARGE)
         assert not set(database.writable()) & set(north)
     assert working(cluster) == (["z"] if setup.worker else [])
-
-
-def follow_and_take_over(cluster: LabCluster, measured: Measured) -> None:
-    """North, which was lost, follows by itself, and can be put in charge again."""
-    measured("site lost: from its return until it follows (s)", cluster.ready(FOLLOWS_S))
-    cluster.holdfast("plan", "--exit-code")
-    switch(cluster, "north")
-    cluster.ready(FOLLOWS_S)
 
 
 def test_the_first_site_is_in_charge_and_the_second_follows(database: Database) -> None:
@@ -261,19 +248,6 @@ def test_after_a_long_cut_the_standby_catches_up(database: Database, measured: M
     assert database.sql(rows, "z") == database.sql(rows)
     assert ("not-copied" in cluster.inside("z", "ls", DATA)) is (way == "archive")
     cluster.inside("z", "rm", "-f", f"{DATA}/not-copied")
-
-
-def assert_loss_as_announced(customers: Customers, said: str, begun: float, measured: Measured) -> float:
-    """Only orders after the moment that a switch named are lost. Return the time until the first new order (s)."""
-    made = [each for each in of_kind(customers.history, Kind.WRITE) if each.ok]
-    back_s = min(each.ended_s for each in made if each.ended_s > begun + 1) - begun
-    lost = [each.ended_s for each in made if (each.key, each.order) not in customers.orders]
-    announced = datetime.fromisoformat(re.findall(r"until (\S+ \S+) UTC", said)[0]).replace(tzinfo=UTC)
-    complete_s = announced.timestamp() - time.time() + time.monotonic()
-    measured("site lost: from the command to the first order (s)", back_s)
-    measured("site lost: acknowledged orders lost", len(lost))
-    assert all(complete_s < each < complete_s + 1 for each in lost)
-    return back_s
 
 
 @only("postgres", reason="it needs the shop: uploads to the album are mirrored later than the announced moment")

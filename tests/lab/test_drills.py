@@ -7,21 +7,18 @@ import signal
 import subprocess
 import time
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from holdfast.lab.lab import lab_obstacle
-from tests.support.cpu_steal import LossError
 from tests.support.lab.cluster import CLI, Done, LabCluster
+from tests.support.lab.drills import SAFE, judged, played
 from tests.support.lab.measurements import Measured
 from tests.support.lab.traces import nft_tables
 
 pytestmark = pytest.mark.lab
 UNKNOWN = 5
 INTERRUPTED = 130
-# What the shop promises never to lose; a cache is none of it.
-SAFE = ("write order", "sql write")
 # The first fault of `lossy-leader` lasts 20 s, and its dead man's switch waits a minute longer.
 SWITCHED_WITHIN_S = 85.0
 
@@ -151,27 +148,6 @@ def test_a_drill_during_an_operation_leaves_the_cluster_as_it_was(
     assert cluster.drained() == ""
     after = (folder / "release").read_text(), sorted(path.name for path in (folder / "releases").iterdir())
     assert after == releases
-
-
-def played(cluster: LabCluster, measured: Measured, name: str, expect: int = 0) -> dict[str, Any]:
-    """Run a drill and return its record."""
-    done = cluster.holdfast("drill", "run", name, "--seed", "7", "-o", "json", expect=None, timeout_s=400)
-    return judged(done, measured, expect)
-
-
-def judged(done: Done, measured: Measured, expect: int = 0) -> dict[str, Any]:
-    """Return the record of a drill that lost nothing and ended as expected."""
-    assert done.returncode in (0, 4, 5), done.stderr
-    record: dict[str, Any] = json.loads(done.stdout)
-    if lost := {path["name"]: path["lost"] for path in record["paths"] if path["lost"] and path["name"] in SAFE}:
-        raise LossError(lost)
-    # A cache may lose what it was in the middle of, and on a computer without processors that is much.
-    broken = {each["rule"]: each["text"] for each in record["checks"] if each["verdict"] == "broken"}
-    if unsafe := {rule: text for rule, text in broken.items() if not rule.startswith("cache")}:
-        raise LossError(unsafe)
-    with measured.in_time():
-        assert done.returncode == expect, (record["reason"], record["by_hand"], record["promises"], record["faults"])
-    return record
 
 
 def test_what_is_no_drill_is_refused(shared_cluster: LabCluster) -> None:

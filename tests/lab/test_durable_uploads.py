@@ -3,16 +3,15 @@
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
-from lab.test_shared_folders import COPY, FOLDER, SPEC, UPLOAD
 
-from holdfast.components.gluster.build import SCRUB, UPKEEP
+from holdfast.components.gluster.build import SCRUB
 from holdfast.components.gluster.service.comparison import HEAL_TIMEOUT_S
 from tests.support.lab.cluster import LabCluster, describe, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.measurements import Measured
+from tests.support.lab.shared_folders import COPY, FOLDER, SPEC, UPLOAD, failed_create
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -55,34 +54,6 @@ def as_application(site: LabCluster, script: str) -> None:
 def copies(site: LabCluster, folder: str = "") -> list[str]:
     """Return what each server has on its own disk."""
     return [site.inside(host, "sh", "-c", SUMS, f"{COPY}/{folder}") for host in site.hosts]
-
-
-@contextmanager
-def failed_create(site: LabCluster) -> Iterator[None]:
-    """Have a file without its handle while the block runs; afterwards it must heal by itself.
-
-    Immutable directories stop the engine where a full disk does, without a race against `storage.reserve`.
-    """
-
-    def everywhere(script: str) -> set[str]:
-        return {site.inside(host, "sh", "-ec", script).strip() for host in site.hosts}
-
-    chattr = f"find {COPY}/../.glusterfs/?? -type d -print0 | xargs -0 chattr"
-    links, upload = f"stat --format=%h {COPY}/refused", f"{FOLDER}/refused"
-    # Nothing earlier must be the reason for the repair: a new brick process, then its counters.
-    everywhere(f"systemctl start {UPKEEP}; systemctl start {UPKEEP}")
-    try:
-        everywhere(f"{chattr} +i")
-        # Only its first lookup would make the engine try again.
-        site.inside("c", "sh", "-c", f"touch {upload}; stat {upload}", check=False)
-        assert everywhere(links) == {"1"}
-        yield
-    finally:
-        everywhere(f"{chattr} -i")
-    seconds_until(lambda: everywhere(links) == {"2"}, within_s=45)
-    site.inside("c", "sh", "-ec", f"echo whole >>{upload}")
-    assert everywhere(f"cat {COPY}/refused") == {"whole"}
-    site.inside("c", "rm", upload)
 
 
 def uploads_lost_in_a_cut(site: LabCluster, prefix: str, count: int) -> list[str]:

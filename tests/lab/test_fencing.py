@@ -5,11 +5,11 @@ import time
 from pathlib import Path
 
 import pytest
-from lab.test_hosts import apply
 
 from holdfast.drills.record import Verdict
 from holdfast.host.waiting import wait_until
 from tests.support.lab.cluster import LabCluster, lab_cluster
+from tests.support.lab.host_changes import apply
 from tests.support.lab.measurements import Measured
 from tests.support.lab.unfenced_leader import (
     Parts,

@@ -3,25 +3,22 @@
 import json
 import time
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
-from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
 
 from holdfast.components.pgbackrest.build import REPOSITORY
-from holdfast.components.prometheus.build import TSDB
-from holdfast.components.prometheus.probes import CURL_WITH_CERTIFICATE
 from holdfast.components.restic.build import PROGRAM
-from holdfast.components.victorialogs.build import INSERT_PATH
 from holdfast.host.waiting import wait_until
 from holdfast.soak.receipts import Rewind, describe_order_errors
 from tests.support.lab.checkout import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql
 from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.history import assert_metrics, write_block, write_lines, writers
+from tests.support.lab.host_changes import APPLY_S, apply, assert_cleared, cut_apply
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 NOTE = "/var/lib/app-pgtill/uploads/note"
-CURL = ("curl", "--config", "/etc/victorialogs/curl")
 
 
 def kept_on(*keepers: str) -> str:
@@ -52,24 +49,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         yield made
 
 
-def write_lines(cluster: LabCluster, writer: str, keeper: str) -> None:
-    """Write one line that a journal has, and two that only the log server has."""
-    cluster.inside(writer, "systemd-cat", "echo", "farewell")
-    at = f"{datetime.now(UTC) - timedelta(hours=5):%FT%TZ}"
-    lines = "".join(json.dumps({"_time": at, "_msg": "farewell", "host": host}) + "\n" for host in (writer, "gone"))
-    kind = "Content-Type: application/stream+json"
-    cluster.inside(
-        keeper, *CURL, "-H", kind, "--data-binary", "@-", f"https://{keeper}:9428{INSERT_PATH}", stdin=lines
-    )
-
-
-def write_block(cluster: LabCluster, keeper: str) -> None:
-    """Write a sample of yesterday: the server makes its first block only after three hours."""
-    cluster.inside(keeper, "tee", "/run/samples", stdin=f"yesterday 1 {int(time.time()) - 86400}\n# EOF\n")
-    create = ("promtool", "tsdb", "create-blocks-from", "openmetrics", "/run/samples", TSDB)
-    cluster.inside(keeper, "runuser", "-u", "prometheus", "--", *create)
-
-
 def save_note(cluster: LabCluster, text: str) -> datetime:
     """Back a file up, and return a moment after that."""
     cluster.inside("a", "tee", NOTE, stdin=text)
@@ -85,19 +64,6 @@ def restored_note(cluster: LabCluster, moment: datetime) -> str:
 
 def wal(cluster: LabCluster, host: str) -> set[str]:
     return set(cluster.inside(host, "find", f"{REPOSITORY}/archive", "-name", "*.zst").split())
-
-
-def writers(cluster: LabCluster, host: str, word: str) -> list[str]:
-    """Return who wrote each line with a word, as the log server on a host has it."""
-    found = cluster.inside(host, *CURL, "--data", f"query={word}", f"https://{host}:9428/select/logsql/query")
-    return sorted(json.loads(line)["host"] for line in found.splitlines())
-
-
-def assert_metrics(cluster: LabCluster, host: str, measured: str, before: datetime) -> None:
-    """``measured``: a letter for each host whose samples must be there."""
-    for query, series in ((f'node_load1{{host=~"[{measured}]"}}', len(measured)), ("yesterday[2d]", 1)):
-        asked = ("--data", f"query={query}&time={before.timestamp()}", f"https://{host}:9090/api/v1/query")
-        assert len(json.loads(cluster.inside(host, *CURL_WITH_CERTIFICATE, *asked))["data"]["result"]) == series
 
 
 def assert_no_gaps(cluster: LabCluster) -> None:

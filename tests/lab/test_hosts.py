@@ -9,54 +9,20 @@ import pytest
 from holdfast.drills.history import Kind, of_kind
 from tests.support.lab.cluster import LabCluster, lab_cluster, spec_of
 from tests.support.lab.customers import Customers
+from tests.support.lab.host_changes import (
+    APPLY_S,
+    apply,
+    assert_cleared,
+    customers_of,
+    cut_apply,
+    name_hosts,
+    start_machines,
+)
 from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-APPLY_S = 1500.0
 SHOP = spec_of("hosts", "10.85.0")
-
-
-def name_hosts(cluster: LabCluster, **hosts: int) -> None:
-    """Write other hosts into the file, each with the last number of its address."""
-    text, network = cluster.file.read_text(), cluster.design.spec.network
-    line = json.dumps({name: str(network[number]) for name, number in hosts.items()})
-    cluster.file.write_text(f"{text[: text.index('hosts:')]}hosts: {line}\n{text[text.index('layers:') :]}")
-
-
-def start_machines(cluster: LabCluster) -> None:
-    cluster.holdfast("lab", "up")
-    # It is remembered as the file was.
-    del cluster.lab
-
-
-def apply(cluster: LabCluster, *options: str) -> None:
-    cluster.holdfast("apply", "-y", *options, timeout_s=APPLY_S)
-    cluster.ready()
-    cluster.holdfast("plan", "--exit-code")
-
-
-def cut_apply(cluster: LabCluster, at: str, *options: str) -> None:
-    """Kill an apply as soon as it says something."""
-    told = []
-    with cluster.running("apply", "-y", *options) as process:
-        assert process.stderr
-        for line in process.stderr:
-            told.append(line)
-            if at in line:
-                return
-    pytest.fail("".join(told[-30:]))
-
-
-def trusted_ca(cluster: LabCluster) -> Path:
-    """Return the CA for any name, as customers would trust a public one; ca.crt is for today's hosts."""
-    trusted = cluster.folder / "trusted.crt"
-    trusted.write_text(json.loads(cluster.authority.with_name("vault.json").read_text())["pki/ca.crt"])
-    return trusted
-
-
-def customers_of(cluster: LabCluster) -> Customers:
-    return Customers(f"https://{cluster.vip}", trusted_ca(cluster), reads_per_s=5, writes_per_s=5)
 
 
 def assert_served(customers: Customers, measured: Measured, during: str) -> None:
@@ -72,13 +38,6 @@ def assert_members(cluster: LabCluster, asked: str) -> None:
     assert sorted(each["name"] for each in members if not each.get("isLearner")) == cluster.hosts
     sentinel = cluster.inside(asked, "cat", "/var/lib/valkey/sentinel.conf")
     assert sentinel.count("known-sentinel") == len(cluster.hosts) - 1
-
-
-def assert_cleared(cluster: LabCluster, host: str) -> None:
-    listening = cluster.inside(host, "ss", "-Hltnp").splitlines()
-    assert [line for line in listening if "sshd" not in line and "systemd" not in line] == []
-    assert "holdfast" not in cluster.inside(host, "nft", "list", "tables")
-    assert cluster.inside(host, "find", "/var/lib/holdfast", "/etc/holdfast", "-type", "f", check=False) == ""
 
 
 def exchange_two(cluster: LabCluster, measured: Measured) -> None:

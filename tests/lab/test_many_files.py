@@ -4,7 +4,6 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from lab.test_shared_folders import COPY, FOLDER, SPEC
 
 from holdfast.components.gluster.build import BRICK_PROGRAM, SCRUB
 from holdfast.components.gluster.service.scrubbing import TORN_SINCE
@@ -12,6 +11,7 @@ from holdfast.components.restic.build import MAINTENANCE_UNIT, PROGRAM, TIMER
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
 from tests.support.lab.measurements import Measured
+from tests.support.lab.shared_folders import COPY, FOLDER, SPEC
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -3,14 +3,13 @@
 from collections.abc import Iterator
 
 import pytest
-from lab.test_database_integrity import wait_for_warning
 
 from holdfast.host.waiting import wait_until
 from holdfast.model.errors import Exit
 from holdfast.model.warnings import Code
 from tests.support.lab.cluster import describe, own_cluster
 from tests.support.lab.disk_space import disks_filled
-from tests.support.lab.engines import GALERA, Database, only
+from tests.support.lab.engines import GALERA, Database, only, wait_for_warning
 from tests.support.lab.galera_damage import QUARANTINE, damage_file
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, only("galera", reason="they concern Galera's own state transfers")]

@@ -5,15 +5,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from lab.test_hosts import apply, assert_cleared, name_hosts, start_machines
-from lab.test_patch import patch, set_up, suffix
 
 from holdfast.components.gluster.build import PROGRAM
 from holdfast.host.waiting import wait_until
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.credentials import all_replaced
 from tests.support.lab.engines import GALERA, Database, only
+from tests.support.lab.host_changes import apply, assert_cleared, name_hosts, start_machines
 from tests.support.lab.measurements import Measured
+from tests.support.lab.patching import patch, set_up, suffix
 from tests.support.lab.updates import having, publish
 
 pytestmark = [

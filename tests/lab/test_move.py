@@ -7,11 +7,11 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from lab.test_wordpress import Editor
 
 from holdfast.runner.vault import Vault
 from tests.support.lab.agency import OLD_URL, PASSWORD, URL, Agency, move_in
 from tests.support.lab.edges import seconds_until
+from tests.support.lab.wordpress import Editor
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

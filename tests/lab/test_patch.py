@@ -2,7 +2,6 @@
 
 import json
 import time
-import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -10,20 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.audit.lists import EXPLOITED_FILE, TRACKER_FILE
 from holdfast.drills.history import Kind, of_kind
 from holdfast.lab.processes import find_running_machines
 from tests.support.lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
 from tests.support.lab.customers import Customers
 from tests.support.lab.measurements import Measured
+from tests.support.lab.patching import GAP_S, RUN_S, patch, set_up, suffix
 from tests.support.lab.updates import KERNEL, after_install, having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-RUN_S, GAP_S = 1200.0, 3.0
 STATE = "/var/lib/holdfast/patch"
 BOOT_ID = ("cat", "/proc/sys/kernel/random/boot_id")
-TRACKER = b"VERSION 1\nCVE-2026-1,,made up for this test\n\nopenssl,0,SHRF,99,\n\nopenssl,openssl\n"
 # The clock's service has it loaded, and nothing that needs a reboot.
 LIBRARY = "libnettle8t64"
 BAD = {
@@ -50,23 +47,6 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         # What Debian has published since the image was made.
         patch(set_up(made), "--all")
         yield made
-
-
-def set_up(shop: LabCluster) -> LabCluster:
-    shop.holdfast("apply", "-y", timeout_s=RUN_S)
-    (shop.folder / TRACKER_FILE).write_bytes(zlib.compress(TRACKER))
-    (shop.folder / EXPLOITED_FILE).write_text('{"vulnerabilities": [{"cveID": "CVE-2026-1"}]}')
-    return shop
-
-
-def patch(shop: LabCluster, *words: str, expect: int = 0) -> str:
-    done = shop.holdfast("patch", "-y", "--lists", str(shop.folder), *words, expect=expect, timeout_s=RUN_S)
-    print(done.stdout, done.stderr)
-    return done.stdout + done.stderr
-
-
-def suffix() -> str:
-    return f"+lab{time.time():.0f}"
 
 
 def record(shop: LabCluster, host: str, name: str) -> dict[str, object]:

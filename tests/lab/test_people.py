@@ -12,7 +12,7 @@ from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import Vault
 from holdfast.wire.client import asyncssh
 from tests.support.lab.cluster import LabCluster, lab_cluster, spec_of
-from tests.support.lab.credentials import all_replaced, opened_by, values_of
+from tests.support.lab.credentials import all_replaced, opened_by, rotate_until, values_of
 from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -50,17 +50,6 @@ def join(clone: LabCluster, key: str, expect: int = 0) -> str:
 
 def recovery_key(clone: LabCluster) -> str:
     return Vault.beside(clone.file).recovery_key
-
-
-def rotate_until(clone: LabCluster, *signs: str) -> None:
-    """Begin a rotation, and kill the command when it has said all of these, one after the other."""
-    with clone.running("rotate", "-y") as process:
-        assert process.stderr
-        said = [""]
-        for sign in signs:
-            while sign not in said[-1]:
-                said.append(process.stderr.readline())
-                assert said[-1], "".join(said)
 
 
 def test_a_colleague_joins_and_a_stolen_laptop_opens_nothing_after_a_rotation(

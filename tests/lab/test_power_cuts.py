@@ -17,7 +17,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from lab.test_patch import suffix
 
 from holdfast.runner.operation import plan_backup
 from holdfast.soak.receipts import Rewind
@@ -39,6 +38,7 @@ from tests.support.lab.checkout import (
 from tests.support.lab.cluster import LabCluster, Status, describe, own_cluster, short
 from tests.support.lab.disks import damage, disks
 from tests.support.lab.measurements import Measured
+from tests.support.lab.patching import suffix
 from tests.support.lab.power_cuts import COMMAND_S, Case, Command, cases, operator, victims
 from tests.support.lab.updates import having, publish
 

@@ -4,10 +4,10 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from lab.test_drills import played
 
 from tests.support.lab.checkout import MARIADB
 from tests.support.lab.cluster import LabCluster, own_cluster, spec_of
+from tests.support.lab.drills import played
 from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

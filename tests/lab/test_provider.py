@@ -10,27 +10,13 @@ import pytest
 from holdfast.components.keepalived.service.gateway import TAKEOVER_S
 from holdfast.lab.computer import run
 from tests.support.lab.cluster import LabCluster
-from tests.support.lab.edges import APP, machines, seconds_until, visit
+from tests.support.lab.command_provider import API, HOSTS, PORT, SPEC, VIP
+from tests.support.lab.edges import machines, seconds_until, visit
 from tests.support.lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-HOSTS = {"a": "10.93.0.11", "b": "10.93.0.12"}
-VIP, API, PORT = "10.94.0.100", "10.93.0.1", 8093
 TOKEN = "a-token-of-the-provider"
-ASK = f'curl -fsS -H @"$HOLDFAST_KEY_FILE" {API}:{PORT}'
-SPEC = f"""
-name: cloud
-hosts: {HOSTS}
-layers:
-  edge:
-    vip: {VIP}
-    announce:
-      command: {ASK}/$HOLDFAST_ADDRESS/$HOLDFAST_HOST
-      dry_run: {ASK}
-      key: token
-  app: {APP}
-"""
 
 
 class Provider(BaseHTTPRequestHandler):

@@ -4,36 +4,16 @@ import json
 import subprocess
 
 import pytest
-from lab.test_hosts import apply, name_hosts, start_machines
 
 from holdfast.components.gluster.build import MOUNT, PROGRAM, SERVER, VOLUMES
 from tests.support.lab.cluster import LabCluster, own_cluster
+from tests.support.lab.host_changes import apply, name_hosts, start_machines
 from tests.support.lab.measurements import Measured
+from tests.support.lab.shared_folders import COPY, FOLDER, SPEC, UPLOAD, WAIT_S
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-FOLDER, COPY = "/var/lib/app/uploads", "/var/lib/files/uploads/app"
-# As programs for uploads do: a new file, then its name; nobody asks for more (fsync). Arguments: prefix, count.
-UPLOAD = f"""
-import os, sys, time
-longest = 0
-for number in range(int(sys.argv[2])):
-    begun = time.monotonic()
-    with open("{FOLDER}/.new-" + sys.argv[1], "wb") as file:
-        file.write(os.urandom(100) * 1000)
-    os.rename(file.name, f"{FOLDER}/{{sys.argv[1]}}-{{number}}")
-    longest = max(longest, time.monotonic() - begun)
-    print(number, longest, flush=True)
-"""
 UPLOADS = 1000
-WAIT_S = 8.0
-SPEC = """\
-name: folder
-hosts: {a: 10.86.2.11, b: 10.86.2.12, c: 10.86.2.13}
-layers:
-  app: {source: well, command: python3 well.py, files: [uploads]}
-  uploads: {kind: files}
-"""
 
 
 def upload(cluster: LabCluster, host: str, dies: str) -> tuple[int, float]:

@@ -11,19 +11,10 @@ from holdfast.lab import partitions
 from holdfast.lab.computer import run
 from tests.support.lab.acme import authority, name_server
 from tests.support.lab.cluster import LabCluster
-from tests.support.lab.edges import APP, NAME, machines, seconds_until, visit
+from tests.support.lab.edges import NAME, machines, seconds_until, visit
+from tests.support.lab.site_traffic import HERE, NORTH, SOUTH, SPEC
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
-
-NORTH, SOUTH, HERE = "10.93.0.11", "10.94.0.11", "10.93.0.1"
-SPEC = f"""
-name: follow
-sites: {{north: {{}}, south: {{standby: true}}}}
-hosts: {{a: {NORTH}, z: {{address: {SOUTH}, site: south}}}}
-layers:
-  edge: {{plain_http: serve, announce: {{dns: {HERE}, key: dns.key}}}}
-  app: {APP}
-"""
 
 
 @pytest.fixture(scope="module")

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-from lab.test_soak import lab_for, streamed
 
 from tests.support.lab.old_bugs import BUGS, OldBug
+from tests.support.lab.soak import lab_for, streamed
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

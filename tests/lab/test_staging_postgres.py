@@ -1,10 +1,10 @@
 """A staging copy of an application that is no PHP site, and has PostgreSQL."""
 
 import pytest
-from lab.test_staging import password, remove, visit
 
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.engines import only
+from tests.support.lab.staging import password, remove, visit
 
 pytestmark = [
     pytest.mark.lab,

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from functools import partial
 
 import pytest
-from lab.test_shared_folders import COPY, FOLDER, SPEC
 
 from holdfast.components.gluster.build import PROGRAM, SCRUB, SERVER
 from tests.support.lab.cluster import LabCluster, own_cluster
 from tests.support.lab.edges import seconds_until
+from tests.support.lab.shared_folders import COPY, FOLDER, SPEC
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

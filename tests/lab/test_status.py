@@ -7,12 +7,12 @@ import xml.etree.ElementTree as ElementTree
 from pathlib import Path
 
 import pytest
-from test_runbook import commands
 
 from holdfast.runner.vault import Vault
 from holdfast.views.runbook import sections
 from tests.support.lab.cluster import KEPT_LAB, LabCluster
 from tests.support.lab.measurements import Measured
+from tests.support.runbook import commands
 
 pytestmark = pytest.mark.lab
 

@@ -1,15 +1,11 @@
 """Certificates are renewed by the hosts themselves, and nobody notices; after a year switched off as well."""
 
 import re
-from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
 
-from holdfast.host.certificates import LIFETIME
-from holdfast.model.parts import Certificate
-from holdfast.runner import authority
-from holdfast.runner.vault import Vault
+from tests.support.lab.certificates import RENEW, let_time_pass, on_all
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 
@@ -18,42 +14,8 @@ pytestmark = pytest.mark.lab
 # One line: whoever answers at ADDRESS PORT, how long is its certificate good? PostgreSQL wants to be asked for TLS.
 ASK = 'openssl s_client -connect "$1:$2" $3 </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256'
 SPOKEN_TLS = {443: "", 2379: "", 2380: "", 5432: "-starttls postgres", 6379: "", 8008: "", 26379: ""}
-RENEW = ("systemctl", "start", "holdfast-certificates.service")
 # etcd for clients and for members, Patroni's API: each wants a certificate of its own purpose.
 CLOSED = {2379: {"dcs"}, 2380: {"dcs"}, 8008: {"sql"}}
-# Everything the daily renewal does, but for the renewal.
-USE = """
-import sys
-from importlib.machinery import SourceFileLoader
-sys.path.insert(0, "/usr/local/lib/holdfast")
-renew = SourceFileLoader("renew", "/usr/local/lib/holdfast/pki-renew").load_module()
-print(*renew.renew_all([]), sep="\\n")
-"""
-
-
-def let_time_pass(cluster: LabCluster, left: timedelta) -> None:
-    """Exchange the certificates of all hosts for ones with so much time left, and have them used."""
-    values, design = Vault.beside(cluster.file).values_for(cluster.design, authority.now()), cluster.design
-    issued = authority.now() - LIFETIME + left
-    for member in design.members:
-        for part in design.parts[member]:
-            if isinstance(part, Certificate):
-                signer = authority.CertifiedKey(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
-                path = f"/var/lib/holdfast/certificates/{part.name}.pem"
-                cluster.inside(member.host, "tee", path, stdin=authority.issue(signer, part, issued).pem)
-    on_all(cluster, "python3", "-B", "-W", "ignore", "-c", USE)
-
-
-def renew_all(cluster: LabCluster) -> None:
-    """Give the hosts certificates as after 60 days: signed by their own issuers, so one link longer."""
-    let_time_pass(cluster, timedelta(days=20))
-    on_all(cluster, *RENEW)
-
-
-def on_all(cluster: LabCluster, *argv: str) -> None:
-    """Run a command on all hosts at once."""
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda host: cluster.inside(host, *argv, timeout_s=180), cluster.hosts))
 
 
 def served(cluster: LabCluster) -> dict[tuple[str, int], str]:

@@ -5,7 +5,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from lab.test_database_sites import (
+
+from holdfast.components.wireguard.build import KEYS, PORT, PROGRAM, UNIT
+from holdfast.lab.plan import Topology
+from holdfast.model.component import TUNNEL
+from tests.support.lab.cluster import LabCluster
+from tests.support.lab.credentials import rotate_until
+from tests.support.lab.customers import Customers
+from tests.support.lab.edges import seconds_until
+from tests.support.lab.measurements import Measured
+from tests.support.lab.providers import rented
+from tests.support.lab.sites import (
     APPLY_S,
     FOLLOWS_S,
     assert_loss_as_announced,
@@ -13,16 +23,6 @@ from lab.test_database_sites import (
     hosts_at,
     switch,
 )
-from lab.test_people import rotate_until
-
-from holdfast.components.wireguard.build import KEYS, PORT, PROGRAM, UNIT
-from holdfast.lab.plan import Topology
-from holdfast.model.component import TUNNEL
-from tests.support.lab.cluster import LabCluster
-from tests.support.lab.customers import Customers
-from tests.support.lab.edges import seconds_until
-from tests.support.lab.measurements import Measured
-from tests.support.lab.providers import rented
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

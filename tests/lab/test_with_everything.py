@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lab.test_tls import renew_all
 
 from tests.support.cpu_steal import LateError, LossError
+from tests.support.lab.certificates import renew_all
 from tests.support.lab.checkout import (
     LAYERS,
     MARIADB,

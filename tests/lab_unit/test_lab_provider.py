@@ -13,17 +13,11 @@ from holdfast.drills.clients.endpoints import applications
 from holdfast.lab import guest, owner, partitions, provider_rules, topology
 from holdfast.lab.api import digitalocean, generic, hetzner
 from holdfast.lab.api.cloud import MOVE_S, REQUEST_QUOTA, Cloud, Move, Request, resource_id
-from holdfast.lab.plan import LabError, LabPlan, MachinePlan, Topology, layout, plan_of, refuse_change, serialize_plan
+from holdfast.lab.plan import LabError, LabPlan, Topology, layout, plan_of, refuse_change, serialize_plan
 from holdfast.model.errors import UsageError
 from holdfast.runner.authority import new_authority
 from tests.support.lab.providers import PAGES, furnished, spec_on_page
-
-A, B = MachinePlan("a", "10.0.1.11", "198.51.100.11"), MachinePlan("b", "10.0.2.12", "198.51.100.12")
-VIP = "198.51.100.100"
-
-
-def a_plan(kind: Topology, **changes: Any) -> LabPlan:
-    return replace(LabPlan("shop", "10.0.0.0/16", (A, B), (), "", (VIP,), topology=kind), **changes)
+from tests.support.lab_plans import VIP, A, B, a_plan
 
 
 @pytest.mark.parametrize("kind", PAGES)

@@ -5,13 +5,13 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from test_contract import home
 
 from holdfast.components.prometheus.alerts import DEDICATED_ALERTS, HOST_ALERTS
 from holdfast.design.cluster_status import judge
 from holdfast.model.probes import Reading, State, worst
 from holdfast.model.warnings import Code, by_code
 from tests.support import project
+from tests.support.layouts import home
 
 SOURCES = {path: path.read_text() for path in sorted(project.COMPONENTS.parent.rglob("*.py"))}
 SEARCHES = {"startswith", "endswith", "find", "index", "count", "search", "match", "fullmatch", "findall"}

@@ -2,7 +2,6 @@
 
 import importlib
 import json
-import os
 import re
 import sys
 from collections.abc import Iterator
@@ -24,9 +23,9 @@ from holdfast.model.probes import Output
 from holdfast.views.go_live import ITEMS
 from tests.support import project
 from tests.support.cluster_files import example_design
+from tests.support.generated_pages import must_be_fresh
 from tests.support.project import ROOT
 
-UPDATE = os.environ.get("UPDATE_DOCS") == "1"
 EXAMPLE = ROOT / "cluster.yaml"
 BLOCK = re.compile(r"^`(?P<path>src/[^`]+)`\n\n```[a-z]+\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
@@ -35,13 +34,6 @@ YAML_BLOCK = re.compile(r"^```yaml\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FENCED = re.compile(r"^```.*?^```$", re.MULTILINE | re.DOTALL)
 LINE = 120
 PAGES = sorted(path for path in project.committed() if path.suffix == ".md")
-
-
-def must_be_fresh(path: Path, wanted: str) -> None:
-    if UPDATE:
-        path.write_text(wanted)
-    present = path.read_text() if path.exists() else ""
-    assert present == wanted, f"{project.name(path)} is stale: `make docs` writes it anew"
 
 
 def test_the_page_of_verbs_is_fresh() -> None:

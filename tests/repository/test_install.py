@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 from ruamel.yaml import YAML
-from test_tidy import must_be_empty
 
 from holdfast import __version__
 from holdfast.cli.demo import EXAMPLE
@@ -19,6 +18,7 @@ from holdfast.runner.errors import RunError
 from tests.support import project
 from tests.support.cli import a_shop
 from tests.support.lab.installed import run
+from tests.support.rules import must_be_empty
 
 
 def locked(name: str) -> dict[str, str]:

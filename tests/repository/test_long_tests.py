@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from scripts.long_tests import LAB_S, PAGE, TEST_S, Row, expected_s, git, in_step, longest_waiting, page, rows_of
-from test_docs import must_be_fresh
 
+from tests.support.generated_pages import must_be_fresh
 from tests.support.project import ROOT
 
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")

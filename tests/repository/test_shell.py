@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 from jinja2 import ChainableUndefined, Environment, FileSystemLoader
-from test_contract import probes
 
 from holdfast.components import registry
 from tests.support import project
+from tests.support.layouts import probes
 
 SHELLCHECK = str(Path(sys.executable).with_name("shellcheck"))
 SHEBANG = re.compile(rb"#!(/usr)?/bin/(env )?(ba)?sh\b")

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import project
+from tests.support.rules import core_files, must_be_empty, texts_of
 
 # `python -m holdfast` stands right of everything: it only calls the command line.
 ORDER = (
@@ -79,11 +80,6 @@ ORDINARY = {"app", "base", "pki", "firewall", "hardware", "staging", "watcher", 
 
 LINES_OF_FUNCTION = 70
 LINES_OF_FILE = 400
-
-
-def must_be_empty(faults: Iterable[str], why: str) -> None:
-    if found := sorted(set(faults)):
-        pytest.fail(f"{why}\n  " + "\n  ".join(found), pytrace=False)
 
 
 def ours() -> list[project.Import]:
@@ -159,16 +155,6 @@ def test_no_component_imports_another() -> None:
 @cache
 def component_names() -> frozenset[str]:
     return frozenset(path.name for path in project.COMPONENTS.iterdir() if (path / "__init__.py").exists())
-
-
-def core_files() -> list[Path]:
-    return [
-        path for path in project.committed() if path.is_relative_to(project.SRC) and path.suffix in (".py", ".j2")
-    ]
-
-
-def texts_of(path: Path) -> Iterable[tuple[int, str]]:
-    return project.texts(path) if path.suffix == ".py" else project.template_texts(path)
 
 
 def home_of(path: Path) -> str:

@@ -5,11 +5,10 @@ import re
 import sys
 from pathlib import Path
 
-from test_tidy import core_files, must_be_empty, texts_of
-
 from holdfast.model.programs import with_imports
 from holdfast.model.templates import submodules
 from tests.support import project
+from tests.support.rules import core_files, must_be_empty, texts_of
 
 # Who renames by itself, each with its reason.
 RENAMES_ITSELF = {

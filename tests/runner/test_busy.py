@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
 
+from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import spec
 
 

@@ -9,57 +9,19 @@ import pytest
 
 from holdfast.design.design import make_design
 from holdfast.model.component import Context
-from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Part, Step
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Spec
 from holdfast.runner import gate
-from holdfast.runner.cluster import Cluster, StaleError
+from holdfast.runner.cluster import StaleError
 from holdfast.runner.context import RunContext
 from holdfast.runner.converge import split_by_interruption
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.plan import Change, Plan, parse_saved_plan
+from holdfast.runner.plan import Change, parse_saved_plan
 from holdfast.runner.runs import past_runs
-from holdfast.runner.vault import Vault
-from holdfast.wire.base import Wire, WireError
-from tests.support.fake_machine import Machine
+from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS, spec
-
-
-class Lab:
-    """Three machines made of dicts and one cluster file."""
-
-    def __init__(self, folder: Path) -> None:
-        self.file = folder / "cluster.yaml"
-        self.machines = {name: Machine(name) for name in "abc"}
-        self.down: set[str] = set()
-        self.told: list[str] = []
-        self.toys = TOYS
-
-    def roles(self, **roles: str) -> None:
-        for host, role in roles.items():
-            self.machines[host].probes[f"store@{host}/role"] = {"exit_code": 0, "stdout": role, "stderr": ""}
-
-    def cluster(self, wanted: Spec | None = None, gate_timeout_s: float = 1.0) -> Cluster:
-        async def connect(host: str) -> Wire:
-            if host in self.down:
-                raise WireError(f"{host}: no answer")
-            return self.machines[host].wire()
-
-        def tell(event: Event) -> None:
-            self.told.append(event.text)
-
-        design = make_design(wanted or spec(), self.toys)
-        return Cluster(self.file, design, Vault.beside(self.file), connect, tell, gate_timeout_s)
-
-    def plan(self, wanted: Spec | None = None) -> Plan:
-        return asyncio.run(self.cluster(wanted).plan())
-
-    def apply(self, wanted: Spec | None = None, plan: Plan | None = None) -> None:
-        cluster = self.cluster(wanted)
-        asyncio.run(cluster.apply(plan or asyncio.run(cluster.plan())))
 
 
 @pytest.fixture

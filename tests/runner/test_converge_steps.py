@@ -3,11 +3,10 @@
 from dataclasses import replace
 from pathlib import Path
 
-from test_converge import Lab
-
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, Part, Step
 from holdfast.model.probes import APPLY, Output, Probe, Reading, State
+from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS, spec
 
 

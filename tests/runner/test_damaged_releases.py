@@ -10,8 +10,6 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
-from test_onhost_files import packed
 
 from holdfast.host import files
 from holdfast.host.ledger import read_ledger
@@ -21,6 +19,8 @@ from holdfast.runner.onhost import manifests, unpack
 from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.releases import Releases
+from tests.support.archives import packed
+from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS
 
 FILM = sha256(b"large").hexdigest()

@@ -4,7 +4,6 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
 
 from holdfast.design.design import make_design
 from holdfast.model.logs import LogLine, LogQuery
@@ -16,6 +15,7 @@ from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.journals import EPOCH
 from holdfast.wire.base import Wire
+from tests.support.fake_cluster import Lab
 from tests.support.fake_wire import FakeWire
 from tests.support.toy_engines import TOYS, spec
 

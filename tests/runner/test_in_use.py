@@ -5,11 +5,11 @@ import json
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
 
 from holdfast.model.parts import Effect
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.plan import parse_saved_plan
+from tests.support.fake_cluster import Lab
 
 
 def test_what_an_update_has_replaced_is_restarted_one_by_one_with_the_leader_last(tmp_path: Path) -> None:

@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
 
 from holdfast.design.design import Design, make_design
 from holdfast.model.component import Context
@@ -18,6 +17,7 @@ from holdfast.model.restore import PreparedReleasesQuery
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import MatchRelease, Operation
 from holdfast.wire.base import WireError
+from tests.support.fake_cluster import Lab
 from tests.support.toy_engines import TOYS, spec
 
 

@@ -5,7 +5,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
 
 from holdfast.cli.switchover import plan_switchover
 from holdfast.model.task import Task
@@ -14,6 +13,7 @@ from holdfast.runner.lock import LockedError, measurement_lock
 from holdfast.runner.operation import Operation
 from holdfast.runner.runs import past_runs
 from holdfast.wire.base import WireError
+from tests.support.fake_cluster import Lab
 
 
 @pytest.fixture

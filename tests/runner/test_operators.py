@@ -7,7 +7,6 @@ import time
 from pathlib import Path
 
 import pytest
-from test_audit import facts
 
 from holdfast.audit.access import find_unlisted_keys
 from holdfast.components.base.service import operators
@@ -18,6 +17,7 @@ from holdfast.runner.onhost.audit import parse_authorized_key
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
+from tests.support.audit import facts
 
 PRIVATE = asyncssh.generate_private_key("ssh-ed25519")
 ANN, BOB = (

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_contract import home
 
 from holdfast.components import registry
 from holdfast.design.design import make_design
@@ -28,6 +27,7 @@ from holdfast.runner.root_causes import (
     units_of,
 )
 from tests.support import project
+from tests.support.layouts import home
 
 NOW_S = 1_800_000_000.0
 

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from test_state import KEY, another, recovery_key
 
 from holdfast.cli.common import open_design
 from holdfast.components.postgres.service import roles
@@ -20,6 +19,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.manifest import content
 from holdfast.runner.vault import Vault
 from tests.support.cli import Desk, a_shop, released
+from tests.support.state import KEY, another, recovery_key
 
 pytestmark = pytest.mark.slow
 Values = dict[str, str]

@@ -2,7 +2,6 @@
 
 import base64
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -15,10 +14,9 @@ from holdfast.model.errors import Exit
 from holdfast.model.parts import Directory
 from holdfast.runner.onhost import state, storage
 from tests.support.cli import Desk, Settled, a_shop, released
+from tests.support.state import ELSEWHERE, KEY, another, recovery_key
 
 pytestmark = pytest.mark.slow
-
-KEY = "HOLDFAST_RECOVERY_KEY"
 
 
 @pytest.fixture
@@ -27,19 +25,6 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     (tmp_path / "ann").mkdir()
     a_shop(tmp_path / "ann")
     return released(Desk(tmp_path / "ann", monkeypatch, capsys), "first", "second")
-
-
-def another(desk: Desk) -> Desk:
-    """The same servers, seen from a folder with the cluster file alone."""
-    folder = desk.folder.parent / "bob"
-    shutil.copytree(desk.folder, folder, ignore=shutil.ignore_patterns(".holdfast"))
-    return Desk(folder, desk.monkeypatch, desk.capsys, desk.machines, desk.down)
-
-
-def recovery_key(desk: Desk) -> str:
-    code, printed, _ = desk.holdfast("state", "key")
-    assert code == Exit.OK
-    return printed.strip()
 
 
 def test_a_new_computer_goes_on_with_the_recovery_key_alone(desk: Desk) -> None:
@@ -152,11 +137,6 @@ def test_an_older_copy_does_not_take_the_place_of_what_a_folder_knows(desk: Desk
     code, _, said = desk.holdfast("join", "--from", str(copy))
     assert (code, "nothing was changed" in said) == (Exit.ERROR, True)
     assert desk.files() == before
-
-
-ELSEWHERE = """  backup:
-    to: [{s3: {endpoint: store.example.org, bucket: shop-backups, access_key: me, secret_key: s3.key}}]
-"""
 
 
 def test_after_a_fire_a_new_server_gets_the_state_from_the_storage(desk: Desk) -> None:

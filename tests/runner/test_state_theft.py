@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from test_state import ELSEWHERE, KEY, another, recovery_key
 
 from holdfast.cli import common
 from holdfast.design.load import load
@@ -18,6 +17,7 @@ from holdfast.wire.base import Address, Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
 from tests.support.cli import Desk, Settled, a_shop, released
 from tests.support.fake_machine import Data
+from tests.support.state import ELSEWHERE, KEY, another, recovery_key
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_contract import probes as probes_of_component
-from test_converge import Lab
 
 from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, find_excused, objections_to_leave
 from holdfast.host import commands, probing
@@ -29,7 +27,9 @@ from holdfast.runner.errors import UnreachableError
 from holdfast.runner.onhost import act, connect, look, processes, survey
 from holdfast.runner.onhost.processes import Unanswered
 from holdfast.runner.onhost.protocol import Data
+from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
+from tests.support.layouts import probes as probes_of_component
 from tests.support.toy_engines import spec
 
 LATE = {"exit_code": 124, "stdout": "", "stderr": "timed out after 3 s"}

@@ -10,7 +10,6 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from test_transition import DATABASE, design, way
 
 from holdfast.design.layout import layout_from_json, layout_of
 from holdfast.design.transfers import layout_during_transfers
@@ -27,6 +26,7 @@ from holdfast.runner.transition import Transition
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from tests.support.fake_wire import FakeWire
+from tests.support.transitions import DATABASE, design, way
 
 LAYERS = f"{DATABASE}, backup: {{}}, logs: {{}}, metrics: {{}}"
 BUCKET = "{s3: {endpoint: store.example.org, bucket: far, access_key: me, secret_key: s3.key}}"

@@ -2,17 +2,14 @@
 
 import asyncio
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
 
 from holdfast.components.watcher.service.protocol import decide
 from holdfast.components.watcher.service.values import HostIdentity, Observed, Snapshot, WatcherKey
-from holdfast.design.design import Design
 from holdfast.design.layout import layout_of
-from holdfast.design.transition import Phase, describe_transition, plan_phases, transition_obstacles
+from holdfast.design.transition import describe_transition, plan_phases, transition_obstacles
 from holdfast.model.contract import Membership
 from holdfast.model.event import Event
 from holdfast.model.member import Member
@@ -22,24 +19,12 @@ from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.membership import forget_commands, non_interrupting_parts
 from holdfast.runner.plan import Change, parse_saved_plan
 from holdfast.runner.transition import read_layout
-from tests.support.cluster_files import build_design
+from tests.support.fake_cluster import Lab
 from tests.support.fake_machine import Machine
 from tests.support.toy_engines import STORE, TOYS, spec
+from tests.support.transitions import DATABASE, design, way
 
-DATABASE = "database: {}"
 FILES = "app: {source: shop, command: shop, files: [uploads]}, uploads: {kind: files}"
-
-
-@cache
-def design(hosts: str, layers: str = DATABASE) -> Design:
-    """Each letter is a host, at an address of its own; a capital is the same machine by another name."""
-    named = (f"{each if each.islower() else f'new-{each.lower()}'}: 10.0.0.{ord(each.lower())}" for each in hosts)
-    text = f"name: x\nhosts: {{{', '.join(named)}}}\nlayers: {{{layers}}}\n"
-    return build_design(text)
-
-
-def way(old: str, new: str, dead: str = "", layers: str = DATABASE) -> tuple[Phase, ...]:
-    return plan_phases(layout_of(design(old, layers)), design(new, layers), frozenset(dead))
 
 
 @pytest.mark.slow

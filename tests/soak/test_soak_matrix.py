@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 from scripts.soak_matrix import all_features, as_toml, names, page, reported_run
-from test_docs import must_be_fresh
 
 import holdfast.cli
 from holdfast.cli.common import open_design, refuse_exits
@@ -27,6 +26,7 @@ from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Kind, plan_steps, unsupported_reason
 from holdfast.soak.record import MATRIX_PAGE, Bug, Record, SoakRun, read_record
 from holdfast.soak.till_source import write_code
+from tests.support.generated_pages import must_be_fresh
 from tests.support.lab.soak_files import (
     CONTAINER,
     FILES,

@@ -1,5 +1,6 @@
 """The command line in this process, before servers that are as their design wants them but for the application."""
 
+import io
 import shutil
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
@@ -148,3 +149,8 @@ def released(desk: Desk, *marks: str) -> Desk:
     shutil.copytree(desk.folder, copy, symlinks=True)
     _RELEASED[marks] = copy, deepcopy(desk.machines)
     return desk
+
+
+class Keyboard(io.StringIO):
+    def isatty(self) -> bool:
+        return True

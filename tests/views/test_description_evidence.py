@@ -3,12 +3,12 @@
 from typing import Any
 
 import pytest
-from test_description import document, row, rows, subject
 
 from holdfast.drills.record_json import as_json
 from holdfast.runner.runs import RunSummary
 from holdfast.views.description.subject import Record
 from tests.support import drill_results
+from tests.support.description import document, row, rows, subject
 
 pytestmark = pytest.mark.slow
 

@@ -3,14 +3,14 @@
 import re
 
 import pytest
-from test_description import FILES, WITH_FILES, document, file_of, row, subject
-from test_failures import design
 
 from holdfast.cli.measurements import estimate_move
 from holdfast.views.description.markdown import render_description
 from holdfast.views.description.page import render_description_html
 from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Subject
+from tests.support.description import FILES, WITH_FILES, document, file_of, row, subject
+from tests.support.failures import design
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,6 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from test_alerts import design
 
 from holdfast.audit.tls import Endpoint, Handshake
 from holdfast.design.cluster_status import Status, judge
@@ -25,6 +24,7 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.runs import RunSummary
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.go_live import ITEMS, MAX_AGE, Facts, evaluate_checklist
+from tests.support.alerts import design
 from tests.support.cli import Desk, a_shop
 
 NOW = datetime(2027, 1, 2, tzinfo=UTC)

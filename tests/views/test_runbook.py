@@ -5,9 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
-from markdown_it import MarkdownIt
 from scripts import alerts_page
-from test_alerts import TEXT, design, settings
 from typer.testing import CliRunner
 
 from holdfast.cli import app
@@ -22,14 +20,8 @@ from holdfast.model.warnings import Code
 from holdfast.views.runbook import DOCS, PAGES, runbook_page, sections
 from holdfast.views.status import problem_report
 from tests.support import project
-
-
-def commands(markdown: str) -> list[str]:
-    """Return the commands of Holdfast in code blocks, sentences and tables."""
-    tokens = (each for block in MarkdownIt().parse(markdown) for each in (block, *(block.children or ())))
-    code = (each.content for each in tokens if each.type in ("code_block", "fence", "code_inline"))
-    lines = (line.removeprefix("sudo ") for each in code for line in re.split(r"\n(?! )", each))
-    return [line for line in lines if line.startswith("holdfast ")]
+from tests.support.alerts import TEXT, design, settings
+from tests.support.runbook import commands
 
 
 @pytest.mark.parametrize("page", [*PAGES, "how-to/go-live.md"])

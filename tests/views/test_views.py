@@ -1,12 +1,11 @@
 """What a person reads: snapshots of every page of text."""
 
-import io
 from dataclasses import replace
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
-from rich.console import Console, RenderableType
+from rich.console import Console
 from rich.text import Text
 
 from holdfast.design.explain import Setting
@@ -23,13 +22,7 @@ from holdfast.views.status import StatusView
 from holdfast.views.tables import explain_lines, findings_lines, history_lines
 from holdfast.views.text import clean, counted, format_list
 from tests.support.diagram_cluster import host_down, make, status_of
-
-
-def shown(page: RenderableType, width: int = 100, terminal: bool = False) -> str:
-    file = io.StringIO()
-    console = Console(file=file, width=width, force_terminal=terminal, color_system="standard" if terminal else None)
-    console.print(page, soft_wrap=True)
-    return file.getvalue()
+from tests.support.views import shown
 
 
 def test_status_of_a_healthy_cluster_fits_one_screen_without_a_word_too_many() -> None:

@@ -4,7 +4,6 @@ import json
 from pathlib import Path
 
 import pytest
-from test_sites import FILE, design
 
 from holdfast.components.announcer.build import settings
 from holdfast.components.announcer.service.announce import main
@@ -13,6 +12,7 @@ from holdfast.host.hooks import last_words
 from holdfast.model.announce import Announce
 from holdfast.model.member import Member
 from tests.support.cluster_files import build_design, build_spec
+from tests.support.sites import FILE, design
 
 
 @pytest.mark.slow

@@ -3,7 +3,6 @@
 import re
 
 import pytest
-from test_applications import refused
 
 from holdfast.components.app.spec import ids_of
 from holdfast.components.firewall.build import OUTGOING
@@ -14,6 +13,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
 from holdfast.model.terms import LocalCacheTerms, LockTerms
+from tests.support.applications import refused
 from tests.support.cluster_files import build_spec
 
 TEXT = """\

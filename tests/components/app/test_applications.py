@@ -7,46 +7,21 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from test_contract import units
 
 from holdfast.components.app.readings import read_page
-from holdfast.design.design import Design, make_design, weaknesses
+from holdfast.design.design import Design, weaknesses
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.drills.clients.endpoints import applications
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, File, Package, Unit, User
 from holdfast.model.probes import Output
 from holdfast.runner.authority import new_authority
+from tests.support.applications import TEXT, design, file, refused
 from tests.support.cluster_files import build_spec
+from tests.support.layouts import units
 
-TEXT = """\
-name: office
-hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
-layers:
-  edge: {vip: 10.5.0.100}
-  app: {domains: [shop.example.org, www.example.org], source: shop, command: python3 -m shop}
-  news: {kind: app, domains: [news.example.org], package: miniflux, command: miniflux, hosts: [a, b]}
-  wiki: {kind: app, domains: [www.example.org], path: /wiki, source: wiki, command: python3 -m wiki}
-  database: {}
-"""
 GALERA, POSTGRES = Member("galera", "a"), Member("postgres", "a")
-
-
-def design(text: str = TEXT) -> Design:
-    return make_design(parse(text, "cluster.yaml", lambda path, _layer: path[0] * 64))
-
-
-def refused(text: str) -> str:
-    with pytest.raises(SpecError) as caught:
-        build_spec(text)
-    return str(caught.value)
-
-
-def file(made: Design, member: str, path: str) -> str:
-    parts = made.parts[Member(*member.split("@"))]
-    return next(part.content for part in parts if isinstance(part, File) and part.path == path)
 
 
 def test_each_has_its_own_unit_user_port_and_release() -> None:

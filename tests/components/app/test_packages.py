@@ -10,7 +10,6 @@ from functools import cache, partial
 from pathlib import Path
 
 import pytest
-from test_applications import design, file, refused
 
 from holdfast.components.galera.service import relay as mariadb
 from holdfast.components.haproxy.readings import read_relays
@@ -28,6 +27,7 @@ from holdfast.runner.journals import FIELDS, search_journal
 from holdfast.runner.log_excerpts import JournalLine, failure_line
 from holdfast.runner.vault import Vault
 from tests.support import project
+from tests.support.applications import design, file, refused
 from tests.support.fake_wire import FakeWire
 
 EXAMPLE = project.ROOT / "examples/packages/cluster.yaml"

@@ -18,22 +18,7 @@ from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 from holdfast.model.probes import Output, State
-from tests.support.cluster_files import build_design
-
-TEXT = """\
-name: shop
-hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
-layers:
-  app:
-    source: shop
-    command: python3 -m shop
-    workers: {mail: {command: python3 mail.py}, import: {command: python3 import.py, single: true}}
-    schedule: {clean: {command: python3 clean.py, at: "03:00"}}
-"""
-
-
-def design(text: str = TEXT) -> Design:
-    return build_design(text)
+from tests.support.workers import TEXT, design
 
 
 def files(made: Design) -> dict[str, str]:

@@ -5,14 +5,14 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from test_identities import files
-from test_workers import design
 
 from holdfast.components.etcd.service.locks import BURST, WRITES_PER_S, Broker, RateLimit, Refused, Request
 from holdfast.design.design import Design, weaknesses
 from holdfast.host.dcs import DcsError
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File
+from tests.support.layouts import files
+from tests.support.workers import design
 
 JOB = ", schedule: {x: {command: x, at: hourly}}"
 TEXT = f"""\

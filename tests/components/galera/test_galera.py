@@ -1,7 +1,6 @@
 """Who starts a cluster of Galera, who writes, and what applications and people are told."""
 
 import random
-from collections.abc import Mapping
 from dataclasses import replace
 from itertools import combinations, product
 
@@ -30,19 +29,7 @@ from holdfast.components.galera.service.roles import (
 from holdfast.components.galera.service.state import MemberState, state_from_answer
 from holdfast.model.probes import Output, State
 from tests.support.effort import tries
-
-ORDER = ("a", "b", "c")
-CLUSTER = "11111111-2222-3333-4444-555555555555"
-
-
-def ready(position: int, without: tuple[str, ...] = ()) -> Answer:
-    return Answer(READY, CLUSTER, position, without=frozenset(without))
-
-
-def starters(answers: Mapping[str, Answer]) -> list[str]:
-    """Those that start a cluster, if each member that is ready hears these answers."""
-    own = (name for name in answers if answers[name].phase == READY)
-    return [name for name in own if decide(name, ORDER, answers).act == "start"]
+from tests.support.galera import CLUSTER, ORDER, ready, starters
 
 
 def test_the_first_member_starts_a_new_cluster() -> None:

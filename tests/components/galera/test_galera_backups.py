@@ -9,13 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_galera_programs import member_a
 
 from holdfast.components.galera.service import archive
 from holdfast.components.galera.service.archive import describe_repository, due_repositories
 from holdfast.components.galera.service.archive_progress import Progress, RepositoryState
 from holdfast.components.galera.service.catalog import (
-    Entry,
     NoBackupError,
     binlogs_after,
     choose_base_backup,
@@ -32,18 +30,11 @@ from holdfast.components.galera.service.state import MemberState, RecoveryTarget
 from holdfast.components.restic.service.repository import Snapshot
 from holdfast.components.restic.service.retention import expired_streams
 from holdfast.model.backup_schedule import last_scheduled
+from tests.support.backups import full, log
+from tests.support.galera import member_a
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
 DAY = 86400.0
-
-
-def full(ended: float, after: int, history: str = "one", place: str = "b") -> Entry:
-    return Entry(place, f"f{ended:.0f}", "all", "c", ended - 10, ended, 1, 1, True, history, after)
-
-
-def log(after: int, upto: int, begun: float, host: str = "c", history: str = "one") -> Entry:
-    name = f"binlog.{after}"
-    return Entry("b", f"{host}{upto}", name, host, begun, begun, 1, 1, False, history, after, upto, begun - 5)
 
 
 def test_the_log_of_one_member_goes_on_where_that_of_another_ends() -> None:

@@ -4,8 +4,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_galera import ORDER, ready, starters
-from test_galera_programs import REPLICA, WRITER, member_a
 
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import corruption, datadir, drift, run, switchover
@@ -18,6 +16,7 @@ from holdfast.host.errors import Failed
 from holdfast.model.probes import Output, State
 from holdfast.model.site_state import Report, Term
 from holdfast.model.warnings import Code
+from tests.support.galera import ORDER, REPLICA, WRITER, member_a, ready, starters
 
 
 def crashed(name: str, position: int, members: str) -> Answer:

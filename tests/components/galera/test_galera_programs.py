@@ -1,9 +1,8 @@
 """What MariaDB's programs on servers decide and do, also when a step fails: with a scripted server and peers."""
 
-import json
 import socket
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from http.client import HTTPResponse
@@ -12,7 +11,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from test_peers import certified, one_call
 
 from holdfast.components.galera.service import facts, force, guard, reload, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
@@ -20,34 +18,8 @@ from holdfast.components.galera.service.session import Disconnected, NotRunning,
 from holdfast.components.galera.service.state import MemberState, Restore, Seeding, dump_without_none
 from holdfast.host import peers, records
 from holdfast.host.errors import Failed, TimedOut
-
-WRITER = MemberState(RUNS, "writer", state=4, members=("a", "b", "c"))
-REPLICA = replace(WRITER, role="replica")
-
-
-class Scripted(Session):
-    """Answers a statement by the first key of ``script`` that it contains, and any other with no rows."""
-
-    def __init__(self, script: dict[str, Sequence[str] | Failed]) -> None:
-        super().__init__()
-        self.script = script
-        self.statements: list[str] = []
-
-    def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
-        self.statements.append(statement)
-        answer = next((each for key, each in self.script.items() if key in statement), ())
-        if isinstance(answer, Failed):
-            raise answer
-        return list(answer)
-
-    def ran(self, *beginnings: str) -> list[str]:
-        return [each for each in self.statements if each.startswith(beginnings)]
-
-
-def member_a(folder: Path) -> facts.Facts:
-    known: dict[str, Any] = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
-    known |= {name: folder / name for name in ("starting", "leaving", "seen", "ended")}
-    return facts.Facts(**known | {"own": "a", "members": dict.fromkeys("abc", ""), "domain": 1})
+from tests.support.galera import REPLICA, WRITER, Scripted, member_a, server
+from tests.support.tls import certified, one_call
 
 
 @pytest.fixture
@@ -123,11 +95,6 @@ def killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     for name in ("RECEIVED", "ARCHIVED"):
         monkeypatch.setattr(status, name, tmp_path / name)
     return found
-
-
-def server(component: str = "Primary", writer: str = "a") -> Scripted:
-    variables = {"wsrep_cluster_status": component, "wsrep_ready": "ON", "wsrep_local_state": "4"}
-    return Scripted({"OBJECTAGG": [json.dumps(variables)], "SELECT name": [writer], "node_name": ["a", "b"]})
 
 
 @pytest.mark.usefixtures("killed")

@@ -7,7 +7,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from test_galera_programs import member_a, server
 
 from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
 from holdfast.components.galera.service.archive_progress import RepositoryState
@@ -17,6 +16,7 @@ from holdfast.components.galera.service.restore_journal import read_ended_histor
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
+from tests.support.galera import member_a, server
 
 JOB = Restore("latest", "7.0", left="one", goal=RecoveryTarget("one"), host="a", former="b")
 

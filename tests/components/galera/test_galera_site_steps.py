@@ -6,7 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_galera_programs import Scripted, member_a
 
 from holdfast.components.galera.service import facts, replication, site
 from holdfast.components.galera.service.session import SqlError
@@ -14,6 +13,7 @@ from holdfast.components.galera.service.standby import Heartbeat, Lineage
 from holdfast.host import records, sites
 from holdfast.host.errors import Failed
 from holdfast.model.site_state import Message, Report, SiteView, Term
+from tests.support.galera import Scripted, member_a
 
 BEAT = Heartbeat(7, "north", 1, origin="shop")
 FAR_WRITER = Report(2, True, False, False, [9], 0.0, {"history": "h", "origin": "shop", "token": "", "opened": 0})

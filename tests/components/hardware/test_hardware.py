@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 from rich.console import Console
-from test_contract import design
 
 from holdfast.components.hardware.readings import read_report
 from holdfast.components.hardware.service import history, smart, sysfs
@@ -16,6 +15,7 @@ from holdfast.design.cluster_status import Status, judge
 from holdfast.model.probes import Output, Reading, State
 from holdfast.views.status import StatusView
 from tests.support.device_samples import Json, ata, nvme, sas, write_sysfs
+from tests.support.layouts import design
 
 DISK = smart.parse_disk("sda", ata())
 

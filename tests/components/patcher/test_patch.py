@@ -12,21 +12,16 @@ from holdfast.components.patcher.service.apt import Installed
 from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth
 from holdfast.components.patcher.service.patch_steps import merge_updates
 from holdfast.components.patcher.service.pending import filter_unfixed
-from holdfast.design.design import Design
 from holdfast.host import records
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.updates import Order, Pending, Phase, Turn, Update, read_updates
 from holdfast.runner.patching import find_hosts_to_roll_back, plan_patch_steps
-from tests.support.cluster_files import build_design, cluster_file
+from tests.support.patching import design
 
 TLS, ZONES = Update("libssl3t64", "1", "2"), Update("tzdata", "1", "2")
 WELL = ClusterHealth("a", [MemberHealth("sql", host, True, "ok", standby=host != "a") for host in "abc"])
-
-
-def design(layers: str = "database: {hosts: [a, b, c]}", every: str = "Sun 03:00") -> Design:
-    return build_design(cluster_file(layers, hosts="abcd", extra=f"patch: {{every: '{every}'}}\n"))
 
 
 def down(*hosts: str) -> ClusterHealth:

@@ -8,8 +8,6 @@ from threading import Thread
 from typing import Any
 
 import pytest
-from test_patch import design
-from test_peers import certified
 
 from holdfast.components.patcher.service import apt, patch_steps, queries, restarts, state
 from holdfast.components.patcher.service.state import Drain, Facts, GivenOrder, LocalMember, Outcome
@@ -19,6 +17,8 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Reading, State
 from holdfast.model.updates import Order, Phase, Turn
+from tests.support.patching import design
+from tests.support.tls import certified
 
 
 def designed() -> Facts:

@@ -5,13 +5,13 @@ import shutil
 from pathlib import Path
 
 import pytest
-from test_all_lost import read, write
 
 from holdfast.components.pgbackrest.build import SENT
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import cluster_state as state
 from holdfast.host import records
 from holdfast.model.probes import Output, State
+from tests.support.file_backups import read, write
 
 
 @pytest.mark.parametrize(

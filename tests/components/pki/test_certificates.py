@@ -2,7 +2,6 @@
 
 import json
 import os
-import subprocess
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -30,6 +29,7 @@ from holdfast.runner.authority import (
 )
 from holdfast.runner.manifest import serialize_for_act, serialize_for_look
 from holdfast.runner.onhost import act, certificates, look
+from tests.support.tls import accepts
 
 WANTED = Certificate("pki/host/a", "a", ("a", "localhost"), ("10.0.0.1", "127.0.0.1"))
 OTHER = Certificate("pki/host/b", "b", ("b", "localhost"), ("10.0.0.2", "127.0.0.1"))
@@ -38,14 +38,6 @@ Data = dict[str, Any]
 
 def loaded(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
-
-
-def accepts(folder: Path, root: CertifiedKey, chain: str) -> bool:
-    """Whether OpenSSL, as strict as Python is with it, trusts a chain (its first certificate counts)."""
-    (folder / "root").write_text(root.certificate)
-    (folder / "chain").write_text(chain)
-    files = ("-CAfile", str(folder / "root"), "-untrusted", str(folder / "chain"), str(folder / "chain"))
-    return subprocess.run(["openssl", "verify", "-x509_strict", *files], capture_output=True).returncode == 0
 
 
 # The authorities

@@ -6,8 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_certificates import accepts
-from test_converge import Lab
 
 from holdfast.design.design import Design, make_design
 from holdfast.model.component import Context
@@ -16,6 +14,9 @@ from holdfast.model.parts import Certificate, Effect, File, Part, value, values_
 from holdfast.runner.authority import CertifiedKey, now
 from holdfast.runner.vault import Vault
 from tests.support.cluster_files import build_design
+from tests.support.fake_cluster import Lab
+from tests.support.layouts import files
+from tests.support.tls import accepts
 from tests.support.toy_engines import STORE, TOYS
 
 # Three servers with databases, one with an application only, and one that keeps backups; every kind of layer.
@@ -45,14 +46,6 @@ TRUST = re.compile(
 @pytest.fixture(scope="module")
 def design() -> Design:
     return build_design(TEXT)
-
-
-def files(made: Design) -> dict[str, dict[str, File]]:
-    """Return the files of each host by their path."""
-    found: dict[str, dict[str, File]] = {host.name: {} for host in made.spec.hosts}
-    for member, parts in made.parts.items():
-        found[member.host] |= {part.path: part for part in parts if isinstance(part, File)}
-    return found
 
 
 def test_a_host_has_identities_for_what_its_members_need_only(design: Design) -> None:

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_databases import design
 
 from holdfast.components.postgres.service import recovery_target, restore, roles, start
 from holdfast.components.postgres.service.configtest import quote_value, read_parameters
@@ -16,6 +15,7 @@ from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from tests.support.databases import Keys, facts
+from tests.support.several_databases import design
 
 
 @pytest.mark.parametrize(

@@ -6,42 +6,19 @@ from typing import Any
 
 import pytest
 from ruamel.yaml import YAML
-from test_contract import SAMPLES, home, probes
-from test_contract import probe_of as probe_of_sample
 
 from holdfast.components.prometheus.service.members import metrics
-from holdfast.design.design import Design
 from holdfast.design.errors import SpecError
 from holdfast.host.probing import probe_of
 from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
-from holdfast.model.parts import File, readable
 from holdfast.model.probes import Output, Reading, State, reading_of
 from holdfast.model.programs import _serialize_probe, with_imports
 from holdfast.model.warnings import Code
 from tests.support import project
-from tests.support.cluster_files import build_design
-
-TEXT = """\
-name: shop
-hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
-layers:
-  database: {}
-  metrics:
-    hosts: [a, b]
-    alerts: [{mail: {to: [ops@example.org], server: "mx:587", sender: me@example.org, user: me, password: mail.key}},
-             {slack: slack.url}]
-"""
-
-
-def design(text: str = TEXT) -> Design:
-    return build_design(text)
-
-
-def settings(made: Design, host: str, name: str) -> Any:
-    parts = made.parts[Member("prometheus", host)]
-    found = next(part for part in parts if isinstance(part, File) and part.path == f"/etc/prometheus/{name}")
-    return json.loads(readable(found.content).partition("\n")[2])
+from tests.support.alerts import TEXT, design, settings
+from tests.support.layouts import SAMPLES, home, probes
+from tests.support.layouts import probe_of as probe_of_sample
 
 
 def test_two_hosts_keep_the_metrics_of_all() -> None:

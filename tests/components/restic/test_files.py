@@ -1,7 +1,6 @@
 """Files of applications: who saves them, where, and which backup is taken."""
 
 import json
-from typing import Any
 
 import pytest
 
@@ -10,7 +9,7 @@ from holdfast.components.restic.service import repository
 from holdfast.components.restic.service.repository import Listing, Snapshot
 from holdfast.components.restic.service.restoring import find_best_backup
 from holdfast.components.restic.service.settings import Repository, ResticSettings
-from holdfast.design.design import Design, weaknesses
+from holdfast.design.design import weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.host.commands import Result
 from holdfast.host.errors import Failed
@@ -19,28 +18,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
 from holdfast.runner.fleet import find_unlisted_backups
-from tests.support.cluster_files import build_design
-
-TEXT = """\
-name: shop
-hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3, d: 10.5.0.4}
-layers:
-  wiki: {kind: app, domains: [wiki.example.org], source: wiki, command: wiki, hosts: [a], files: [uploads/, keys]}
-  app: {source: app, command: app, domains: [example.org], hosts: [b]}
-  database: {hosts: [a, b, c]}
-  backup: {to: [{hosts: [d]}, {sftp: {server: "box:23", user: me, path: /home/b, key: k, known_hosts: h}},
-                {s3: {endpoint: "store:9000", bucket: shop, access_key: me, secret_key: s}}]}
-"""
-
-
-def design(text: str = TEXT) -> Design:
-    return build_design(text)
-
-
-def settings(made: Design, host: str) -> dict[str, Any]:
-    parts = made.parts[Member("restic", host)]
-    found = next(part for part in parts if isinstance(part, File) and part.path.endswith("/files.json"))
-    return dict(json.loads(found.content))
+from tests.support.file_backups import TEXT, design, settings
 
 
 def test_hosts_with_files_save_them_and_only_those_that_keep_backups_are_there_besides() -> None:

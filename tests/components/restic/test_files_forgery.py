@@ -7,8 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_all_lost import WITH_RESTIC, read, write
-from test_files_restore import uploads
 
 from holdfast.components.restic.inventory import read_inventory
 from holdfast.components.restic.service import backups, receipts, repository, restoring, retention, settings, streams
@@ -17,8 +15,8 @@ from holdfast.host import records
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.model.probes import Output
+from tests.support.file_backups import WITH_RESTIC, read, write
 
-__all__ = ["uploads"]
 pytestmark = [pytest.mark.slow, WITH_RESTIC]
 
 

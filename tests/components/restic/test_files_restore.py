@@ -10,14 +10,12 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_all_lost import WITH_RESTIC, read, write
 
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import (
     placing,
     progress,
     pruning,
-    receipts,
     repository,
     restoring,
     retention,
@@ -34,26 +32,9 @@ from holdfast.host.waiting import wait_until
 from holdfast.model.backup_schedule import DAY_S
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
+from tests.support.file_backups import WITH_RESTIC, read, write
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.fixture
-def uploads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The folder of an application, with one backup that has the file "old". Now it has only "new"."""
-    paths = {settings: "SETTINGS", progress: "LOCK KNOWN PROGRESS", repository: "KEY CACHE", receipts: "KEYS"}
-    for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
-        monkeypatch.setattr(module, name, tmp_path / name)
-    (tmp_path / "KEY").write_text("the key of the backups")
-    write(tmp_path / "KEYS", **{"app": "a signing key", "a-slow-one": "another"})
-    folder, place = tmp_path / "uploads", settings.Repository("b", str(tmp_path / "repository"))
-    own = settings.Application((str(folder),), "app-of-a-test")
-    records.write(tmp_path / "SETTINGS", settings.ResticSettings("a", 7, (place,), {"app": own}))
-    repository.restic(place, "init")
-    write(folder, old="1")
-    assert back_up("app", [place], wait=repository.SHORT_LOCK_WAIT) == {}
-    write(folder, new="2")
-    return folder
 
 
 def fail(*_: object) -> None:

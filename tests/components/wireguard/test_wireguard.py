@@ -1,36 +1,29 @@
 """WireGuard: its rules, the choice among a peer's keys, and how public keys travel between hosts."""
 
 import asyncio
-import base64
 import json
-import os
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_converge import Lab
 
 from holdfast.audit import ports
-from holdfast.components import registry
 from holdfast.components.firewall.build import render_incoming_table
-from holdfast.components.wireguard.build import FOLLOWER, PROGRAM, SETTINGS
+from holdfast.components.wireguard.build import FOLLOWER, SETTINGS
 from holdfast.components.wireguard.readings import read_tunnel
 from holdfast.components.wireguard.service import tunnel
 from holdfast.design.layout import layout_of
 from holdfast.design.site_findings import site_findings
-from holdfast.host import records
 from holdfast.model.member import Member
 from holdfast.model.preflight import Reach, Route
 from holdfast.model.probes import Output, State
 from holdfast.model.rotation import Phase
-from holdfast.model.spec import Spec
 from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
 from holdfast.runner.preflight.network import check_mtu_black_holes
 from holdfast.runner.transition import refuse_tunnel_switch
 from tests.support.cluster_files import build_design
-from tests.support.fake_machine import Data, Machine
-from tests.support.toy_engines import TOYS, spec
+from tests.support.wireguard import SWITCH, Mesh, meshed
 
 SITES = """
 name: shop
@@ -39,7 +32,6 @@ sites: {north: {}, south: {standby: true}}
 hosts: {a: 203.0.113.2, b: 203.0.113.3, c: 203.0.113.4, z: {public: 198.51.100.9, site: south}}
 layers: {database: {}}
 """
-SWITCH = "step:use the new key"
 
 
 def test_only_the_tunnel_is_open_to_the_public_addresses_of_hosts() -> None:
@@ -86,66 +78,6 @@ def test_a_silent_peer_is_a_warning_only() -> None:
     reading = read_tunnel(Output(0, said), port=51820)
     assert reading.state is State.OK
     assert reading.warnings[Code.TUNNEL_PEER_SILENT].startswith("no handshake with c, z:")
-
-
-@dataclass
-class Keyed(Machine):
-    """A machine that has the program. ``keys``: its public ones."""
-
-    keys: list[str] = field(default_factory=list)
-    left_out: tuple[str, ...] = ()
-
-    def answer(self, argv: tuple[str, ...], stdin: bytes) -> Output:
-        if PROGRAM not in argv:
-            return super().answer(argv, stdin)
-        if PROGRAM not in self.files:
-            return Output(127)
-        if argv[1] == "make":
-            self.left_out = argv[2:]
-        while len(self.keys) < {"make": 1, "make-next": 2}.get(argv[1], 0):
-            self.keys.append(base64.b64encode(os.urandom(32)).decode())
-        return Output(0, " ".join(self.keys))
-
-    def _do(self, member: str, part: Data) -> None:
-        if part["key"] == SWITCH:
-            del self.keys[:-1]
-        super()._do(member, part)
-
-    def peers(self) -> dict[str, list[str]]:
-        """Return the keys that it knows of the others."""
-        return {each.name: each.keys.split() for each in records.parse(tunnel.Settings, self.files[SETTINGS]).peers}
-
-
-class Mesh(Lab):
-    """The toy cluster with a tunnel."""
-
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder)
-        self.toys = {**TOYS, "wireguard": registry()["wireguard"]}
-        self.keyed: dict[str, Keyed] = {}
-        for name in "abc":
-            self.rent(name)
-
-    def rent(self, name: str) -> None:
-        self.machines[name] = self.keyed[name] = Keyed(name)
-        well = {"exit_code": 0, "stdout": '{"differs": "", "handshakes": {}}', "stderr": ""}
-        self.keyed[name].probes[f"wireguard@{name}/tunnel"] = well
-
-    def assert_all_know_each_other(self, hosts: str = "abc") -> None:
-        for host in hosts:
-            assert self.keyed[host].keys
-            assert self.keyed[host].peers() == {each: self.keyed[each].keys for each in hosts if each != host}
-
-
-def meshed(hosts: str = "abc", phase: Phase = Phase.NONE) -> Spec:
-    plain = spec()
-    names = {name: number for number, name in enumerate("abcd", 1) if name in hosts}
-    own = (
-        replace(plain.hosts[0], name=name, address=f"10.213.0.{n}", public=f"203.0.113.{n}")
-        for name, n in names.items()
-    )
-    layers = {name: replace(layer, hosts=tuple(hosts)) for name, layer in plain.layers.items()}
-    return replace(plain, hosts=tuple(own), layers=layers, wireguard=True, rotation=phase)
 
 
 @pytest.fixture

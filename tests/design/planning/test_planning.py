@@ -1,6 +1,5 @@
 """From answers to servers: figures that can be checked by hand, and customers who get a plan or a refusal."""
 
-import io
 import random
 import re
 import shlex
@@ -16,7 +15,7 @@ from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.design.planning.software import LAYOUTS, SOFTWARE
 from holdfast.model.errors import Exit
-from tests.support.cli import Desk
+from tests.support.cli import Desk, Keyboard
 from tests.support.project import ROOT
 
 PRICES = read_prices()
@@ -42,11 +41,6 @@ CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
 @pytest.fixture
 def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
     return Desk(tmp_path, monkeypatch, capsys)
-
-
-class Keyboard(io.StringIO):
-    def isatty(self) -> bool:
-        return True
 
 
 def play(desk: Desk, customer: str, *words: str) -> tuple[int, str, str]:

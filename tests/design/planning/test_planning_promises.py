@@ -3,14 +3,13 @@
 from pathlib import Path
 
 import pytest
-from test_planning import Keyboard
 
 from holdfast.design.planning.first_file import first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import propose
 from holdfast.design.planning.reading import interpret_answers
 from holdfast.model.storage import repositories
-from tests.support.cli import Desk
+from tests.support.cli import Desk, Keyboard
 
 PRICES = read_prices()
 

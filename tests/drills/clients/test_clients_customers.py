@@ -1,58 +1,15 @@
 """Customers at the edge: a shop is recognised, and their orders become a ledger."""
 
 import asyncio
-import json
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any
 
 from holdfast.drills.clients.base import CustomerPace, LoadPace
 from holdfast.drills.clients.customers import EDGE, READ, STATIC, WRITE, CustomerLoad
-from holdfast.drills.clients.shop import ORDERS_PATH
 from holdfast.drills.history import Outcome
-from holdfast.wire.base import UnansweredError
-from holdfast.wire.http import HttpResponse
+from tests.support.fake_site import Site
 
 PACE = LoadPace(
     customers=CustomerPace(reads_per_s=100, writes_per_s=100, give_up_s=0.2, pause_s=0.01), order_reads_per_s=20
 )
-
-
-def answer(status: int, data: Any) -> HttpResponse:
-    body = data if isinstance(data, bytes) else json.dumps(data).encode()
-    return HttpResponse(status, {"x-served-by": "b"}, body)
-
-
-@dataclass
-class Site:
-    """A site in memory: with or without a shop behind it, and with a page size of its own."""
-
-    shop: bool = True
-    page: int = 1000
-    dead: bool = False
-    orders: dict[str, int] = field(default_factory=dict)
-    asked: list[str] = field(default_factory=list)
-
-    async def ask(
-        self, method: str, path: str, *, timeout_s: float, data: Any = None, headers: Mapping[str, str] | None = None
-    ) -> HttpResponse:
-        await asyncio.sleep(0)
-        self.asked.append(f"{method} {path.split('?')[0]}")
-        if self.dead:
-            raise UnansweredError("silence")
-        if path.startswith("/api") and not self.shop:
-            return answer(404, {"error": "no such page"})
-        if method == "POST":
-            key = (headers or {})["Idempotency-Key"]
-            return answer(201, {"id": self.orders.setdefault(key, len(self.orders) + 1)})
-        if path.startswith(ORDERS_PATH):
-            return self._listed(int(path.split("after=")[1].split("&")[0]), int(path.split("limit=")[1]))
-        return answer(200, {"products": [1]} if path.startswith("/api") else b"<html>")
-
-    def _listed(self, after: int, limit: int) -> HttpResponse:
-        later = sorted((number, key) for key, number in self.orders.items() if number > after)
-        page = later[: min(limit, self.page)]
-        return answer(200, {"orders": [{"id": number, "idempotency_key": key} for number, key in page]})
 
 
 def visited(site: Site, for_s: float = 0.3, pace: LoadPace = PACE, page: str = "/") -> CustomerLoad:

@@ -4,13 +4,13 @@ import re
 
 import pytest
 from scripts.pages import DISASTERS
-from test_contract import LAYOUTS, units
-from test_faults import design, faults
 
 from holdfast.drills.faults.catalogue import scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.drills.monitoring.journals import component_milestones
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
+from tests.support.faults import design, faults
+from tests.support.layouts import LAYOUTS, units
 
 PHASES = {"detect", "elect", "promote", "route"}
 

@@ -3,17 +3,16 @@
 import json
 import re
 from collections.abc import Iterator, Sequence
-from functools import cache
 
 import pytest
-from test_contract import LAYOUTS
 
-from holdfast.design.design import Design
 from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.faults.targets import words
 from holdfast.model.fault import HYPERVISOR, Evidence, Fault, Injection, Targets
 from holdfast.model.probes import Output
 from tests.support.cluster_files import build_design
+from tests.support.faults import design, faults
+from tests.support.layouts import LAYOUTS
 
 # Words of the undoing commands that are there twice over: a second time they change nothing.
 IDEMPOTENT = {
@@ -26,10 +25,6 @@ IDEMPOTENT = {
     ("sh", "-c"),
     ("nft",),
 }
-
-
-def design(layout: str) -> Design:
-    return build_design(LAYOUTS[layout])
 
 
 class FakeHypervisor:
@@ -81,11 +76,6 @@ def everyone(layout: str) -> tuple[str, ...]:
 
 def injected(fault: Fault, layout: str = "three", *hosts: str) -> tuple[Injection, ...]:
     return fault.injections(Targets(hosts or everyone(layout), everyone(layout)), FakeHypervisor())
-
-
-@cache
-def faults(layout: str = "three") -> dict[str, Fault]:
-    return {fault.name: fault for fault in faults_of(design(layout))}
 
 
 def over_ssh() -> Iterator[Fault]:

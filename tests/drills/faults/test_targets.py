@@ -3,13 +3,13 @@
 from collections.abc import Mapping, Sequence
 
 import pytest
-from test_contract import LAYOUTS
 
 from holdfast.design.cluster_status import Status, judge
 from holdfast.design.design import Design
 from holdfast.drills.faults.targets import TargetError, is_target_possible, resolve, words
 from holdfast.model.probes import Reading, State
 from tests.support.cluster_files import build_design
+from tests.support.layouts import LAYOUTS
 
 FIVE = """
 name: five

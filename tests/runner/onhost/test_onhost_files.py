@@ -28,6 +28,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.ledger import Ledger
 from holdfast.runner.onhost import act, archives, build, look, unpack
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECES
+from tests.support.archives import let_everybody_in, packed
 
 ME, MINE = os.geteuid(), os.getegid()
 AS_ROOT = pytest.mark.skipif(ME != 0, reason="only root can make devices and give files away")
@@ -50,21 +51,6 @@ def a_source(place: Path) -> Path:
 def extracted(folder: Path) -> None:
     with tarfile.open(fileobj=packed(("in/file", "x"))) as tar:
         archives.extract(tar, folder)
-
-
-def packed(*members: tuple[str, str]) -> io.BytesIO:
-    """Return an archive of files (name, text); a text that begins with > names what a link leads to."""
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as tar:
-        for name, text in members:
-            info = tarfile.TarInfo(name)
-            if text.startswith(">"):
-                info.type, info.linkname = tarfile.SYMTYPE, text[1:]
-            else:
-                info.size = len(text)
-            tar.addfile(info, io.BytesIO(text.encode()))
-    buffer.seek(0)
-    return buffer
 
 
 # What writes, as it is called for one place.
@@ -341,13 +327,6 @@ def test_a_build_that_leaves_our_own_list_ends_there(tmp_path: Path) -> None:
         file.truncate(2**43)
     with pytest.raises(Failed, match="the largest file is 'holes'"):
         build.split_into_pieces(tmp_path, tmp_path)
-
-
-def let_everybody_in(folder: Path) -> None:
-    """Let others than root come to a folder, as in real life."""
-    for each in (folder, *folder.parents):
-        if not each.stat().st_mode & 0o001:
-            each.chmod(0o755)
 
 
 @AS_ROOT

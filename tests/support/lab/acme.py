@@ -10,7 +10,7 @@ from pathlib import Path
 from holdfast.lab.computer import command_environment, run_unchecked
 from tests.support.lab.alert_receivers import self_signed
 from tests.support.lab.cluster import LabCluster
-from tests.support.lab.edges import seconds_until
+from tests.support.lab.edges import APP, seconds_until
 
 NAMED = """
 include "dns.key";
@@ -18,6 +18,15 @@ controls {{}};
 options {{ listen-on {{ {address}; }}; listen-on-v6 {{ none; }}; recursion no; dnssec-validation no;
           pid-file none; session-keyfile none; }};
 zone "example.org" {{ type primary; file "zone"; update-policy {{ grant holdfast {granted}; }}; }};
+"""
+NETWORK = "10.90.45"
+HERE, VIP = f"{NETWORK}.1", f"{NETWORK}.100"
+SPEC = f"""
+name: public
+hosts: {{a: {NETWORK}.11, b: {NETWORK}.12, c: {NETWORK}.13}}
+layers:
+  edge: {{vip: {VIP}, acme: ops@example.org, acme_server: 'https://{HERE}:14000/dir'}}
+  app: {APP}
 """
 
 

@@ -78,3 +78,14 @@ def _tries(engine: str, member: Member, parts: Collection[Part], address: str) -
             yield from ((f"cache/{user}", VALKEY.format(address=address, port=port, user=user)) for user in users)
     elif engine == "victorialogs":
         yield "logs/password", LOGS.format(address=address)
+
+
+def rotate_until(clone: LabCluster, *signs: str) -> None:
+    """Begin a rotation, and kill the command when it has said all of these, one after the other."""
+    with clone.running("rotate", "-y") as process:
+        assert process.stderr
+        said = [""]
+        for sign in signs:
+            while sign not in said[-1]:
+                said.append(process.stderr.readline())
+                assert said[-1], "".join(said)

@@ -8,14 +8,18 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from typing import Any
 
 import pytest
 
+from holdfast.host.waiting import wait_until
+from holdfast.model.warnings import Code
 from tests.support.databases import ENGINES
 from tests.support.lab.cluster import LabCluster, made_healthy, own_cluster
 
 # only("galera", reason="…"): the exception, a test that is not run for the other engines.
 only = pytest.mark.one_engine
+NOTICED_WITHIN_S = 90.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,3 +123,14 @@ def for_another_engine(item: pytest.Item) -> bool:
     """Tell whether a test is marked for one engine, and this case of it is another's."""
     marker, case = item.get_closest_marker("one_engine"), getattr(item, "callspec", None)
     return bool(marker and case and case.params.get("engine", marker.args[0]) != marker.args[0])
+
+
+def wait_for_warning(database: Database, host: str, code: Code) -> dict[str, Any]:
+    """Return the status of a member as soon as it runs and has a warning."""
+
+    def read_member() -> dict[str, Any] | None:
+        members = {member["name"]: member for member in database.cluster.status()["members"]}
+        member: dict[str, Any] = members[f"{database.engine.name}@{host}"]
+        return member if code.name in member["warnings"] and member["state"] in ("ok", "degraded") else None
+
+    return wait_until(f"{code.name} on {host}", read_member, NOTICED_WITHIN_S, 1.0)

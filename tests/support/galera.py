@@ -1,0 +1,63 @@
+"""Fake members and servers of a Galera cluster."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from holdfast.components.galera.service import facts
+from holdfast.components.galera.service.decision import (
+    READY,
+    RUNS,
+    Answer,
+    decide,
+)
+from holdfast.components.galera.service.session import Session
+from holdfast.components.galera.service.state import MemberState
+from holdfast.host.errors import Failed
+
+ORDER = ("a", "b", "c")
+WRITER = MemberState(RUNS, "writer", state=4, members=("a", "b", "c"))
+REPLICA = replace(WRITER, role="replica")
+CLUSTER = "11111111-2222-3333-4444-555555555555"
+
+
+def ready(position: int, without: tuple[str, ...] = ()) -> Answer:
+    return Answer(READY, CLUSTER, position, without=frozenset(without))
+
+
+def starters(answers: Mapping[str, Answer]) -> list[str]:
+    """Those that start a cluster, if each member that is ready hears these answers."""
+    own = (name for name in answers if answers[name].phase == READY)
+    return [name for name in own if decide(name, ORDER, answers).act == "start"]
+
+
+class Scripted(Session):
+    """Answers a statement by the first key of ``script`` that it contains, and any other with no rows."""
+
+    def __init__(self, script: dict[str, Sequence[str] | Failed]) -> None:
+        super().__init__()
+        self.script = script
+        self.statements: list[str] = []
+
+    def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
+        self.statements.append(statement)
+        answer = next((each for key, each in self.script.items() if key in statement), ())
+        if isinstance(answer, Failed):
+            raise answer
+        return list(answer)
+
+    def ran(self, *beginnings: str) -> list[str]:
+        return [each for each in self.statements if each.startswith(beginnings)]
+
+
+def member_a(folder: Path) -> facts.Facts:
+    known: dict[str, Any] = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
+    known |= {name: folder / name for name in ("starting", "leaving", "seen", "ended")}
+    return facts.Facts(**known | {"own": "a", "members": dict.fromkeys("abc", ""), "domain": 1})
+
+
+def server(component: str = "Primary", writer: str = "a") -> Scripted:
+    variables = {"wsrep_cluster_status": component, "wsrep_ready": "ON", "wsrep_local_state": "4"}
+    return Scripted({"OBJECTAGG": [json.dumps(variables)], "SELECT name": [writer], "node_name": ["a", "b"]})

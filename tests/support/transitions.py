@@ -1,0 +1,22 @@
+"""Clusters whose hosts change, and the transition between two of them."""
+
+from functools import cache
+
+from holdfast.design.design import Design
+from holdfast.design.layout import layout_of
+from holdfast.design.transition import Phase, plan_phases
+from tests.support.cluster_files import build_design
+
+DATABASE = "database: {}"
+
+
+@cache
+def design(hosts: str, layers: str = DATABASE) -> Design:
+    """Each letter is a host, at an address of its own; a capital is the same machine by another name."""
+    named = (f"{each if each.islower() else f'new-{each.lower()}'}: 10.0.0.{ord(each.lower())}" for each in hosts)
+    text = f"name: x\nhosts: {{{', '.join(named)}}}\nlayers: {{{layers}}}\n"
+    return build_design(text)
+
+
+def way(old: str, new: str, dead: str = "", layers: str = DATABASE) -> tuple[Phase, ...]:
+    return plan_phases(layout_of(design(old, layers)), design(new, layers), frozenset(dead))
