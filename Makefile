@@ -1,8 +1,8 @@
 .DEFAULT_GOAL := help
-.PHONY: help install dist demo test test-long check fix docs site lock bench clean distclean
+.PHONY: help install dist demo test test-release test-long check fix docs site lock bench clean distclean
 
 help: ## this list
-	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
+	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 14
 
 install: ## the command holdfast alone, for you (or, as root, for everybody here)
 	@scripts/install
@@ -16,6 +16,9 @@ demo: ## a cluster on real machines, a power cut, and what clients saw of it
 
 test: ## every test but the long ones, those on real machines included
 	@scripts/test
+
+test-release: ## the most valuable long tests, the update from the last release, and a soak test (two hours)
+	@scripts/test-long --release
 
 test-long: ## the rare and long cases, on real machines (hours); with MINUTES=60, those that have waited longest
 	@scripts/test-long $(if $(MINUTES),--minutes=$(MINUTES))

@@ -1,6 +1,6 @@
-"""A pytest plugin: it notes the result of each long test on their page, and chooses those that have waited longest.
+"""A pytest plugin that records each attempt at a long test in docs/long-tests.md, and chooses which tests run.
 
-The page is the only record. `scripts/test-long` loads this plugin.
+That page is the only record. `scripts/test-long` loads this plugin.
 """
 
 import re
@@ -10,12 +10,14 @@ import textwrap
 import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import groupby
 from pathlib import Path
 
 import pytest
+
+from scripts.release_tests import is_release_test
 
 PAGE = "docs/long-tests.md"
 # What long tests write themselves.
@@ -23,15 +25,19 @@ RESULTS = (PAGE, "docs/soak-matrix.md", "src/holdfast/soak/record.toml")
 PASSED, FAILED, SKIPPED, NEVER_RUN = "passed", "failed", "skipped", "never run"
 # Guesses: a test of whose file none has passed yet, and making the lab that the tests of a file share.
 TEST_S, LAB_S = 120.0, 90.0
+# For each test, the page keeps this many failures before its last result.
+MAX_FAILURES = 10
 ROW = re.compile(r"\| `(.+?)` \| (.+) \| (.*) \| (.*) \| (\d*) \|")
 HEAD = """\
 # The long tests
 
 <!-- Written by scripts/long_tests.py. `make docs` adds and removes tests, and resolves a merge conflict. -->
 
-The last result of every long test. `make test-long` updates a row as soon as its test ends, and
-`make test-long MINUTES=60` runs those that have waited longest.
+The last result of every long test, preceded by its earlier failures. `make test-long` and `make test-release` update
+this page as soon as a test ends. `make test-long MINUTES=60` runs the tests that have waited longest.
 
+- A failed attempt keeps its row when the test passes later, so that flaky tests show. This began on 2027-01-03.
+- `retried`: the attempt failed while the computer was short of CPU time, and the test was started again at once.
 - *Never run* means that no run is on record. The record was not kept for every run until 2026-12-26.
 - A *skipped* test proved nothing: it lacked a program, or missed a time limit on an overloaded computer.
 - `-dirty`: the code differed from that commit.
@@ -42,12 +48,16 @@ The last result of every long test. `make test-long` updates a row as soon as it
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """The last run of a test. `result` is an outcome, then perhaps a colon and why; `date` sorts as text."""
+    """One attempt at a test. `result` is an outcome, then perhaps a colon and why; `date` sorts as text.
+
+    The last attempt also has the failed attempts before it, oldest first.
+    """
 
     result: str = NEVER_RUN
     commit: str = ""
     date: str = ""
     took_s: int | None = None
+    earlier_failures: tuple["Row", ...] = ()
 
     @property
     def outcome(self) -> str:
@@ -64,28 +74,52 @@ def file_of(test: str) -> str:
     return test.partition("::")[0]
 
 
+def attempts_of(row: Row) -> list[Row]:
+    """Return the attempts that are on record for a test, oldest first."""
+    return [*row.earlier_failures, replace(row, earlier_failures=())]
+
+
+def last_attempt(attempts: Iterable[Row]) -> Row:
+    """Return the latest attempt, with the failures before it. Both sides of a merge conflict may list an attempt."""
+    *earlier, last = sorted(dict.fromkeys(attempts), key=lambda attempt: attempt.date)
+    failures = [attempt for attempt in earlier if attempt.outcome == FAILED]
+    return replace(last, earlier_failures=tuple(failures[-MAX_FAILURES:]))
+
+
 def rows_of(text: str) -> dict[str, Row]:
-    """Read the page. Of a test that is there twice, as in a merge conflict, the later run counts."""
-    rows, file = dict[str, Row](), ""
+    """Read the page, which may have several rows for a test, in any order."""
+    attempts, file = dict[str, list[Row]](), ""
     for line in text.splitlines():
         if line.startswith("## "):
             file = line.removeprefix("## ")
-        elif found := ROW.fullmatch(line):
-            name, result, commit, date, took_s = (each.replace("\\|", "|") for each in found.groups())
-            row, test = Row(result, commit, date, int(took_s) if took_s else None), f"{file}::{name}"
-            rows[test] = max(row, rows.get(test, row), key=lambda each: each.date)
-    return rows
+        elif match := ROW.fullmatch(line):
+            name, result, commit, date, took_s = (cell.replace("\\|", "|") for cell in match.groups())
+            attempt = Row(result, commit, date, int(took_s) if took_s else None)
+            attempts.setdefault(f"{file}::{name}", []).append(attempt)
+    return {test: last_attempt(rows) for test, rows in attempts.items()}
 
 
 def page(rows: Rows) -> str:
-    """Return the page: a table for each file."""
+    """Return the page: a summary, and a table for each file."""
     count = Counter(row.outcome for row in rows.values())
-    counts = ", ".join(f"{count[each]} {each}" for each in (PASSED, FAILED, SKIPPED, NEVER_RUN))
-    lines = [HEAD, f"Of {len(rows)} tests: {counts}."]
+    counts = ", ".join(f"{count[outcome]} {outcome}" for outcome in (PASSED, FAILED, SKIPPED, NEVER_RUN))
+    lines = [HEAD, f"Of {len(rows)} tests: {counts}.", *flaky_table(rows)]
     for file, tests in groupby(sorted(rows, key=file_of), file_of):
         lines += ["", f"## {file}", "", "| test | result | commit | date (UTC) | took (s) |", "|---|---|---|---|---|"]
-        lines += [line_of(test, rows[test]) for test in tests]
+        lines += [line_of(test, attempt) for test in tests for attempt in attempts_of(rows[test])]
     return "\n".join([*lines, ""])
+
+
+def flaky_table(rows: Rows) -> list[str]:
+    """Return the lines of a table of the tests that passed after a failure; none if there are no such tests."""
+    lines = []
+    for test, row in rows.items():
+        if row.outcome == PASSED and row.earlier_failures:
+            name = test.replace("|", "\\|")
+            lines.append(f"| `{name}` | {len(row.earlier_failures)} |")
+    if not lines:
+        return []
+    return ["", "| passed, but failed earlier | failures |", "|---|---|", *lines]
 
 
 def line_of(test: str, row: Row) -> str:
@@ -126,9 +160,12 @@ def longest_waiting(tests: Sequence[str], sequential: Collection[str], rows: Row
 
 
 def result_of(reports: Sequence[pytest.TestReport]) -> str | None:
-    """Return the result of an attempt from the reports of its phases; None if it never began, or runs again."""
-    if reports[0].skipped or any(str(each.outcome) == "rerun" for each in reports):
+    """Return the result of an attempt from the reports of its phases; None if it never began."""
+    if reports[0].skipped:
         return None
+    for report in reports:
+        if str(report.outcome) == "rerun":
+            return f"{FAILED}: retried, {reason_of(report)}"
     worst = next((each for outcome in (FAILED, SKIPPED) for each in reports if each.outcome == outcome), None)
     return f"{worst.outcome}: {reason_of(worst)}" if worst else PASSED
 
@@ -179,7 +216,9 @@ class Recorder:
             row = Row(result, commit, f"{datetime.now(UTC):%Y-%m-%d %H:%M}", took_s)
             # In place: a new file would belong to root.
             path = self.root / PAGE
-            path.write_text(page(rows_of(path.read_text()) | {nodeid: row}))
+            rows = rows_of(path.read_text())
+            rows[nodeid] = last_attempt([*attempts_of(rows.get(nodeid, Row())), row])
+            path.write_text(page(rows))
 
 
 @dataclass
@@ -216,6 +255,13 @@ class Budget:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--minutes", type=float, help="run the tests that have waited longest, for about so long")
+    parser.addoption("--release", action="store_true", help="run the tests of scripts/release_tests.py")
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("release"):
+        config.hook.pytest_deselected(items=[item for item in items if not is_release_test(item.nodeid)])
+        items[:] = [item for item in items if is_release_test(item.nodeid)]
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -83,6 +83,7 @@ def test_drift_is_shown_and_repaired(cluster: LabCluster) -> None:
     assert plan(cluster) == []
 
 
+@pytest.mark.long
 def test_a_stale_plan_is_refused_and_says_what_changed(cluster: LabCluster) -> None:
     saved = str(cluster.folder / "saved-plan.json")
     scribble(cluster, "a", EDGE)
@@ -149,9 +150,10 @@ def test_what_the_design_gives_up_is_removed_if_it_is_ours_and_unchanged(cluster
     assert "# by hand" not in cluster.inside("c", "cat", APP_UNIT)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("connections", "switches"),
-    [pytest.param(230, True, id="more"), pytest.param(170, False, id="less", marks=pytest.mark.long)],
+    [pytest.param(230, True, id="more"), pytest.param(170, False, id="less")],
 )
 def test_a_restart_of_the_database_rolls_under_load(
     cluster: LabCluster, measured: Measured, connections: int, *, switches: bool
@@ -179,6 +181,7 @@ def test_a_restart_of_the_database_rolls_under_load(
         shop.assert_gaps(reads_s=2.0, writes_s=5.0)
 
 
+@pytest.mark.long
 def test_a_configuration_that_the_engine_refuses_never_arrives(cluster: LabCluster) -> None:
     path = "/etc/keepalived/keepalived.conf"
     before = [cluster.inside(host, "sha256sum", path) for host in cluster.hosts]

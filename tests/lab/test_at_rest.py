@@ -90,6 +90,7 @@ def test_hosts_are_seldom_checked_at_rest(cluster: LabCluster, measured: Measure
         assert per_s < MOST_PER_S
 
 
+@pytest.mark.long
 def test_an_edge_at_rest_is_told_that_an_application_is_out(cluster: LabCluster, measured: Measured) -> None:
     seen = []
     for _ in range(3):
@@ -106,17 +107,20 @@ def test_a_check_that_is_wrong_about_all_servers_costs_no_page(cluster: LabClust
         assert cluster.inside("a", *page) == "200"
 
 
+@pytest.mark.long
 def test_more_sessions_than_the_database_takes_wait_and_none_is_refused(cluster: LabCluster) -> None:
     with ThreadPoolExecutor() as threads:
         served = list(threads.map(lambda host: cluster.inside(host, "sh", "-c", WITH_DATABASE, MANY), cluster.hosts))
     assert served == [f"{SESSIONS}\n"] * 3
 
 
+@pytest.mark.long
 def test_a_leader_that_is_slow_to_answer_checks_keeps_its_sessions(cluster: LabCluster) -> None:
     leader = cluster.leader("postgres")
     assert cluster.inside(leader, "sh", "-c", WITH_DATABASE, STARVED) == "1\n"
 
 
+@pytest.mark.long
 def test_a_busy_router_does_not_take_its_leaders_for_dead(cluster: LabCluster) -> None:
     leaders = {"sql_leader": cluster.leader("postgres"), "cache_primary": cluster.leader("valkey")}
 

@@ -45,7 +45,7 @@ from tests.support.lab.measurements import Measured
 from tests.support.lab.traces import traces
 from tests.support.project import ROOT
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 T = TypeVar("T")
 
@@ -240,7 +240,6 @@ def test_a_full_disk_is_the_machines_own(site: Site) -> None:
     with_injector(site, story)
 
 
-@pytest.mark.long
 def test_a_slow_disk_is_slow_for_one_machine_and_until_it_is_healed(site: Site) -> None:
     injection, name = site.hypervisor.slow_disk("b", 100), site.lab.plan.name
     if why := site.hypervisor.lacks("slow_disk"):
@@ -270,7 +269,6 @@ def limits() -> str:
     return run([*PRIVATE_MOUNTS, "sh", "-c", slow_disk.LIST_IOPS_SCRIPT])
 
 
-@pytest.mark.long
 def test_faults_of_a_killed_drill_are_undone_by_their_switches(site: Site) -> None:
     plan = json.dumps(dataclasses.asdict(site.lab.plan))
     argv = [sys.executable, "-c", KILLED_INJECTOR, plan, str(site.key)]

@@ -24,7 +24,7 @@ from holdfast.wire.sql import SqlSession
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.measurements import Measured
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 LENGTH_S = 8.0
 PATHS = {"read page", "read static", "write order", "sql write", "sql read", "sql read replica"}

@@ -190,6 +190,7 @@ def test_a_name_that_is_not_there_is_refused(lab: Lab, spare: Lab) -> None:
     assert [one.power for one in spare.status()] == ["absent", "absent"]
 
 
+@pytest.mark.long
 def test_a_second_lab_comes_back_after_a_restart_and_leaves_without_a_trace(lab: Lab, spare: Lab) -> None:
     before, said = lab.status(), list[str]()
     other, name = Lab(spare.plan, said.append), spare.plan.name

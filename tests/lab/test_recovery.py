@@ -9,7 +9,7 @@ from tests.support.lab.cluster import LabCluster
 from tests.support.lab.engines import only
 from tests.support.lab.measurements import Measured
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 REJOINED_S, COPIED_S = 60.0, 240.0
 PSQL = ("runuser", "-u", "postgres", "--", "psql", "-XqAtd", "app", "-c")
@@ -43,7 +43,6 @@ def test_a_damaged_store_of_the_dcs_is_put_aside(cluster: LabCluster, measured: 
     measured("a member with a damaged store is back (s)", cluster.ready(REJOINED_S))
 
 
-@pytest.mark.long
 @only("postgres", reason="Galera has nothing like pg_rewind or its role")
 def test_apply_makes_the_rewind_role_that_an_interrupted_bootstrap_lacks(cluster: LabCluster) -> None:
     leader, psql = cluster.leader("postgres"), ("runuser", "-u", "postgres", "--", "psql", "-XqAtc")
@@ -63,7 +62,6 @@ def empty_the_dcs(cluster: LabCluster) -> None:
         cluster.inside(host, "systemctl", "start", "--no-block", "etcd")
 
 
-@pytest.mark.long
 @only("postgres", reason="Galera keeps nothing in the dcs")
 def test_no_commit_is_lost_with_all_data_of_the_dcs(cluster: LabCluster) -> None:
     empty_the_dcs(cluster)
@@ -84,7 +82,6 @@ def test_no_commit_is_lost_with_all_data_of_the_dcs(cluster: LabCluster) -> None
     cluster.inside(cluster.leader("postgres", seen=cluster.healthy()), *PSQL, "DROP TABLE acknowledged")
 
 
-@pytest.mark.long
 @only("postgres", reason="Galera has no slots; `test_database_failover.py` has a member of it copied anew")
 def test_an_import_while_a_replica_is_off_costs_its_slot_and_not_the_disk(
     cluster: LabCluster, measured: Measured
@@ -102,7 +99,6 @@ def test_an_import_while_a_replica_is_off_costs_its_slot_and_not_the_disk(
     measured("a replica without its log is back, copied anew (s)", time.monotonic() - begun)
 
 
-@pytest.mark.long
 @only("postgres", reason="`test_replicated_rows.py` has the tables that Galera does not replicate")
 def test_status_warns_of_an_unlogged_table(cluster: LabCluster) -> None:
     leader, warning = cluster.leader("postgres"), "unlogged tables are on no replica"
@@ -112,7 +108,6 @@ def test_status_warns_of_an_unlogged_table(cluster: LabCluster) -> None:
     assert warning not in cluster.holdfast("status").stdout
 
 
-@pytest.mark.long
 def test_an_apply_leads_back_from_a_full_disk(cluster: LabCluster) -> None:
     host, reserve = followers(cluster, "postgres")[0], "/var/lib/holdfast/reserve"
     cluster.inside(host, "sh", "-c", "cat /dev/zero > /root/import.csv", check=False, timeout_s=300)

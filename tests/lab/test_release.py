@@ -70,6 +70,7 @@ def test_a_release_is_rolled_back_while_a_host_is_down(cluster: LabCluster) -> N
     assert shown(cluster) == before
 
 
+@pytest.mark.long
 def test_a_sick_release_goes_back_by_itself(cluster: LabCluster, measured: Measured) -> None:
     before = shown(cluster)
     paint(cluster, "sick")
@@ -89,6 +90,7 @@ def test_a_sick_release_goes_back_by_itself(cluster: LabCluster, measured: Measu
     assert cluster.drained() == ""
 
 
+@pytest.mark.long
 def test_a_damaged_release_is_noticed_and_mended(cluster: LabCluster) -> None:
     host, current = cluster.hosts[-1], "/opt/holdfast/app/current/"
     sums = ("sh", "-c", 'cd "$0" && find . -name "*.py" -type f -exec sha256sum {} + | sort', current)

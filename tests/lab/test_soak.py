@@ -1,6 +1,7 @@
 """The soak test on the cluster file of a seed, and a proof that it can fail. See CONTRIBUTING.md."""
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -46,6 +47,17 @@ def test_a_lost_order_and_a_damaged_upload_are_found(file: SoakFile, tmp_path: P
 def test_a_seed_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     seed = int(os.environ.get("HOLDFAST_SOAK_SEED") or max(each.seed for each in read_record().runs) + 1)
     length = ("--steps", steps) if (steps := os.environ.get("HOLDFAST_SOAK_STEPS")) else ()
+    assert_soak_passes(seed, length, tmp_path, capsys)
+
+
+@pytest.mark.flaky(reruns=0)
+def test_a_short_seed_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """For `make test-release`. The seed is fixed, so that the result and the duration do not depend on luck."""
+    assert_soak_passes(240, ("--steps", "10"), tmp_path, capsys)
+
+
+def assert_soak_passes(seed: int, length: Sequence[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Run the soak test of a seed and record the run. ``length`` is the option that sets the number of steps."""
     commit = git(ROOT, "rev-parse", "--short=10", "HEAD")
     was_dirty = differs(ROOT, commit)
     with capsys.disabled(), lab_for(file_of(seed), tmp_path) as cluster:

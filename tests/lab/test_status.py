@@ -45,6 +45,7 @@ def test_status_has_the_promised_keys(cluster: LabCluster) -> None:
     assert "browsers do not trust" in items["certificate"]["reason"]
 
 
+@pytest.mark.long
 def test_the_commands_with_which_the_runbook_investigates_work(cluster: LabCluster) -> None:
     for words in (
         "pg_blocking_pids",
@@ -58,6 +59,7 @@ def test_the_commands_with_which_the_runbook_investigates_work(cluster: LabClust
         assert cluster.holdfast(*shlex.split(line)[1:]).stdout
 
 
+@pytest.mark.long
 def test_pictures_and_history(cluster: LabCluster) -> None:
     picture = cluster.folder / "picture.svg"
     cluster.holdfast("topology", "--svg", str(picture), "--live")

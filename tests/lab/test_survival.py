@@ -153,7 +153,8 @@ def test_the_lead_moves_and_no_customer_is_turned_away(cluster: LabCluster, meas
         assert shop.failed_requests() == {}
 
 
-@pytest.mark.parametrize("how", ["killed", pytest.param("restarted", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("how", ["killed", "restarted"])
 def test_any_one_process_may_end(cluster: LabCluster, measured: Measured, how: str) -> None:
     """One after another, each on the host where it matters most, while the same customers shop."""
     endings = [each for each in PROCESS_ENDS if each.name.endswith("restarted") is (how == "restarted")]

@@ -35,6 +35,7 @@ def fingerprint(cluster: LabCluster, host: str, address: str, port: int, words: 
     return told
 
 
+@pytest.mark.long
 def test_hosts_renew_their_certificates_under_load(cluster: LabCluster, measured: Measured) -> None:
     let_time_pass(cluster, timedelta(days=20))
     assert {each["state"] for each in cluster.status()["members"] if each["component"] == "pki"} == {"degraded"}

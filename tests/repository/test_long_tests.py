@@ -2,10 +2,12 @@
 
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from scripts.long_tests import LAB_S, PAGE, TEST_S, Row, expected_s, git, in_step, longest_waiting, page, rows_of
+from scripts.release_tests import LIMIT_S, RELEASE_TESTS, is_release_test
 
 from tests.support.generated_pages import must_be_fresh
 from tests.support.project import ROOT
@@ -13,6 +15,7 @@ from tests.support.project import ROOT
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 OLD = Row("passed", "abc", "2026-01-01", 100)
 NEW = Row("passed", "def", "2026-01-01 08:00", 100)
+FAILURE = Row("failed: assert 1 == 2", "abc", "2026-01-01 07:00", 5)
 TOYS = """
 import os, pytest
 
@@ -55,6 +58,26 @@ def test_a_new_test_has_never_run_and_a_deleted_one_vanishes() -> None:
 @pytest.mark.parametrize(("ours", "theirs"), [(OLD, NEW), (NEW, OLD)])
 def test_the_later_run_wins_a_merge_conflict(ours: Row, theirs: Row) -> None:
     assert rows_of(f"{page({'a.py::x': ours})}=======\n{page({'a.py::x': theirs})}") == {"a.py::x": NEW}
+
+
+def test_a_failure_stays_on_the_page_when_the_test_passes_later() -> None:
+    ours, theirs = page({"a.py::x": FAILURE}), page({"a.py::x": NEW})
+    rows = rows_of(f"{ours}=======\n{theirs}{ours}")
+    assert rows == {"a.py::x": replace(NEW, earlier_failures=(FAILURE,))}
+    assert rows_of(page(rows)) == rows
+    assert "| `a.py::x` | 1 |" in page(rows)
+
+
+def test_every_entry_of_the_release_tier_names_a_long_test() -> None:
+    tests = rows_of((ROOT / PAGE).read_text())
+    for entry in RELEASE_TESTS:
+        assert any(test.startswith(f"tests/lab/{entry}") for test in tests), entry
+
+
+def test_the_release_tier_takes_at_most_two_hours() -> None:
+    rows = rows_of((ROOT / PAGE).read_text())
+    passed = [row for test, row in rows.items() if is_release_test(test) and row.outcome == "passed"]
+    assert sum(row.took_s or 0 for row in passed) <= LIMIT_S
 
 
 def test_only_a_test_that_passed_tells_how_long_it_takes() -> None:
@@ -116,7 +139,9 @@ def recorded(root: Path, *arguments: str) -> dict[str, Row]:
 def test_a_run_that_is_killed_has_recorded_all_that_ended(toys: Path) -> None:
     head = commit(toys)
     rows = recorded(toys)
-    assert (rows.pop("never_begins"), rows.pop("is_killed")) == (OLD, OLD)
+    assert rows.pop("never_begins") == OLD
+    assert rows.pop("is_killed").result.startswith("failed: retried, assert 1 == 2")
+    assert [row.outcome for row in rows["second_attempt"].earlier_failures] == ["failed"]
     assert {name: row.result for name, row in rows.items()} == {
         "passes": "passed",
         "fails": "failed: assert 1 == 2",

@@ -59,6 +59,7 @@ class LabCluster:
         self.spec = spec
         self.file.write_text(spec)
         self.failures_mended = 0
+        self._design: Design | None = None
         # Of all processes during the first apply, when secrets are set; machines' processes are seen from here.
         self.command_lines: set[str] = set()
 
@@ -70,7 +71,11 @@ class LabCluster:
     @property
     def design(self) -> Design:
         """The design of the cluster file as it is now."""
-        return make_design(load(self.file))
+        spec = load(self.file)
+        # Tests ask for it all the time, and making a design takes far longer than reading the file.
+        if self._design is None or self._design.spec != spec:
+            self._design = make_design(spec)
+        return self._design
 
     @property
     def hosts(self) -> list[str]:
