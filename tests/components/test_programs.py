@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -96,6 +97,7 @@ OTHERS = {
 }
 
 
+@cache
 def imported(text: str) -> list[set[str]]:
     """Return for each import of a module of Holdfast the files of which one must be there."""
     nodes = [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ImportFrom)]

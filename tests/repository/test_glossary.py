@@ -1,6 +1,7 @@
 """One name for one thing: words that were given up for the field's own stay out of the code and the pages."""
 
 import re
+from functools import cache
 
 import pytest
 
@@ -28,7 +29,13 @@ def checked() -> list[str]:
     return [name for name in ours if "/golden/" not in name and "/templates/" not in name]
 
 
+@cache
+def texts() -> dict[str, str]:
+    """Return the checked files in lower case, which is much quicker to search than with re.IGNORECASE."""
+    return {name: (project.ROOT / name).read_text().lower() for name in checked()}
+
+
 @pytest.mark.parametrize("word", RETIRED)
 def test_a_retired_word_stays_out(word: str) -> None:
-    found = [name for name in checked() if re.search(word, (project.ROOT / name).read_text(), re.IGNORECASE)]
+    found = [name for name, text in texts().items() if re.search(word.lower(), text)]
     assert not found, f"say instead: {RETIRED[word]}"

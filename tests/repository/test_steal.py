@@ -7,10 +7,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
-import conftest as of_all
 import pytest
 from benchmarks.steal import TOLERATED, WINDOW_S, StealMonitor, Ticks, share, ticks_of, worst
 
+from tests import conftest as of_all
 from tests.lab import conftest as of_labs
 from tests.support.cpu_steal import PATIENCE, UNJUDGED, LateError, LossError, Patience
 from tests.support.lab.measurements import FIGURES, Measured

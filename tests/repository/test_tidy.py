@@ -360,7 +360,8 @@ def lines_that(found: re.Pattern[str]) -> list[str]:
     return [
         f"{project.name(path)}:{number}: {line.strip()[:80]}"
         for path in project.committed()
-        for number, line in enumerate(path.read_text(errors="replace").splitlines(), 1)
+        if found.search(project.text(path))
+        for number, line in enumerate(project.text(path).splitlines(), 1)
         if found.search(line)
     ]
 

@@ -2,8 +2,11 @@
 
 import json
 import shutil
+import subprocess
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
@@ -19,11 +22,11 @@ layers:
   database: {hosts: [a, b, c]}
   backup: {to: [{hosts: [d]}, {sftp: {server: "box:23", user: me, path: /home/b, key: k, known_hosts: h}},
                 {s3: {endpoint: "store:9000", bucket: shop, access_key: me, secret_key: s}}]}
+"""
 # Debian 12's restic is too old: it lacks this option, and `--retry-lock`.
 WITH_RESTIC = pytest.mark.skipif(
     "sftp.args" not in subprocess.getoutput("restic options"), reason="no recent restic on this computer"
 )
-"""
 
 
 def design(text: str = TEXT) -> Design:

@@ -57,6 +57,7 @@ def committed() -> tuple[Path, ...]:
     return tuple(path for each in sorted(set(listed)) if (path := ROOT / each).is_file())
 
 
+@cache
 def ruled() -> tuple[Path, ...]:
     """Return the Python files and scripts that obey the size rules."""
     return tuple(path for path in committed() if name(path).split("/")[0] in RULED and is_program(path))
@@ -72,9 +73,16 @@ def python(folder: str = "src") -> tuple[Path, ...]:
     return tuple(path for path in committed() if path.suffix == ".py" and name(path).startswith(f"{folder}/"))
 
 
+@cache
 def name(path: Path) -> str:
     """Return a file's name as it is printed: relative to the project."""
     return path.relative_to(ROOT).as_posix()
+
+
+@cache
+def text(path: Path) -> str:
+    """Return the contents of a file; bytes that are not UTF-8 are replaced."""
+    return path.read_text(errors="replace")
 
 
 @cache
