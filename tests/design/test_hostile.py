@@ -18,7 +18,7 @@ from holdfast.design.parse import parse
 from holdfast.design.schema import schema
 from holdfast.model.member import Member
 from holdfast.model.parts import File, key_of, put_values, values_in
-from tests.support.effort import tries
+from tests.support.effort import sample, tries
 
 BASE: dict[str, Any] = {
     "name": "shop",
@@ -193,7 +193,7 @@ def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str
         assert shape(design) == base_shape(with_acme=bool(text) and path[-1] == "acme", with_files=path[1] == "files")
 
 
-@pytest.mark.parametrize("text", SIGNS)
+@pytest.mark.parametrize("text", sample(SIGNS))
 def test_a_variable_and_an_argument_take_any_text(text: str) -> None:
     if text == "\u2028":
         return

@@ -1,5 +1,7 @@
 """A cluster file with several applications."""
 
+from functools import cache
+
 import pytest
 
 from holdfast.design.design import Design, make_design
@@ -21,6 +23,7 @@ layers:
 """
 
 
+@cache
 def design(text: str = TEXT) -> Design:
     return make_design(parse(text, "cluster.yaml", lambda path, _layer: path[0] * 64))
 

@@ -15,6 +15,7 @@ from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.releases import Releases
 from holdfast.wire.base import Address, Wire, WireError
+from tests.support.cluster_files import cached_design
 from tests.support.fake_machine import Data, Machine
 from tests.support.project import ROOT
 
@@ -93,6 +94,7 @@ class Desk:
     def __post_init__(self) -> None:
         self.monkeypatch.chdir(self.folder)
         self.monkeypatch.setattr(common, "connect", self._connect)
+        self.monkeypatch.setattr(common, "make_design", cached_design)
 
     async def _connect(self, where: Address) -> Wire:
         if where.host in self.down:

@@ -1,5 +1,6 @@
 """Builds cluster files for tests, and the Spec and the Design of a file, without reading the disk."""
 
+from collections import deque
 from collections.abc import Mapping
 from functools import cache, lru_cache
 
@@ -12,6 +13,8 @@ from tests.support.project import ROOT
 
 # Stands for the digest of every source directory.
 SOURCE_DIGEST = "0" * 64
+# The latest results of `cached_design`.
+_DESIGNS = deque[Design](maxlen=128)
 
 
 def cluster_file(layers: str, hosts: str = "abc", extra: str = "", name: str = "shop") -> str:
@@ -29,12 +32,23 @@ def build_spec(text: str, components: Mapping[str, Component] | None = None) -> 
     return parse(text, "cluster.yaml", lambda *_: SOURCE_DIGEST, components)
 
 
-@lru_cache(maxsize=128)
-def build_design(text: str) -> Design:
-    """Return the Design of a cluster file. Raises SpecError or BindError.
+def cached_design(spec: Spec) -> Design:
+    """Return the Design of a Spec. Raises BindError.
 
     Tests share the result. A test that patches the code which makes a Design must call `make_design` itself.
     """
+    # A Spec has no hash.
+    for design in _DESIGNS:
+        if design.spec == spec:
+            return design
+    design = make_design(spec)
+    _DESIGNS.appendleft(design)
+    return design
+
+
+@lru_cache(maxsize=128)
+def build_design(text: str) -> Design:
+    """Return the Design of a cluster file; tests share it. Raises SpecError or BindError."""
     return make_design(build_spec(text))
 
 

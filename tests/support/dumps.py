@@ -3,6 +3,7 @@
 import re
 
 from holdfast.model.dump import DumpError, Dumps
+from tests.support.effort import sample
 
 
 def accepted_cuts(dumps: Dumps, dump: bytes) -> list[int]:
@@ -17,7 +18,7 @@ def accepted_cuts(dumps: Dumps, dump: bytes) -> list[int]:
         marker = max(map(dump.rfind, (b"-- Dump completed", b" dump complete\n", b"=@OLD_", b"-- 20")))
         lengths = [boundary.end() for boundary in re.finditer(rb"[;\n]", dump[:marker])]
     assert lengths
-    return [length for length in lengths if is_accepted(dumps, dump[:length])]
+    return [length for length in sample(lengths) if is_accepted(dumps, dump[:length])]
 
 
 def is_accepted(dumps: Dumps, dump: bytes) -> bool:

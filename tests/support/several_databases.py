@@ -1,5 +1,7 @@
 """A cluster file with several databases."""
 
+from functools import cache
+
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 
@@ -14,5 +16,6 @@ layers:
 """
 
 
+@cache
 def design(text: str = TEXT) -> Design:
     return make_design(parse(text, "cluster.yaml", lambda path, _layer: path[0] * 64))

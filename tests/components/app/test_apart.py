@@ -1,6 +1,7 @@
 """Applications apart from each other: what one is told, may connect to and may listen on says nothing of another."""
 
 import re
+from functools import cache
 
 import pytest
 
@@ -29,6 +30,7 @@ WORKERS = ", workers: {mail: {command: python3 -m mail}}}\n"
 QUEUE = "  queue: {kind: cache, eviction: noeviction}\n"
 
 
+@cache
 def design(text: str = TEXT) -> Design:
     return make_design(parse(text, "cluster.yaml", lambda path, _layer: path[0] * 64))
 

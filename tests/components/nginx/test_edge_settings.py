@@ -163,9 +163,9 @@ def test_every_public_port_has_ipv6_in_a_file_that_a_kernel_without_it_never_rea
     ],
 )
 def test_a_wildcard_stands_for_one_label_and_an_exact_name_comes_first(asked: str, application: str) -> None:
-    more = "source: web, command: x}\n  shop: {kind: app, domains: [shop.example.org], source: web, command: x}\n"
+    more = "source: web, command: x}, shop: {kind: app, domains: [shop.example.org], source: web, command: x},"
     made = design(
-        site=f"domains: ['*.example.org'], {more}  wiki: {{kind: app, domains: ['*.example.org'], path: /wiki, "
+        site=f"domains: ['*.example.org'], {more} wiki: {{kind: app, domains: ['*.example.org'], path: /wiki, "
     )
     found = routes(made.contexts[Member("nginx", "a")])
     assert next((name for pattern, name in found if re.search(pattern, asked)), "") == application

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from holdfast.cli.lab import lab_of
-from holdfast.design.design import Design, make_design
+from holdfast.design.design import Design
 from holdfast.design.load import load
 from holdfast.lab import partitions
 from holdfast.lab.lab import Lab
@@ -26,6 +26,7 @@ from holdfast.lab.processes import machine_directory
 from holdfast.model.warnings import GRAVE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.symbols import LEADING_ROLES
+from tests.support.cluster_files import cached_design
 from tests.support.lab.customers import HASTY_S, Customers
 from tests.support.lab.traces import traces
 from tests.support.project import ROOT
@@ -59,7 +60,6 @@ class LabCluster:
         self.spec = spec
         self.file.write_text(spec)
         self.failures_mended = 0
-        self._design: Design | None = None
         # Of all processes during the first apply, when secrets are set; machines' processes are seen from here.
         self.command_lines: set[str] = set()
 
@@ -71,11 +71,7 @@ class LabCluster:
     @property
     def design(self) -> Design:
         """The design of the cluster file as it is now."""
-        spec = load(self.file)
-        # Tests ask for it all the time, and making a design takes far longer than reading the file.
-        if self._design is None or self._design.spec != spec:
-            self._design = make_design(spec)
-        return self._design
+        return cached_design(load(self.file))
 
     @property
     def hosts(self) -> list[str]:
